@@ -71,6 +71,27 @@ kinds! {
         "Replaced by a newer request", "warned the approvers";
 }
 
+impl EventKind {
+    /// Whether people can get a message about it. Programs get every event.
+    pub fn is_news(self) -> bool {
+        match self {
+            Self::ReasonAdded => false,
+            Self::Requested
+            | Self::Escalated
+            | Self::Reviewed
+            | Self::Approved
+            | Self::Denied
+            | Self::Consumed
+            | Self::Expired
+            | Self::Withdrawn
+            | Self::Revoked
+            | Self::ResultReported
+            | Self::DenialLifted
+            | Self::Replaced => true,
+        }
+    }
+}
+
 impl TryFrom<String> for EventKind {
     type Error = String;
 

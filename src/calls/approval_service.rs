@@ -1,26 +1,13 @@
 //! The gRPC service of the contract. Each call is in the file of its name.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc};
 
 use approval_client::proto;
 use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
-use super::{
-    ApprovalService,
-    require::ParsedRequire,
-    watch::{self, delivery},
-};
-use crate::{
-    approval::gate::Consumes,
-    contract::{self, convert},
-    edge::{
-        deadline::{carry_out, within},
-        guard::{self, GuardedCall},
-        timeout_header,
-    },
-    error::Error,
-};
+use super::{ApprovalService, read, require, watch};
+use crate::{contract, edge::deadline::carry_out, error::Error};
 
 #[tonic::async_trait]
 impl contract::approval_service_server::ApprovalService for Arc<ApprovalService> {
@@ -29,45 +16,16 @@ impl contract::approval_service_server::ApprovalService for Arc<ApprovalService>
 
     async fn require_approval(
         &self,
-        mut request: Request<proto::RequireApprovalRequest>,
+        request: Request<proto::RequireApprovalRequest>,
     ) -> Result<Response<proto::RequireApprovalResponse>, Status> {
-        let deadline = timeout_header::of(request.metadata());
-        let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-        let call = ParsedRequire::parse(request.into_inner(), &caller)?;
-        let answer = self.answer(deadline, &slot, caller, call).await?;
-        slot.complete();
-        Ok(Response::new(answer))
+        Ok(Response::new(require::require_approval(self, request).await?))
     }
 
     async fn request_approval(
         &self,
-        mut request: Request<proto::RequestApprovalRequest>,
+        request: Request<proto::RequestApprovalRequest>,
     ) -> Result<Response<proto::RequestApprovalResponse>, Status> {
-        let deadline = timeout_header::of(request.metadata());
-        let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-        let proto::RequestApprovalRequest {
-            namespace,
-            workspace_id,
-            action,
-            reason,
-            context,
-            on_behalf_of,
-        } = request.into_inner();
-        let call = proto::RequireApprovalRequest {
-            namespace,
-            workspace_id,
-            action,
-            reason,
-            context,
-            on_behalf_of,
-            ..Default::default()
-        };
-        let call = ParsedRequire::parse(call, &caller)?;
-        let call = ParsedRequire { consumes: Consumes::Nothing, ..call };
-        let answer = self.answer(deadline, &slot, caller, call).await?;
-        slot.complete();
-        let proto::RequireApprovalResponse { approval, obstacle, url, .. } = answer;
-        Ok(Response::new(proto::RequestApprovalResponse { approval, obstacle, url }))
+        Ok(Response::new(require::request_approval(self, request).await?))
     }
 
     async fn decide(
@@ -79,20 +37,9 @@ impl contract::approval_service_server::ApprovalService for Arc<ApprovalService>
 
     async fn watch_approvals(
         &self,
-        mut request: Request<proto::WatchApprovalsRequest>,
+        request: Request<proto::WatchApprovalsRequest>,
     ) -> Result<Response<Self::WatchApprovalsStream>, Status> {
-        let deadline = timeout_header::of(request.metadata());
-        let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-        let (service, request) = (self.clone(), request.into_inner());
-        let start = Box::pin(async move {
-            let store = service.store.for_reader(&caller.principal);
-            let feed = service.feed.for_reader(&caller.principal);
-            watch::start(&store, &feed, &service.access, caller, request).await
-        });
-        let late = Error::StoreUnavailable;
-        let watch = within(deadline, Duration::ZERO, slot.clone(), late, start).await?;
-        let stream = delivery::stream(watch, slot, self.unread, self.draining.clone());
-        Ok(Response::new(Box::pin(stream)))
+        Ok(Response::new(Box::pin(watch::watch_approvals(self.clone(), request).await?)))
     }
 
     async fn get_approval(
@@ -160,10 +107,8 @@ impl contract::approval_service_server::ApprovalService for Arc<ApprovalService>
 
     async fn get_policy(
         &self,
-        mut request: Request<proto::GetPolicyRequest>,
+        request: Request<proto::GetPolicyRequest>,
     ) -> Result<Response<proto::GetPolicyResponse>, Status> {
-        let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-        slot.complete();
-        Ok(Response::new(convert::policy(&caller.policy)))
+        Ok(Response::new(read::get_policy(request)?))
     }
 }

@@ -1,4 +1,4 @@
-//! `GetApproval` and `ListApprovals`.
+//! `GetApproval`, `ListApprovals` and `GetPolicy`.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use approval_client::{
     proto,
 };
 use prost::Message;
+use tonic::Request;
 use uuid::Uuid;
 
 use super::ApprovalService;
@@ -14,6 +15,7 @@ use crate::{
     approval::State,
     auth::{Caller, Scope},
     contract::{convert, fields::Fields},
+    edge::guard::{self, GuardedCall},
     error::Error,
     feed::cursor::Cursor,
     store::{
@@ -29,6 +31,15 @@ const ACTIONS: usize = 50;
 /// Largest page of a list, in bytes. Requesters choose the size of an approval, and every unread
 /// page takes memory.
 const PAGE_BYTES: usize = 1024 * 1024;
+
+/// `GetPolicy` needs no database, and so no deadline.
+pub(super) fn get_policy(
+    mut request: Request<proto::GetPolicyRequest>,
+) -> Result<proto::GetPolicyResponse, Error> {
+    let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
+    slot.complete();
+    Ok(convert::policy(&caller.policy))
+}
 
 impl ApprovalService {
     pub(super) async fn get(

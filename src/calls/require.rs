@@ -9,6 +9,7 @@ use approval_client::{
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tonic::Request;
 use uuid::Uuid;
 
 use super::{ApprovalService, wait::Waiting};
@@ -21,7 +22,9 @@ use crate::{
     contract::{convert, fields::Fields},
     edge::{
         deadline::{self, within},
+        guard::{self, GuardedCall},
         limits::CallSlot,
+        timeout_header,
     },
     error::Error,
     keeper::stops::Subject,
@@ -33,6 +36,51 @@ use crate::{
 /// Copies of its context that a waiting call holds: in its request, and in the approval that it
 /// waits for.
 const CONTEXTS: usize = 2;
+
+/// `RequireApproval`: consumes an approval, or requests one.
+pub(super) async fn require_approval(
+    service: &Arc<ApprovalService>,
+    mut request: Request<proto::RequireApprovalRequest>,
+) -> Result<proto::RequireApprovalResponse, Error> {
+    let deadline = timeout_header::of(request.metadata());
+    let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
+    let call = ParsedRequire::parse(request.into_inner(), &caller)?;
+    let answer = service.answer(deadline, &slot, caller, call).await?;
+    slot.complete();
+    Ok(answer)
+}
+
+/// `RequestApproval`: the same, but it consumes nothing.
+pub(super) async fn request_approval(
+    service: &Arc<ApprovalService>,
+    mut request: Request<proto::RequestApprovalRequest>,
+) -> Result<proto::RequestApprovalResponse, Error> {
+    let deadline = timeout_header::of(request.metadata());
+    let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
+    let proto::RequestApprovalRequest {
+        namespace,
+        workspace_id,
+        action,
+        reason,
+        context,
+        on_behalf_of,
+    } = request.into_inner();
+    let call = proto::RequireApprovalRequest {
+        namespace,
+        workspace_id,
+        action,
+        reason,
+        context,
+        on_behalf_of,
+        ..Default::default()
+    };
+    let call = ParsedRequire::parse(call, &caller)?;
+    let call = ParsedRequire { consumes: Consumes::Nothing, ..call };
+    let answer = service.answer(deadline, &slot, caller, call).await?;
+    slot.complete();
+    let proto::RequireApprovalResponse { approval, obstacle, url, .. } = answer;
+    Ok(proto::RequestApprovalResponse { approval, obstacle, url })
+}
 
 /// A parsed call to the gate.
 #[derive(Clone)]

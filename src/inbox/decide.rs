@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_client::proto::{
-    DecideRequest, Decision, LiftDenialRequest, ReportResultRequest, Result as OperationResult,
-    RevokeApprovalRequest,
-};
+use approval_client::proto::{DecideRequest, Decision};
 use askama::Template;
 use axum::{
     extract::State,
@@ -17,9 +14,10 @@ use uuid::Uuid;
 use super::{
     Inbox, approval,
     card::{Card, MOST},
+    change,
     form::{Fields, Form},
     frame::{Frame, Problem, see, show},
-    permitted::{DECIDE, LIFT_DENIAL, REPORT, REVOKE},
+    permitted::DECIDE,
     review,
     visitor::Visitor,
 };
@@ -117,30 +115,13 @@ pub(super) async fn change(
     let visitor = visitor.about(&form)?;
     let incomplete = || visitor.problem(&Error::invalid("form", "is incomplete"));
     let Some(&[Chosen { id, .. }]) = chosen(&form).as_deref() else { return Err(incomplete()) };
-    let (namespace, approval_id) = (visitor.namespace.to_string(), id.to_string());
-    let (service, reason) = (inbox.service.clone(), form.get("reason").to_owned());
-    let refused = match form.get("change") {
-        "revoke" => {
-            let request = RevokeApprovalRequest { namespace, approval_id, reason };
-            service.revoke(visitor.caller.calling(REVOKE), request).await.err()
-        }
-        "lift" => {
-            let request = LiftDenialRequest { namespace, approval_id, reason };
-            let caller = visitor.deciding_on(&[id]).calling(LIFT_DENIAL);
-            service.lift_denial(caller, request).await.err()
-        }
-        result => {
-            let result = match result {
-                "succeeded" => OperationResult::Succeeded.into(),
-                "failed" => OperationResult::Failed.into(),
-                _ => return Err(incomplete()),
-            };
-            let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
-            service.report(visitor.caller.calling(REPORT), request).await.err()
-        }
-    };
-    let Some(error) = refused else { return Ok(see(&page_of(&visitor.namespace, &[id]))) };
-    approval::one(&inbox, &visitor, id, refusal(&error), form.get("reason").to_owned()).await
+    let (namespace, reason) = (&visitor.namespace, form.get("reason").to_owned());
+    let (service, caller) = (inbox.service.clone(), visitor.deciding_on(&[id]));
+    let call = change::call(service, &caller, form.get("change"), (namespace, id), reason.clone());
+    match call.await.ok_or_else(incomplete)? {
+        Ok(()) => Ok(see(&page_of(namespace, &[id]))),
+        Err(error) => approval::one(&inbox, &visitor, id, refusal(&error), reason).await,
+    }
 }
 
 /// The chosen approvals. None if one is malformed, or there are too many or none.

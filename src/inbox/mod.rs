@@ -12,6 +12,7 @@
 //! | [`pending_list`], [`approval`], [`review`], [`history`] | the pages |
 //! | [`receipt_download`] | the receipt of an approval, as a file |
 //! | [`decide`] | the forms that change something |
+//! | [`change`] | revoke, lift a denial, report a result: when each is offered, its form, its call |
 //! | [`again`] | forms that come back with what the person wrote |
 //! | [`stop`] | the pages that stop everything, and let it go on |
 //! | [`permitted`] | the actions that are open to a person, and the reason if there are none |
@@ -19,7 +20,7 @@
 //! | [`group`] | the requests of one requester for one action |
 //! | [`fold`] | long values, folded |
 //! | [`text`] | names and values of others, each with its own direction |
-//! | [`changes`] | tells open pages that something has changed |
+//! | [`refresh`] | tells open pages that something has changed |
 //! | [`request_checks`] | refuses other hosts and forged forms, and sets the security headers |
 
 use std::{
@@ -48,7 +49,7 @@ use crate::{
 mod again;
 mod approval;
 mod card;
-mod changes;
+mod change;
 mod decide;
 mod fold;
 mod form;
@@ -61,6 +62,7 @@ mod pending_list;
 mod permitted;
 pub mod provider;
 mod receipt_download;
+mod refresh;
 mod request_checks;
 mod review;
 mod stop;
@@ -137,7 +139,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/logout", post(login::logout))
         .route("/token", post(login::end_terminal));
     let app = request_checks::limited(pages, others, &inbox)
-        .route("/changes", get(changes::stream))
+        .route("/changes", get(refresh::stream))
         .route("/inbox.css", get(async || asset("text/css", include_str!("pages/inbox.css"))))
         .route("/inbox.js", get(async || asset("text/javascript", include_str!("pages/inbox.js"))))
         .route("/icon.svg", get(async || asset("image/svg+xml", include_str!("pages/icon.svg"))));

@@ -4,9 +4,10 @@
 use approval_client::names::{Text, WorkspaceId};
 use jiff::Timestamp;
 
+use super::change::Change;
 use crate::{
     approval::{
-        Approval, Decision, OperationResult, State,
+        Approval, Decision, State,
         transition::{Command, apply},
     },
     auth::{Caller, permissions::grants_for},
@@ -15,14 +16,6 @@ use crate::{
 
 /// The path of the call that decides.
 pub(super) const DECIDE: &str = "/approvals.v1.ApprovalService/Decide";
-/// The path of the call that revokes.
-pub(super) const REVOKE: &str = "/approvals.v1.ApprovalService/RevokeApproval";
-
-/// The path of the call that lifts a denial.
-pub(super) const LIFT_DENIAL: &str = "/approvals.v1.ApprovalService/LiftDenial";
-
-/// The path of the call that reports a result.
-pub(super) const REPORT: &str = "/approvals.v1.ApprovalService/ReportResult";
 
 /// The path of the call that stops.
 pub(super) const STOP: &str = "/approvals.v1.ApprovalService/Stop";
@@ -41,14 +34,10 @@ pub(super) enum Buttons {
     Deny(&'static str),
     /// The same, after another login.
     LoginToDeny(&'static str),
-    /// Revoke the approval that was given.
-    Revoke,
-    /// End the cooldown of a denial.
-    LiftDenial,
+    /// Change it, with a reason.
+    Change(Change),
     /// The same, after another login.
-    LoginToLift,
-    /// Record the result of an operation, which is unknown so far.
-    Settle,
+    LoginToChange(Change),
     /// Nothing, for this reason.
     Nothing(&'static str),
 }
@@ -67,31 +56,33 @@ impl Buttons {
                 caller.scope_about(grants_for(call), namespace, &approval.request.operation);
             scope.is_some_and(|scope| scope.covers(path))
         };
-        match approval.state() {
-            _ if approval.has_expired(now) => Self::Nothing("The time to decide is over"),
-            State::Pending if may(DECIDE) => Self::of_approver(caller, approval, now),
-            State::Pending => Self::Nothing("Somebody else must decide"),
-            State::Approved if may(REVOKE) => Self::Revoke,
-            State::Denied if may(LIFT_DENIAL) && can_lift(caller, approval, now) => {
-                match caller.confirm(&approval.request.operation.action, Timestamp::now()) {
-                    Ok(()) => Self::LiftDenial,
-                    Err(_) => Self::LoginToLift,
-                }
+        // Logins go by the clock of this server.
+        let action = &approval.request.operation.action;
+        let must_log_in = caller.confirm(action, Timestamp::now()).is_err();
+        if approval.has_expired(now) {
+            return Self::Nothing("The time to decide is over");
+        }
+        if approval.state() == State::Pending {
+            return match may(DECIDE) {
+                true => Self::of_approver(caller, approval, must_log_in, now),
+                false => Self::Nothing("Somebody else must decide"),
+            };
+        }
+        match Change::of(approval, caller, now).filter(|change| may(change.path())) {
+            Some(change) if must_log_in && change.needs_confirmation() => {
+                Self::LoginToChange(change)
             }
-            State::Consumed if may(REPORT) && has_unknown_result(approval) => Self::Settle,
-            State::Approved
-            | State::Denied
-            | State::Consumed
-            | State::Expired
-            | State::Withdrawn
-            | State::Revoked => Self::Nothing(""),
+            Some(change) => Self::Change(change),
+            None => Self::Nothing(""),
         }
     }
 
-    fn of_approver(caller: &Caller, approval: &Approval, now: Timestamp) -> Self {
-        // Logins go by the clock of this server.
-        let confirmed = caller.confirm(&approval.request.operation.action, Timestamp::now());
-        let must_log_in = confirmed.is_err();
+    fn of_approver(
+        caller: &Caller,
+        approval: &Approval,
+        must_log_in: bool,
+        now: Timestamp,
+    ) -> Self {
         let deny = if must_log_in { Self::LoginToDeny } else { Self::Deny };
         if !caller.may_approve {
             return deny("Your login does not say which person you are, so you cannot approve");
@@ -130,10 +121,8 @@ impl Buttons {
             Self::Decide | Self::Login => true,
             Self::Deny(_)
             | Self::LoginToDeny(_)
-            | Self::Revoke
-            | Self::LiftDenial
-            | Self::LoginToLift
-            | Self::Settle
+            | Self::Change(_)
+            | Self::LoginToChange(_)
             | Self::Nothing(_) => false,
         }
     }
@@ -142,23 +131,7 @@ impl Buttons {
     pub(super) fn obstacle(self) -> &'static str {
         match self {
             Self::Deny(why) | Self::LoginToDeny(why) | Self::Nothing(why) => why,
-            Self::Decide
-            | Self::Login
-            | Self::Revoke
-            | Self::LiftDenial
-            | Self::LoginToLift
-            | Self::Settle => "",
+            Self::Decide | Self::Login | Self::Change(_) | Self::LoginToChange(_) => "",
         }
     }
-}
-
-fn has_unknown_result(approval: &Approval) -> bool {
-    approval.standing.result == Some(OperationResult::Unknown)
-}
-
-/// Whether the denial is in its cooldown, and the caller was not the one who asked.
-fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
-    let command = Command::LiftDenial { approver: caller.actor(), reason: Text::empty() };
-    let effect = apply(approval, &command, caller.policy.people(), now);
-    caller.may_approve && !effect.events.is_empty()
 }

@@ -67,9 +67,8 @@ impl Endpoint {
 
     /// Whether the endpoint gets an event. An approval is escalated to one workspace, so only the
     /// people of endpoints that name this very workspace hear of it, and those for all workspaces.
-    /// Programs get every event of an approval. Another reason is no news for people.
     pub(super) fn hears_of(&self, event: &Event, logged: &LoggedEvent) -> bool {
-        if event.kind == EventKind::ReasonAdded && matches!(self.receiver, Receiver::People(_)) {
+        if !event.kind.is_news() && matches!(self.receiver, Receiver::People(_)) {
             return false;
         }
         let is_addressed = match (&self.workspaces, &self.receiver) {

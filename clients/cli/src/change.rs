@@ -5,7 +5,7 @@ use approval_client::proto::{
     Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, ReportResultRequest,
     Result as OperationResult, RevokeApprovalRequest, WithdrawApprovalRequest,
 };
-use clap::{Args, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 
 use super::{
     ask::Reason,
@@ -14,6 +14,18 @@ use super::{
     find::{Named, each},
     output::describe,
 };
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Revoke an approval that has not been used.
+    Revoke(Revoke),
+    /// Withdraw your own request while it is pending.
+    Withdraw(Withdraw),
+    /// Lift a denial, so that the same can be requested again.
+    LiftDenial(LiftDenial),
+    /// Record the result of an operation, if it is unknown so far.
+    ReportResult(ReportResult),
+}
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -97,31 +109,24 @@ enum Known {
     Failed,
 }
 
-impl Revoke {
+impl Command {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        Change::Revoke.run(&self.approvals, self.reason, self.common).await
-    }
-}
-
-impl Withdraw {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        Change::Withdraw.run(&self.approvals, Some(self.reason), self.common).await
-    }
-}
-
-impl LiftDenial {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        Change::LiftDenial.run(&self.approvals, self.reason, self.common).await
-    }
-}
-
-impl ReportResult {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let result = match self.result {
-            Known::Succeeded => OperationResult::Succeeded,
-            Known::Failed => OperationResult::Failed,
-        };
-        Change::Report(result).run(&self.approvals, self.reason, self.common).await
+        match self {
+            Self::Revoke(it) => Change::Revoke.run(&it.approvals, it.reason, it.common).await,
+            Self::Withdraw(it) => {
+                Change::Withdraw.run(&it.approvals, Some(it.reason), it.common).await
+            }
+            Self::LiftDenial(it) => {
+                Change::LiftDenial.run(&it.approvals, it.reason, it.common).await
+            }
+            Self::ReportResult(it) => {
+                let result = match it.result {
+                    Known::Succeeded => OperationResult::Succeeded,
+                    Known::Failed => OperationResult::Failed,
+                };
+                Change::Report(result).run(&it.approvals, it.reason, it.common).await
+            }
+        }
     }
 }
 

@@ -44,20 +44,14 @@ pub enum Command {
     Approve(approve::Approve),
     /// Deny a pending approval.
     Deny(approve::Deny),
-    /// Revoke an approval that has not been used.
-    Revoke(change::Revoke),
-    /// Lift a denial, so that the same can be requested again.
-    LiftDenial(change::LiftDenial),
-    /// Record the result of an operation, if it is unknown so far.
-    ReportResult(change::ReportResult),
+    #[command(flatten)]
+    Change(change::Command),
     /// Stop everything, or a part, until somebody lets it go on.
     Stop(stop::Stop),
     /// Lift a stop.
     Resume(stop::Resume),
     /// List the stops in force.
     Stops(stop::Stops),
-    /// Withdraw your own request while it is pending.
-    Withdraw(change::Withdraw),
     /// Show events as they happen.
     Watch(watch::Watch),
     /// Request permission to execute an operation now, once.
@@ -94,13 +88,10 @@ async fn run(command: Command) -> Result<(), CommandFailure> {
         Command::Show(show) => show.run().await,
         Command::Approve(approve) => approve.run().await,
         Command::Deny(deny) => deny.run().await,
-        Command::Revoke(revoke) => revoke.run().await,
-        Command::LiftDenial(lift) => lift.run().await,
-        Command::ReportResult(report) => report.run().await,
+        Command::Change(change) => change.run().await,
         Command::Stop(stop) => stop.run().await,
         Command::Resume(resume) => resume.run().await,
         Command::Stops(stops) => stops.run().await,
-        Command::Withdraw(withdraw) => withdraw.run().await,
         Command::Watch(watch) => watch.run().await,
         Command::Require(require) => require.run().await,
         Command::Hook(hook) => hook.run().await,

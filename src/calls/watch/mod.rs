@@ -9,31 +9,52 @@ use approval_client::{
         watch_approvals_response::Message,
     },
 };
-use tokio::{sync::watch, time::Instant};
+use futures_util::Stream;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status};
 use uuid::Uuid;
 
-use super::renewed_caller::RenewedCaller;
-use crate::contract::{convert, fields::Fields};
+use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
     approval::{
         Approval, Entry,
         stop::{StopEvent, is_everywhere},
     },
-    auth::{Access, Caller, ReadScope, Scope},
+    auth::{Caller, ReadScope, Scope},
+    contract::{convert, fields::Fields},
+    edge::{
+        deadline::within,
+        guard::{self, GuardedCall},
+        timeout_header,
+    },
     error::Error,
     feed::{Feed, Subscription, cursor::Cursor},
     policy::Policy,
     store::{Store, events::LoggedEvent, listing::Selection, log::Log},
 };
 
-pub(crate) mod delivery;
+mod delivery;
 
 /// The interval between bookmarks on a quiet stream.
 const QUIET: Duration = Duration::from_secs(15);
 
 /// Pending approvals that are read at once.
 const PENDING_PAGE: usize = 16;
+
+/// `WatchApprovals`. The client's deadline is for the start.
+pub(super) async fn watch_approvals(
+    service: Arc<ApprovalService>,
+    mut request: Request<WatchApprovalsRequest>,
+) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
+    let deadline = timeout_header::of(request.metadata());
+    let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
+    let (unread, draining) = (service.unread, service.draining.clone());
+    let start = Box::pin(async move { start(&service, caller, request.into_inner()).await });
+    let late = Error::StoreUnavailable;
+    let watch = within(deadline, Duration::ZERO, slot.clone(), late, start).await?;
+    Ok(delivery::stream(watch, slot, unread, draining))
+}
 
 /// A message before its conversion. A converted context takes more memory.
 pub(crate) struct Update {
@@ -183,12 +204,12 @@ pub(crate) struct Watch {
 
 /// Checks a request and finds its start.
 pub(crate) async fn start(
-    store: &Store,
-    feed: &Feed,
-    access: &watch::Receiver<Arc<Access>>,
+    service: &ApprovalService,
     caller: Caller,
     request: WatchApprovalsRequest,
 ) -> Result<Watch, Error> {
+    let store = &service.store.for_reader(&caller.principal);
+    let feed = &service.feed.for_reader(&caller.principal);
     let mut fields = Fields::default();
     let namespace = fields.namespace(&request.namespace);
     let workspaces =
@@ -207,7 +228,7 @@ pub(crate) async fn start(
     else {
         return Err(fields.into_error());
     };
-    let mut rights = RenewedCaller::new(access, caller, namespace.clone());
+    let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = rights.read_scope()?;
     let include_descendants = request.include_descendants;
     let filter = Filter { read_scope, workspaces, include_descendants, types };

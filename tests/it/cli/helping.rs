@@ -1,8 +1,11 @@
 //! Help, completions and manual pages.
 
+use std::path::Path;
+
 use tokio::process::Command;
 
 use super::{bare, run};
+use crate::documents::texts;
 
 /// The commands that a help text lists.
 fn commands(help: &str) -> Vec<String> {
@@ -27,6 +30,15 @@ async fn every_command_has_an_example_in_its_help() {
         seen += 1;
     }
     assert!(seen >= 15, "{seen} commands");
+}
+
+#[tokio::test]
+async fn the_pages_name_every_command() {
+    let pages = texts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
+    for command in commands(&run(bare(&["--help"])).await.out) {
+        let is_named = |before| pages.contains(&format!("{before}{command}"));
+        assert!(is_named("`") || is_named("approval-authority "), "{command} is missing in docs/");
+    }
 }
 
 /// The typed words, and the completion of the last one.

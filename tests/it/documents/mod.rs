@@ -71,7 +71,7 @@ fn every_link_leads_somewhere() {
 }
 
 /// All texts below a folder.
-fn texts(folder: &Path) -> String {
+pub fn texts(folder: &Path) -> String {
     let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("it").path());
     let texts = entries.map(|path| match path.is_dir() {
         true => texts(&path),

@@ -47,15 +47,13 @@ pub(super) async fn stream(
     let Ok(place) = inbox.listening(&caller.principal).try_acquire_owned() else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
-    let store = service.store.for_reader(&caller.principal);
-    let feed = service.feed.for_reader(&caller.principal);
     let last = headers.get(LAST).and_then(|last| last.to_str().ok());
     let request = WatchApprovalsRequest {
         namespace: visitor.namespace.to_string(),
         after_cursor: last.unwrap_or_else(|| query.get("after")).to_owned(),
         ..Default::default()
     };
-    let watch = match watch::start(&store, &feed, &service.access, caller, request).await {
+    let watch = match watch::start(service, caller, request).await {
         Ok(watch) => watch,
         // The page tries again.
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
