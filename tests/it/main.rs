@@ -25,7 +25,9 @@ mod telemetry;
 // Short paths for what tests of many folders use.
 use guarantees::nothing_is_lost::watch;
 use production::processes;
-use support::{certificates, database, issuer, port, proxy, relay, rng, server, service, tool};
+use support::{
+    certificates, database, issuer, poll, port, proxy, relay, rng, server, service, tool,
+};
 
 #[allow(dead_code)] // its main()
 #[path = "../../examples/workspace_server.rs"]

@@ -81,7 +81,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
     let storm = storm.buffer_unordered(AT_ONCE).collect::<BTreeMap<usize, u16>>();
     let reach = async |share: usize| {
         while answered.load(Ordering::Relaxed) < REQUESTS * share / 4 {
-            tokio::task::yield_now().await;
+            crate::poll::pause().await;
         }
     };
     let kill = async {

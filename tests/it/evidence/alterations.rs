@@ -210,7 +210,7 @@ async fn a_log_that_was_emptied_is_noticed() {
     one_operation(&server, "w1").await;
     site.until_signed().await;
     while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 4 ") {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     std::fs::copy(server.file("evidence.heads"), site.file("evidence.heads")).expect("copied");
     drop(server);
@@ -263,7 +263,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
         site.database.move_clock(clock).await;
         while site.database.count(next).await != step {
-            tokio::task::yield_now().await;
+            crate::poll::pause().await;
         }
         let tree = site.until_signed().await;
         assert!(site.audit(&store, &tree).await.is_ok(), "after {clock}");

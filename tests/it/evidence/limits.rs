@@ -79,7 +79,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     let new = one_operation(&server, "w2").await;
     let events = "SELECT count(*) FROM approval_authority.events";
     while site.database.count(events).await != 4 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let tree = site.until_signed().await;
     let counts = site.audit(&site.database.store(), &tree).await.expect("verified");

@@ -116,7 +116,7 @@ impl Site {
         owner.batch_execute("SET session_replication_role = replica").await.expect("set");
         owner.batch_execute(alter).await.expect(alter);
         let found = self.audit(&copy.store(), tree).await;
-        copy.remove().await;
+        copy.remove();
         found
     }
 }

@@ -94,7 +94,7 @@ async fn a_new_key_leaves_old_receipts_valid() {
 
     let _server = site.server().await;
     while site.run(&["audit"]).await.status.code() != Some(0) {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     assert!(site.run(&[&write[..], &["new.json"]].concat()).await.status.success());
     let check = async |file: &str, keys: &[&str]| {

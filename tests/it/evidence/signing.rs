@@ -124,12 +124,12 @@ async fn a_tree_that_was_altered_is_not_signed() {
     server.caller("backend").await.ask(other).await.expect("held");
     let signed = "SELECT count(*) FROM approval_authority.trees WHERE namespace = 'acme' AND signed_size > 0";
     while site.database.count(signed).await == 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let restore = format!("UPDATE {tiles} SET hashes = $1 WHERE namespace = 'default'");
     thief.execute(&restore, &[&row.get::<_, &[u8]>(0)]).await.expect("restored");
     while site.run(&["audit", "--namespace", "default"]).await.status.code() != Some(0) {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
 
     // A new server remembers no head, and the thief leaves none.
@@ -170,7 +170,7 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     assert!(written.status.success(), "{written:?}");
     // Its last round has remembered the head, which was published before.
     while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 8 ") {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     keep_heads(&site, &server);
     drop(server);

@@ -1,44 +1,45 @@
-//! A real browser, for one test. `browser/driver.mjs` runs what the test says.
+//! A real browser. All tests share its process, and each has a context of its own, with its own
+//! cookies and storage. `browser/driver.mjs` runs what a test says.
 
 use std::{
+    io::BufRead,
     path::Path,
-    process::Stdio,
-    time::{Duration, Instant},
+    process::{Child, Command, Stdio},
+    sync::OnceLock,
 };
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
-    process::{Child, ChildStdin, ChildStdout, Command},
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::UnixStream,
 };
 
-use crate::tool::optional_tool;
+use crate::tool::{optional_tool, tool};
 
 /// A telephone.
 pub const PHONE: (u32, u32) = (390, 844);
 /// A desktop computer.
 pub const DESKTOP: (u32, u32) = (1280, 900);
 
-/// A browser with one page. It is closed when the test lets go of it.
-pub struct Browser {
-    commands: Option<ChildStdin>,
-    answers: Lines<BufReader<ChildStdout>>,
-    driver: Child,
-    /// The browser's files.
-    _folder: TempDir,
-}
+/// A browser with one page. The page is closed when the test lets go of it.
+pub struct Browser(BufReader<UnixStream>);
 
-/// At the end of its input, the driver closes the browser. If it were killed, the browser would go
-/// on for a while, and leave files behind.
-impl Drop for Browser {
-    fn drop(&mut self) {
-        self.commands = None;
-        let until = Instant::now() + Duration::from_secs(10);
-        while matches!(self.driver.try_wait(), Ok(None)) && Instant::now() < until {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
+/// The socket of the driver. `None`: there is no browser.
+///
+/// The driver is never dropped. It closes the browser when its input ends with this process.
+fn driver() -> Option<&'static str> {
+    static DRIVER: OnceLock<Option<(Child, String)>> = OnceLock::new();
+    let started = DRIVER.get_or_init(|| {
+        let modules = optional_tool("browser")?;
+        let mut command = Command::new("node");
+        command
+            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs"));
+        command.args([modules, tool("chromium")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("started");
+        let mut lines = std::io::BufReader::new(child.stdout.take().expect("piped")).lines();
+        Some((child, lines.next().expect("the driver listens").expect("a path")))
+    });
+    started.as_ref().map(|(_, socket)| socket.as_str())
 }
 
 impl Browser {
@@ -49,32 +50,28 @@ impl Browser {
 
     /// The same, with more settings of Playwright's contexts.
     pub async fn with((width, height): (u32, u32), settings: Value) -> Option<Self> {
-        let folder = optional_tool("browser")?;
+        let socket = tokio::task::spawn_blocking(driver).await.expect("a driver")?;
         let mut options =
             json!({"viewport": {"width": width, "height": height}, "timezoneId": "Europe/Berlin"});
         for (key, value) in settings.as_object().expect("settings") {
             options[key] = value.clone();
         }
-        let driver =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs");
-        let mut command = Command::new("node");
-        command.arg(driver).args([&folder, "/usr/bin/chromium", &options.to_string()]);
-        let own = tempfile::tempdir().expect("a folder");
-        command.env("TMPDIR", own.path());
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().expect("started");
-        let commands = child.stdin.take();
-        let answers = BufReader::new(child.stdout.take().expect("piped")).lines();
-        Some(Self { commands, answers, driver: child, _folder: own })
+        let mut browser =
+            Self(BufReader::new(UnixStream::connect(socket).await.expect("connected")));
+        browser.send(options).await;
+        Some(browser)
+    }
+
+    async fn send(&mut self, line: Value) {
+        self.0.write_all(format!("{line}\n").as_bytes()).await.expect("the driver listens");
     }
 
     /// Runs the body of an async function that has `page`, `context` and `violations`. Returns its
     /// result.
     pub async fn run(&mut self, script: &str) -> Value {
-        let line = format!("{}\n", Value::from(script));
-        let commands = self.commands.as_mut().expect("piped");
-        commands.write_all(line.as_bytes()).await.expect("the driver listens");
-        let answer = self.answers.next_line().await.expect("readable").expect("the driver answers");
+        self.send(script.into()).await;
+        let mut answer = String::new();
+        self.0.read_line(&mut answer).await.expect("the driver answers");
         let mut answer: Value = serde_json::from_str(&answer).expect("JSON");
         if let Some(error) = answer["error"].as_str() {
             panic!("{script}\n{error}");

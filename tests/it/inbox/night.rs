@@ -311,7 +311,7 @@ async fn a_stop_is_for_whom_the_form_says() {
     site.backend.ask(for_bot).await.expect_err("stopped");
     let state = async |id: &str| site.backend.get(id).await.expect("there").state();
     while state(&own).await == ApprovalState::Pending {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     assert_eq!(state(&other).await, ApprovalState::Pending);
     // The same page, from a request.

@@ -203,7 +203,7 @@ async fn a_receipt_is_for_those_who_see_all_workspaces_that_were_asked() {
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
     while site.database.count(escalated).await == 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read(&page).await, &link, &[]);

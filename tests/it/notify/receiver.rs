@@ -83,7 +83,7 @@ impl Receiver {
                 match TcpListener::bind(address).await {
                     Ok(listener) => break listener,
                     // The old one is not gone yet.
-                    Err(_) => tokio::task::yield_now().await,
+                    Err(_) => crate::poll::pause().await,
                 }
             };
             let _ = listening.send(listener.local_addr().expect("an address"));

@@ -243,7 +243,7 @@ async fn a_signal_during_a_reload_starts_another_one() {
                 Ok(pipe) => return pipe,
                 Err(error) => assert!(Instant::now() < until, "nobody reads it: {error}"),
             }
-            tokio::task::yield_now().await;
+            crate::poll::pause().await;
         }
     };
 

@@ -1,6 +1,7 @@
 //! The run's PostgreSQL cluster, and a database on it for each test.
 
 use std::{
+    cell::RefCell,
     path::PathBuf,
     sync::{
         OnceLock,
@@ -14,6 +15,7 @@ use approval_authority::{
     config::program_folders,
     store::{Store, StoreConfig, role::ROLE},
 };
+use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls, error::SqlState};
 
 /// The migrated database that the tests' are copied from.
@@ -22,11 +24,34 @@ const TEMPLATE: &str = "migrated";
 /// The login that the service has in tests.
 const SERVICE: &str = "service";
 
-/// Many servers and clients share the cluster.
-const SETTINGS: &[&str] = &["max_connections=600", "shared_buffers=256MB", "max_wal_size=4GB"];
+/// Many servers and clients share the cluster. Its files may be in memory, so its log is short.
+const SETTINGS: &[&str] = &["max_connections=600", "shared_buffers=256MB", "max_wal_size=256MB"];
 
-static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+static SHARED: OnceLock<Shared> = OnceLock::new();
 static DATABASES: AtomicU32 = AtomicU32::new(0);
+
+thread_local! {
+    /// Each test has a thread of its own, which ends with it.
+    static CREATED: RefCell<Created> = const { RefCell::new(Created(Vec::new())) };
+}
+
+/// The cluster of all tests.
+struct Shared {
+    cluster: Cluster,
+    /// Takes the names of databases to drop. No test waits for that: it needs a checkpoint.
+    unused: mpsc::UnboundedSender<String>,
+}
+
+/// The databases of a test. They are dropped after it.
+struct Created(Vec<String>);
+
+impl Drop for Created {
+    fn drop(&mut self) {
+        for name in self.0.drain(..) {
+            let _ = shared().unused.send(name);
+        }
+    }
+}
 
 /// A database with the schema and nothing in it.
 pub struct Database {
@@ -46,13 +71,17 @@ impl Database {
         let cluster = tokio::task::spawn_blocking(cluster).await.expect("a cluster");
         let name = format!("test_{}", DATABASES.fetch_add(1, Ordering::Relaxed));
         let client = connect(&cluster.url("postgres")).await;
-        let create = format!("CREATE DATABASE {name} TEMPLATE {template}");
+        // A copy of the files is faster in memory. On a disk, it waits for two checkpoints.
+        let is_in_memory = std::env::temp_dir().starts_with("/dev/shm");
+        let strategy = if is_in_memory { "FILE_COPY" } else { "WAL_LOG" };
+        let create = format!("CREATE DATABASE {name} TEMPLATE {template} STRATEGY {strategy}");
         // PostgreSQL waits 5 s for sessions on the template to end, and then gives up.
         let mut tries = 0;
         while let Err(error) = client.batch_execute(&create).await {
             tries += 1;
             assert!(error.code() == Some(&SqlState::OBJECT_IN_USE) && tries < 10, "{error:?}");
         }
+        CREATED.with_borrow_mut(|created| created.0.push(name.clone()));
         Self::of(cluster, &name)
     }
 
@@ -62,11 +91,9 @@ impl Database {
         Self { url, owner_url, name: name.to_owned() }
     }
 
-    /// Drops it, for tests that make many.
-    pub async fn remove(self) {
-        let client = connect(&cluster().url("postgres")).await;
-        let remove = format!("DROP DATABASE {} WITH (FORCE)", self.name);
-        client.batch_execute(&remove).await.expect("dropped");
+    /// Drops it before the test ends, for tests that make many.
+    pub fn remove(self) {
+        let _ = shared().unused.send(self.name);
     }
 
     /// As it is now, under another name. Everybody is disconnected from it.
@@ -95,7 +122,7 @@ impl Database {
             admin.batch_execute(&close).await.expect("closed");
             admin.execute(end, &[from]).await.expect("disconnected");
             while admin.batch_execute(&rename).await.is_err() {
-                tokio::task::yield_now().await;
+                crate::poll::pause().await;
             }
             admin
                 .batch_execute(&format!("ALTER DATABASE {to} ALLOW_CONNECTIONS true"))
@@ -148,7 +175,7 @@ impl Database {
         let until = Instant::now() + Duration::from_secs(30);
         while self.waiting_for_locks().await == 0 {
             assert!(Instant::now() < until, "nobody waits for a lock");
-            tokio::task::yield_now().await;
+            crate::poll::pause().await;
         }
     }
 
@@ -208,21 +235,30 @@ pub fn cluster_folder() -> PathBuf {
     folder.keep()
 }
 
-/// The shared cluster. The first test that needs it starts it, on a thread outside all tests. It is
-/// never dropped: it stops and removes its folder when this process ends.
 fn cluster() -> &'static Cluster {
-    CLUSTER.get_or_init(|| {
-        let started = std::thread::spawn(|| {
-            let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-            runtime.block_on(async {
-                let folder = cluster_folder();
-                let cluster =
-                    Cluster::start(&installation(), &folder, SETTINGS, Keep::Nothing).await;
-                let cluster = cluster.expect("a cluster");
-                deploy(&cluster, TEMPLATE).await;
-                cluster
-            })
-        });
-        started.join().expect("a cluster")
+    &shared().cluster
+}
+
+/// The first test that needs the cluster starts it, on a thread outside all tests. It is never
+/// dropped: it stops and removes its folder when this process ends.
+fn shared() -> &'static Shared {
+    SHARED.get_or_init(|| {
+        let (started, shared) = std::sync::mpsc::channel();
+        let run = async move {
+            let folder = cluster_folder();
+            let cluster = Cluster::start(&installation(), &folder, SETTINGS, Keep::Nothing).await;
+            let cluster = cluster.expect("a cluster");
+            deploy(&cluster, TEMPLATE).await;
+            let admin = connect(&cluster.url("postgres")).await;
+            let (unused, mut names) = mpsc::unbounded_channel();
+            started.send(Shared { cluster, unused }).expect("a test waits");
+            while let Some(name) = names.recv().await {
+                let remove = format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)");
+                // If it fails, the database stays until the end of the run.
+                let _ = admin.batch_execute(&remove).await;
+            }
+        };
+        std::thread::spawn(|| tokio::runtime::Runtime::new().expect("a runtime").block_on(run));
+        shared.recv().expect("a cluster")
     })
 }

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod database;
 pub mod issuer;
+pub mod poll;
 pub mod port;
 pub mod proxy;
 pub mod relay;

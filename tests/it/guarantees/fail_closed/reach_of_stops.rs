@@ -117,7 +117,7 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
     ask(&corp.agent(&here, "7", address).await, "unlisted", "").await.expect("allowed");
     let stored = "SELECT count(*) FROM approval_authority.used_aliases WHERE principal = 'corp:7'";
     while database.count(stored).await == 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     stop(&alice, "", "sam@corp.example").await.expect("stopped");
     let silent = corp.agent(&there, "7", None).await;
@@ -184,7 +184,7 @@ async fn the_response_says_whom_a_stop_reaches() {
         }
         let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
         while database.count(unswept).await > 0 {
-            tokio::task::yield_now().await;
+            crate::poll::pause().await;
         }
     }
     assert_eq!(stops(&alice).await.len(), 4);
@@ -222,7 +222,7 @@ async fn a_stop_says_that_it_waits_and_goes_on() {
     assert_eq!(stops(&alice).await, []);
     person.batch_execute("ROLLBACK").await.expect("free");
     while stops(&alice).await.is_empty() {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
 }
 

@@ -64,7 +64,7 @@ pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
 /// Other servers follow the stops in memory.
 pub async fn until_stopped(backend: &Caller) {
     while backend.ask(request("w1", "unlisted")).await.is_ok() {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
 }
 
@@ -83,7 +83,7 @@ async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::
         if approval.state() == state {
             return approval;
         }
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
 }
 
@@ -140,7 +140,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped(backend.ask(attempt.clone()).await);
     let in_effect = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_over";
     while database.count(in_effect).await > 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     is_stopped(backend.ask(attempt.clone()).await);
     let anew = RequireApprovalRequest { idempotency_key: "anew".to_owned(), ..attempt };

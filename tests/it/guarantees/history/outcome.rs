@@ -22,7 +22,7 @@ pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
     let others = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'";
     while client.query_one(others, &[]).await.expect("a count").get::<_, i64>(0) > 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let events = client.query(EVENTS, &[]).await.expect("the log");
     let rows = client.query(ROWS, &[]).await.expect("the approvals");

@@ -139,7 +139,7 @@ impl System {
         for server in self.servers {
             server.drain().await;
         }
-        self.database.remove().await;
+        self.database.remove();
     }
 
     /// The content of the database, once it has caught up with the model.
@@ -203,7 +203,7 @@ impl System {
         let keeper = Keeper::new(self.store.clone(), executor, RETENTION);
         let nothing_is_due = async {
             while due().await > 0 {
-                tokio::task::yield_now().await;
+                crate::poll::pause().await;
             }
         };
         tokio::select! {

@@ -174,7 +174,7 @@ async fn a_server_cuts_old_events_and_their_cursors_expire() {
     let end = bookmark(&alice, "", Start::Unspecified).await.expect("a place").cursor;
     database.move_clock("91 days").await;
     while database.count(APPROVALS).await > 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let expired = bookmark(&alice, &begin, Start::Unspecified).await.expect_err("gone");
     assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));

@@ -281,7 +281,7 @@ async fn an_event_before_the_feeds_first_read_is_delivered() {
         WHERE datname = current_database() AND state = 'idle' AND query LIKE '-- events_after%'";
     let until = std::time::Instant::now() + std::time::Duration::from_millis(500);
     while database.count(has_read).await == 0 && std::time::Instant::now() < until {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let append = "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id,
             approval_id, version, state, verdicts, expire_time, event_time, batch_id)

@@ -150,7 +150,7 @@ async fn a_call_that_waits_for_a_named_approval_hears_that_it_was_withdrawn() {
         async move { backend.ask(call).await }
     });
     while backend.get(&asked).await.expect("it").further_reasons.is_empty() {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };
     backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");

@@ -124,7 +124,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     let call = call(&backend, waiting("w1", LONG));
     while database.count(asked).await == 0 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     let held = id(&backend.require("w1", "delete_workspace").await);
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
@@ -175,7 +175,7 @@ async fn a_draining_server_ends_waiting_calls() {
         (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG))).collect();
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     while database.count(asked).await < 50 {
-        tokio::task::yield_now().await;
+        crate::poll::pause().await;
     }
     assert_eq!(server.drain().await, Drained::Completely);
     for call in calls {

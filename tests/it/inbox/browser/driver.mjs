@@ -1,37 +1,60 @@
-// Runs a browser for a test. Each line of stdin is the body of an async function with a page, as JSON. Its result, or its error, is a line of stdout.
+// Runs a browser until stdin ends, and prints the path of a socket. Each connection to it gets a page in a context of its own.
+// Its first line has the settings of the context. Each further line is the body of an async function, as JSON. The driver
+// responds with a line that has the result, or the error.
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 
-const [folder, chromium, options] = process.argv.slice(2);
+const [folder, chromium] = process.argv.slice(2);
 const require = createRequire(pathToFileURL(`${folder}/`));
 const { chromium: launcher } = require("playwright-core");
-const axe = require.resolve("axe-core/axe.min.js");
+const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
+const AsyncFunction = (async () => {}).constructor;
 
 // Nothing but the test's own servers can be reached.
 const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"];
 const browser = await launcher.launch({ executablePath: chromium, args });
-const context = await browser.newContext(JSON.parse(options));
-context.setDefaultTimeout(60_000);
-const page = await context.newPage();
 
-// The rules of WCAG 2.2 that the page breaks.
-async function violations() {
+// The rules of WCAG 2.2 that a page breaks.
+async function violations(page) {
   // The page's policy forbids scripts of others, so this one comes through the debugger.
-  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(require("node:fs").readFileSync(axe, "utf8"));
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe);
   const found = await page.evaluate(async () => (await globalThis.axe.run({ resultTypes: ["violations"] })).violations);
   return found.map((one) => `${one.id}: ${one.nodes.map((node) => node.html).join(" ")}`);
 }
 
-const AsyncFunction = (async () => {}).constructor;
-for await (const line of createInterface({ input: process.stdin })) {
-  let answer;
+async function serve(test) {
+  let context, page;
   try {
-    const run = new AsyncFunction("page", "context", "violations", JSON.parse(line));
-    answer = { result: (await run(page, context, violations)) ?? null };
-  } catch (error) {
-    answer = { error: `${error.stack}\n${page.url()}\n${await page.locator("body").innerText().catch(() => "")}` };
+    for await (const line of createInterface({ input: test })) {
+      if (!context) {
+        context = await browser.newContext(JSON.parse(line));
+        context.setDefaultTimeout(60_000);
+        page = await context.newPage();
+        continue;
+      }
+      let answer;
+      try {
+        const run = new AsyncFunction("page", "context", "violations", JSON.parse(line));
+        answer = { result: (await run(page, context, () => violations(page))) ?? null };
+      } catch (error) {
+        answer = { error: `${error.stack}\n${page.url()}\n${await page.locator("body").innerText().catch(() => "")}` };
+      }
+      test.write(`${JSON.stringify(answer)}\n`);
+    }
+  } finally {
+    test.destroy();
+    await context?.close();
   }
-  process.stdout.write(`${JSON.stringify(answer)}\n`);
 }
+
+// A fault of one test must not end the browser of the others.
+process.on("unhandledRejection", console.error);
+const socket = `${tmpdir()}/browser-${process.pid}`;
+const server = createServer((test) => serve(test.on("error", console.error))).listen(socket, () => console.log(socket));
+for await (const _ of process.stdin);
+server.close();
 await browser.close();
