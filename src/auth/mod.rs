@@ -114,7 +114,8 @@ impl Access {
     ) -> Result<Caller, Error> {
         let credential = match (shown.bearer, self.naming(shown.certificate)) {
             (Some(bearer), None) if jwt::is_meant(bearer) => {
-                Credential::Jwt(self.issuers.admit(bearer, now).await?)
+                // Boxed, so that other calls do not copy its state.
+                Credential::Jwt(Box::pin(self.issuers.admit(bearer, now)).await?)
             }
             (Some(bearer), None) => Credential::Token(TokenHash::of(bearer)?),
             (None, Some(certificate)) => Credential::Certificate(certificate.clone()),

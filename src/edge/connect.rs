@@ -168,8 +168,8 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
         return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
     }
     let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-    let method = contract::method(request.uri().path());
-    let is_stream = method.is_some_and(MethodDescriptor::is_server_streaming);
+    let method = || contract::method(request.uri().path());
+    let is_stream = || method().is_some_and(MethodDescriptor::is_server_streaming);
     let codec: fn(&'static MethodDescriptor) -> Codec = match media_type(request.headers()) {
         Some("application/grpc" | "application/grpc+proto") => {
             if request.version() != Version::HTTP_2 {
@@ -178,8 +178,8 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
             }
             let encoding = request.headers().get(GRPC_ENCODING);
             // Only the guard unpacks.
-            let is_guarded = !grants_for(request.uri().path()).is_empty();
-            let is_packed = is_guarded && encoding.is_some_and(|encoding| encoding == "gzip");
+            let is_guarded = || !grants_for(request.uri().path()).is_empty();
+            let is_packed = encoding.is_some_and(|encoding| encoding == "gzip") && is_guarded();
             if is_packed {
                 request.headers_mut().remove(GRPC_ENCODING);
             }
@@ -187,7 +187,7 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
         }
         Some("application/json") => Codec::Json,
         Some("application/proto") => Codec::Proto,
-        Some("application/connect+json" | "application/connect+proto") if is_stream => {
+        Some("application/connect+json" | "application/connect+proto") if is_stream() => {
             let why = "this stream is served over gRPC alone";
             let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
             return Err(Refusal {
@@ -201,10 +201,10 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
             return refuse(unsupported, Code::InvalidArgument, why);
         }
     };
-    let Some(method) = method else {
+    let Some(method) = method() else {
         return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "there is no such call");
     };
-    if is_stream {
+    if is_stream() {
         let why = "this call is a stream, which is served over gRPC alone; over plain HTTP, call GetApproval or ListApprovals";
         return refuse(unsupported, Code::Unimplemented, why);
     }

@@ -208,7 +208,10 @@ where
                     log_refused(&head, &error);
                     let request = http::Request::from_parts(head, body);
                     let limits = &guard.call_limits;
-                    return Ok(form.refusal_to_unknown(error.into(), request, limits).await);
+                    // Boxed, so that admitted calls do not copy its state.
+                    return Ok(
+                        Box::pin(form.refusal_to_unknown(error.into(), request, limits)).await
+                    );
                 }
             };
             let body = match guard.receive(&mut admitted, &head, body, form).await {

@@ -3,7 +3,10 @@
 use std::{
     io,
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -149,6 +152,7 @@ async fn greet(
         unread,
         stalled: None,
         gathered: false,
+        begun: Arc::default(),
         peer: Peer { certificate, connection },
         _seat: slot,
     })
@@ -177,6 +181,7 @@ pub(crate) struct Connection {
     stalled: Option<Pin<Box<Sleep>>>,
     /// Whether other responses had a chance to join the next write.
     gathered: bool,
+    begun: Arc<AtomicUsize>,
     peer: Peer,
     _seat: ConnectionSlot,
 }
@@ -192,6 +197,12 @@ impl Connection {
         &self.peer
     }
 
+    /// Counts the calls that have begun since the transport last reset this. Writes wait until it is
+    /// zero, and do not wake their task: the transport must poll again after a reset.
+    pub(crate) fn begun(&self) -> Arc<AtomicUsize> {
+        self.begun.clone()
+    }
+
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.closing.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
@@ -199,13 +210,18 @@ impl Connection {
         }
     }
 
-    /// Yields once before a write. A batch completes many calls of one connection together, and
-    /// without this each response would be sent in its own packet.
+    /// Lets other responses join a write, so that each does not need a packet of its own.
+    ///
+    /// Calls that arrive together begin one after the other, and HTTP/2 tries to write after each.
+    /// Other responses come from a batch, which completes many calls together: they get one yield.
     fn gather(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.gathered {
+        let had_a_chance = std::mem::replace(&mut self.gathered, true);
+        if self.begun.load(Ordering::Relaxed) > 0 {
+            return Poll::Pending;
+        }
+        if had_a_chance {
             return Poll::Ready(());
         }
-        self.gathered = true;
         cx.waker().wake_by_ref();
         Poll::Pending
     }

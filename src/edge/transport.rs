@@ -111,7 +111,7 @@ async fn serve_one<S>(
     S::Future: Send,
 {
     let peer = connection.peer().clone();
-    let begun = Arc::new(AtomicUsize::new(0));
+    let begun = connection.begun();
     let beginning = begun.clone();
     let service = service_fn(move |request: http::Request<Incoming>| {
         beginning.fetch_add(1, Ordering::Relaxed);
@@ -153,9 +153,16 @@ async fn run<C: GracefulConnection>(
             is_stopping = true;
             serving.as_mut().graceful_shutdown();
         }
-        let ended = serving.as_mut().poll(cx);
-        burst.note(begun.swap(0, Ordering::Relaxed));
-        ended
+        // The responses of calls that have just begun are written in the next round. Tokio's budget
+        // for reads ends the loop.
+        loop {
+            let ended = serving.as_mut().poll(cx);
+            let arrived = begun.swap(0, Ordering::Relaxed);
+            burst.note(arrived);
+            if arrived == 0 || ended.is_ready() {
+                return ended;
+            }
+        }
     })
     .await
 }

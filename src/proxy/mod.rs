@@ -339,7 +339,8 @@ fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
 
 /// Text. Bytes that are not UTF-8 are replaced.
 fn text(bytes: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(bytes)
+    // The strict check is much faster.
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)
 }
 
 #[cfg(test)]
