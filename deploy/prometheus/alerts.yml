@@ -103,8 +103,8 @@ groups:
           summary: The database has lost events; a consumed approval may be open again.
           runbook: docs/runbook.md#approvalauthorityeventslost
       - alert: ApprovalAuthorityPartFails
-        # The database and the endpoints have their own alerts.
-        expr: max by (instance, part) (approval_authority_failing{part!~".*the database|the endpoint .*"}) > 0
+        # An unreachable database and the endpoints have their own alerts.
+        expr: max by (instance, part) (approval_authority_failing{part!~"the database|the endpoint .*"}) > 0
         for: 5m
         labels:
           severity: warning

@@ -264,6 +264,22 @@ tests:
             exp_annotations:
               summary: 'The database has lost events; a consumed approval may be open again.'
               runbook: docs/runbook.md#approvalauthorityeventslost
+  - name: the disk is full, and most calls only read
+    interval: 1m
+    input_series:
+      - series: 'approval_authority_failing{instance="a",part="writing to the database"}'
+        values: '1x10'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ApprovalAuthorityPartFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              instance: a
+              part: writing to the database
+            exp_annotations:
+              summary: 'On a, writing to the database fails.'
+              runbook: docs/runbook.md#approvalauthoritypartfails
   - name: a renewed certificate cannot be used
     interval: 1m
     input_series:

@@ -25,6 +25,7 @@ use crate::{
     executor::Commits,
     parse::document::FileFault,
     policy::file::{self, BUILT_IN},
+    telemetry::outage::failing,
 };
 
 /// All faults of the files, each on a line: `FILE: line N: message`.
@@ -56,7 +57,10 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
         while hangups.recv().await.is_some() {
             files.fetch_keys().await;
             let files = files.clone();
-            match spawn_blocking(move || files.read()).await {
+            let read = spawn_blocking(move || files.read()).await;
+            let is_good = matches!(read, Ok(Ok(_)));
+            failing("reloading the policy and the tokens").set((!is_good).into());
+            match read {
                 Ok(Ok(access)) => replace(&in_force, access).await,
                 Ok(Err(Faulty(faults))) => {
                     for fault in faults {

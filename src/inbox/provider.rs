@@ -26,6 +26,7 @@ use tokio::sync::{Mutex, Semaphore};
 use crate::{
     auth::{Access, Identity, http_client, jwt::Login},
     config::{InboxConfig, is_safe},
+    telemetry::outage::Outage,
 };
 
 /// How long the provider's addresses are kept.
@@ -59,6 +60,7 @@ pub struct Provider {
     /// The last answer, or the failure. Everybody waits for the same one.
     endpoints: Mutex<Option<(Instant, Result<Endpoints, LoginError>)>>,
     codes: Semaphore,
+    outage: Outage,
 }
 
 /// The provider's addresses (OpenID Connect Discovery 1.0, section 3).
@@ -121,6 +123,7 @@ impl Provider {
             client,
             endpoints: Mutex::default(),
             codes: Semaphore::new(CODES),
+            outage: Outage::of("the login to the inbox page".into()),
         })
     }
 
@@ -249,8 +252,9 @@ impl Provider {
             return answer.clone();
         }
         let answer = self.discover().await;
-        if let Err(failure) = &answer {
-            tracing::warn!(%failure, "nobody can log in to the inbox page");
+        match &answer {
+            Ok(_) => self.outage.works(),
+            Err(failure) => self.outage.fails(failure),
         }
         *known = Some((Instant::now(), answer.clone()));
         answer

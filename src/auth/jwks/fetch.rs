@@ -151,10 +151,10 @@ impl Source {
         let issuer = &self.issuer;
         let next = match self.fetch().await {
             Ok((keys, lifetime)) => {
-                self.outage.works();
                 if keys.is_empty() {
-                    tracing::warn!(issuer, "the issuer has no key that can be used");
+                    self.outage.refuses("the issuer has no key that can be used");
                 } else {
+                    self.outage.works();
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
                 }
                 publish.send_replace(Arc::new(keys));

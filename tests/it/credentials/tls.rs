@@ -357,6 +357,12 @@ async fn an_expired_certificate_replaces_none_and_is_in_the_log() {
         let series = format!("{series}{{credential=\"{credential}\"}}");
         until_page(admin, |page| page.get(&series) == Some(&end)).await;
     }
+    let log = process.stop().await;
+    for words in
+        ["a certificate has expired name=\"server.tls.cert\"", "a token has expired name=\"tokens:"]
+    {
+        assert!(log.iter().any(|line| line.contains("ERROR") && line.contains(words)), "{log:#?}");
+    }
 }
 
 #[tokio::test]

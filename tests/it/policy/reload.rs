@@ -19,6 +19,7 @@ use crate::{
     database::Database,
     harness::{Caller, id, refusal, told},
     server::{Process, log_of, policy_text, program, tokens_text, until, write_deployment},
+    telemetry::numbers,
 };
 
 /// Logged when both files were good.
@@ -169,6 +170,8 @@ async fn an_invalid_file_changes_nothing() {
     let database = Database::new().await;
     let mut process = Process::serve(&database.url).await;
     let (backend, newcomer) = (process.caller("backend").await, process.caller("newcomer").await);
+    let admin = process.admin().await;
+    let series = "approval_authority_failing{part=\"reloading the policy and the tokens\"}";
     let good = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
     let bad = policy_with("approvals_required = 2", "approvals_required = 0")
         .replace("max_pending = 100", "max_pending = 0");
@@ -214,10 +217,12 @@ async fn an_invalid_file_changes_nothing() {
     let log = process.reload_in_vain().await;
     assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");
     assert_eq!(digest_in_force(&backend).await, digest(&policy_text()));
+    assert_eq!(numbers(admin).await[series], 1.0);
 
     process.write("policy.toml", &good);
     process.write("tokens.toml", &good_tokens);
     process.reload().await;
+    assert_eq!(numbers(admin).await[series], 0.0);
     assert_eq!(digest_in_force(&newcomer).await, digest(&good));
 }
 

@@ -8,7 +8,8 @@ use super::{numbers, until_failing};
 use crate::{
     database::{Database, cluster_folder, deploy, installation},
     harness::{TestServer, request},
-    server::{Process, log_of, program, until, write_deployment},
+    inbox::{address, provider},
+    server::{Process, log_of, policy_text, program, until, write_deployment},
     watch::after,
 };
 
@@ -69,6 +70,16 @@ async fn a_server_says_that_its_clock_is_wrong() {
     let admin = process.admin().await;
     process.logs("this machine's clock fails").await;
     until_failing(admin, "this machine's clock").await;
+}
+
+#[tokio::test]
+async fn a_server_says_that_nobody_can_log_in() {
+    let (database, inbox) = (Database::new().await, address());
+    let config = provider::config("http://127.0.0.1:1", inbox);
+    let mut process = Process::with_config(&database.url, &policy_text(), &config).await;
+    let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
+    browser.get(format!("http://{inbox}/login")).send().await.expect("a page");
+    until_failing(process.admin().await, "the login to the inbox page").await;
 }
 
 const GONE: &str = "events that this server has seen are gone";

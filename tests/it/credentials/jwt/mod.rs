@@ -18,6 +18,7 @@ use crate::{
     harness::{Caller, id, refusal, request, told},
     issuer::{JwksServer, Key, issuer, key_set, published},
     server::{Process, TestServer, policy_text},
+    telemetry::until_failing,
 };
 
 mod forged_tokens;
@@ -243,6 +244,19 @@ async fn a_server_starts_without_its_issuer() {
     keys.fetched_again(3).await;
     assert!(!fetched.now().is_empty());
     alice.require("w1", "secret_write").await;
+}
+
+#[tokio::test]
+async fn an_issuer_without_keys_is_in_the_log_until_it_has_one() {
+    const PART: &str = "fetching the keys of the issuer corp";
+    let (database, keys) = (Database::new().await, JwksServer::new(&[]).await);
+    let mut process =
+        Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
+    until_failing(process.admin().await, PART).await;
+    process.logs(&format!("{PART} fails")).await;
+    keys.publish(&[Key::ec().jwk("k")]);
+    process.signal(Signal::SIGHUP);
+    process.logs(&format!("{PART} works again")).await;
 }
 
 #[tokio::test]
