@@ -8,7 +8,7 @@ use std::{
 
 use approval_client::names::Namespace;
 use jiff::Timestamp;
-use tokio::time::Instant;
+use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use super::{
@@ -39,14 +39,12 @@ struct Digest {
     reached: HashMap<Namespace, Position>,
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
-    /// What does not wait for more.
-    urgent: VecDeque<Message>,
+    /// Stops and their ends, with their times. They do not wait for more news.
+    urgent: VecDeque<(Timestamp, Message)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
     /// Pending requests of which this server has told a chat.
     told: HashSet<Uuid>,
-    /// Requests among them that were decided since.
-    decided: Vec<Notice>,
 }
 
 impl Delivery {
@@ -56,11 +54,36 @@ impl Delivery {
         lease: &EndpointLease,
         channel: &Channel,
     ) -> Result<(), Error> {
+        let (decided, decisions) = mpsc::channel(MOST);
+        // Side by side, so that no request waits for the message about a decision.
+        tokio::select! {
+            done = self.send_news(lease, channel, &decided) => done,
+            () = self.send_decisions(channel, decisions) => Ok(()),
+        }
+    }
+
+    /// Tells a chat which of its requests were decided. Each message gets one attempt.
+    async fn send_decisions(&self, chat: &Channel, mut decisions: mpsc::Receiver<Notice>) {
+        let mut notices = Vec::new();
+        while decisions.recv_many(&mut notices, MOST).await > 0 {
+            let message = Message::about(mem::take(&mut notices), None);
+            let _ = self.tell(&mut Retries::default(), chat, &message).await;
+            // More messages would use up the chat's rate limit, and requests need it.
+            self.pause(QUIET).await;
+        }
+    }
+
+    async fn send_news(
+        &self,
+        lease: &EndpointLease,
+        channel: &Channel,
+        decided: &mpsc::Sender<Notice>,
+    ) -> Result<(), Error> {
         let (mut digest, mut retries) = (Digest::default(), Retries::default());
         let mut last_message: Option<Instant> = None;
         while !self.draining.is_cancelled() {
-            self.read_on(lease, &mut digest).await?;
-            if let Some(message) = digest.urgent.front() {
+            self.read_on(lease, &mut digest, decided).await?;
+            if let Some((_, message)) = digest.urgent.front() {
                 match self.tell(&mut retries, channel, message).await {
                     Ok(()) => drop(digest.urgent.pop_front()),
                     Err(pause) => self.pause(pause).await,
@@ -90,11 +113,6 @@ impl Delivery {
                     }
                 }
                 None => {}
-            }
-            if !digest.decided.is_empty() {
-                // Whether it arrives or not, the next request does not wait for it.
-                let message = Message::about(mem::take(&mut digest.decided), None);
-                let _ = self.tell(&mut Retries::default(), channel, &message).await;
             }
             let reached: Vec<(Namespace, Position)> = digest.reached.drain().collect();
             if !reached.is_empty() && !self.store.move_cursors(lease, &reached).await? {
@@ -129,7 +147,12 @@ impl Delivery {
     }
 
     /// Reads the logs to their ends, or until the message is full.
-    async fn read_on(&self, lease: &EndpointLease, digest: &mut Digest) -> Result<(), Error> {
+    async fn read_on(
+        &self,
+        lease: &EndpointLease,
+        digest: &mut Digest,
+        decided: &mpsc::Sender<Notice>,
+    ) -> Result<(), Error> {
         let endpoint = &self.endpoint;
         for (namespace, cursor) in self.store.logs_with_news(lease, &endpoint.namespaces).await? {
             let mut after = digest.reached.get(&namespace).copied().unwrap_or(cursor);
@@ -138,17 +161,17 @@ impl Delivery {
                 let Some(last) = page.last() else { break };
                 after = Position { revision: last.revision, tag: last.tag };
                 for logged in &page {
-                    self.take_up(digest, &namespace, logged).await?;
+                    self.take_up(digest, &namespace, logged, decided).await?;
                 }
                 digest.reached.insert(namespace.clone(), after);
             }
         }
-        match digest.notices.is_empty() {
-            true => digest.since = None,
-            false => {
-                let since = digest.since.map_or_else(Timestamp::now, |(since, _)| since);
-                self.metrics.waiting_since.set(since.as_second());
-            }
+        if digest.notices.is_empty() {
+            digest.since = None;
+        }
+        let stops = digest.urgent.iter().map(|(time, _)| *time);
+        if let Some(oldest) = stops.chain(digest.since.map(|(time, _)| time)).min() {
+            self.metrics.waiting_since.set(oldest.as_second());
         }
         Ok(())
     }
@@ -158,13 +181,14 @@ impl Delivery {
         digest: &mut Digest,
         namespace: &Namespace,
         logged: &LoggedEvent,
+        decided: &mpsc::Sender<Notice>,
     ) -> Result<(), Error> {
         let event = match &logged.entry {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
                 if self.endpoint.hears_of_stop(logged) {
                     let message = Message::of_stop(event, namespace, self.public_url.as_ref());
-                    digest.urgent.push_back(message);
+                    digest.urgent.push_back((event.time, message));
                 }
                 return Ok(());
             }
@@ -183,7 +207,10 @@ impl Delivery {
         let is_outdated =
             event.kind == EventKind::Replaced && digest.notices.contains_key(&approval.id());
         if !self.endpoint.hears_of(event, logged) && !is_outdated {
-            digest.decided.extend(was_told.then(|| Notice::of_decision(event, &policy)));
+            if was_told {
+                // If too many wait, the chat does not hear of this one.
+                let _ = decided.try_send(Notice::of_decision(event, &policy));
+            }
             return Ok(());
         }
         let mut place =

@@ -83,7 +83,7 @@ async fn a_refused_message_does_not_silence_the_next() {
     let config = [INBOX, &endpoint.config].concat();
     let mut server = Process::with_config(&database.url, &policy_text(), &config).await;
     until_followed(&database, "phone").await;
-    let mut alice = server.caller("alice").await;
+    let (admin, mut alice) = (server.admin().await, server.caller("alice").await);
     let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
     let stopped = alice.approvals.stop(stop.clone()).await.expect("stopped").into_inner();
     let message = phone.next_taken().await.json();
@@ -100,9 +100,36 @@ async fn a_refused_message_does_not_silence_the_next() {
     alice.approvals.stop(stop).await.expect("stopped");
     let log = server.logs("the endpoint phone fails").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
+    let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"phone\"}";
+    assert!(metric(admin, waiting).await > 0, "an alert watches it");
     phone.refuses_messages_of(4_096);
     assert_eq!(phone.next_taken().await.json()["title"], "Stopped: everything");
     server.logs("the endpoint phone works again").await;
+}
+
+/// The next message is about a stop, because a request would wait for the quiet time.
+#[tokio::test]
+async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let mut server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let told = id(&backend.require("w1", "delete_workspace").await);
+    chat.next().await;
+    chat.hangs_once();
+    alice.deny(&id(&backend.require("never-told", "delete_workspace").await)).await;
+    alice.deny(&told).await;
+    let mut next = async || chat.next().await.json()["text"].to_string();
+    let decision = next().await;
+    assert!(decision.starts_with("\"`Denied: Delete workspace w1`"), "{decision}");
+
+    let stop = StopRequest { reason: "an agent runs wild".to_owned(), ..Default::default() };
+    alice.approvals.stop(stop).await.expect("stopped");
+    assert!(next().await.contains("Stopped: everything"));
+    let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",result=\"failed\"}";
+    assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
 }
 
 /// 410 ends the attempts, until somebody asks for a replay.

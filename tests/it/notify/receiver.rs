@@ -4,7 +4,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -51,6 +51,7 @@ struct Desk {
     answer: Arc<Mutex<Answer>>,
     /// ntfy's `message-size-limit`.
     message_size: Arc<AtomicUsize>,
+    hangs: Arc<AtomicBool>,
 }
 
 /// A receiver with a runtime of its own, so that it can die in the middle of anything.
@@ -65,7 +66,8 @@ impl Receiver {
     pub async fn new() -> Self {
         let (received, requests) = mpsc::unbounded_channel();
         let answer = Arc::new(Mutex::new((StatusCode::OK, None)));
-        let desk = Desk { received, answer, message_size: Arc::new(usize::MAX.into()) };
+        let message_size = Arc::new(usize::MAX.into());
+        let desk = Desk { received, answer, message_size, hangs: Arc::default() };
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut receiver = Self { address, desk, requests, runtime: None };
         receiver.start().await;
@@ -113,6 +115,11 @@ impl Receiver {
         self.desk.message_size.store(bytes, Ordering::Release);
     }
 
+    /// Takes the next request, and never responds to it.
+    pub fn hangs_once(&self) {
+        self.desk.hangs.store(true, Ordering::Release);
+    }
+
     pub async fn next(&mut self) -> Received {
         let next = tokio::time::timeout(Duration::from_secs(60), self.requests.recv()).await;
         next.expect("a request in time").expect("the desk is there")
@@ -156,7 +163,11 @@ async fn take(
             status = StatusCode::BAD_REQUEST;
         }
     }
+    let hangs = desk.hangs.swap(false, Ordering::AcqRel);
     let _ = desk.received.send(Received { path: uri.to_string(), headers, body, status });
+    if hangs {
+        std::future::pending::<()>().await;
+    }
     let header = header.map(|(name, value)| (name, value.parse().expect("a value")));
     (status, header.into_iter().collect())
 }
