@@ -14,6 +14,9 @@ pub static REACHING: Outage =
 pub static WRITING: Outage =
     Outage::with_calm(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
 
+/// What the log says if the database refuses the user or the password.
+const REFUSED: &str = "the login is refused";
+
 /// The reason why the store failed.
 #[derive(Debug)]
 pub enum Failure {
@@ -41,12 +44,13 @@ impl Failure {
     pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
         let why = describe(&error);
         let is_refused = error.code().is_some_and(|code| code.code().starts_with("28"));
-        Self::Unavailable(if is_refused { format!("the login is refused: {why}") } else { why })
+        Self::Unavailable(if is_refused { format!("{REFUSED}: {why}") } else { why })
     }
 
     /// Logs a failure of work that will be done again.
     pub fn log(&self, work: &str) {
         match self {
+            Self::Unavailable(why) if why.contains(REFUSED) => REACHING.refuses(why),
             Self::Unavailable(why) => REACHING.fails(why),
             Self::Full(why) => WRITING.refuses(why),
             failure => tracing::warn!(%failure, "{work}"),

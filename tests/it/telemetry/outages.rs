@@ -46,7 +46,10 @@ async fn a_refused_login_is_called_so() {
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "warn").stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
-    until(&mut log_of(&mut child), "the login is refused: role \"mallory\" does not exist").await;
+    let refused = "the login is refused: role \"mallory\" does not exist";
+    let log = until(&mut log_of(&mut child), refused).await;
+    // An error is logged at once, also in the middle of an outage.
+    assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
 }
 
 /// PostgreSQL reports a full disk with this code.
