@@ -4,7 +4,11 @@ use approval_client::names::OnBehalfOf;
 use prost::Message;
 use prost_types::{Struct, value::Kind};
 
-use crate::{config::UserSource, contract::envoy::AttributeContext, policy::routes::HttpRequest};
+use crate::{
+    config::UserSource,
+    contract::envoy::AttributeContext,
+    policy::routes::{HttpRequest, is_twin},
+};
 
 /// The filter of Envoy that verifies JWTs.
 const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";
@@ -30,6 +34,9 @@ pub(super) fn user(
             Err(_) => return Err(format!("two JWTs differ in their claim {claim}")),
         },
         UserSource::Header(name) => {
+            if let Some((twin, _)) = request.headers.iter().find(|(one, _)| is_twin(one, name)) {
+                return Err(format!("some backends take the header {twin} for {name}"));
+            }
             let value = request.header(name);
             value.ok_or_else(|| format!("the header {name} is missing"))?.to_owned()
         }
@@ -105,6 +112,14 @@ mod tests {
         let request = HttpRequest { headers: &[("x-user", "sam")], ..HttpRequest::default() };
         user(&source, &request, attributes)
             .map(|name| name.map_or_else(String::new, |name| name.to_string()))
+    }
+
+    #[test]
+    fn a_twin_of_the_users_header_is_refused() {
+        let headers = &[("x-user", "sam"), ("x_user", "kim")];
+        let request = HttpRequest { headers, ..HttpRequest::default() };
+        let source = UserSource::Header("x-user".to_owned());
+        assert!(user(&source, &request, &AttributeContext::default()).is_err());
     }
 
     #[test]

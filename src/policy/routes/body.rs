@@ -2,7 +2,10 @@
 
 use serde_json::value::RawValue;
 
-use super::{BodySent, HttpRequest, Refusal, form_fields::pairs};
+use super::{
+    BodySent, HttpRequest, Refusal,
+    form_fields::{Field, pairs},
+};
 use crate::parse::json;
 
 /// The kind of a body, by its type.
@@ -16,6 +19,8 @@ pub(super) enum Kind {
     Multipart,
     /// A type in which no backend looks for fields, such as an image.
     Other,
+    /// The type names two kinds, so backends disagree about it.
+    Mixed,
 }
 
 /// The body of a request.
@@ -25,79 +30,66 @@ pub(super) struct Body<'a> {
     pub(super) bytes: &'a [u8],
     /// The body, if it is JSON, whatever its type says.
     pub(super) json: Option<&'a RawValue>,
+    /// The fields of a form.
+    pub(super) form: Vec<Field>,
     /// Whether we have all of it.
-    pub(super) is_whole: bool,
+    is_whole: bool,
     /// Why backends may find different fields in it.
-    fault: Option<&'static str>,
+    pub(super) fault: Option<&'static str>,
 }
-
-/// The name of a field, and its value as text.
-pub(super) type Field = (String, String);
 
 impl<'a> Body<'a> {
     /// `longest`: the most bytes of a body that the proxy sends.
     pub(super) fn read(request: &HttpRequest<'a>, longest: usize) -> Self {
-        let bytes = request.body;
-        let has_length = !request.says_partial() && request.has_length();
+        let (bytes, is_partial) = (request.body, request.says_partial());
+        let has_length = !is_partial && request.has_length();
         let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
-        let (kind, is_usual) = match request.header("content-type") {
+        let is_grpc_json = |text: &str| text.contains("application/grpc") && text.contains("json");
+        let (kind, is_usual) = match request.header("content-type").map(str::to_ascii_lowercase) {
             _ if bytes.is_empty() && has_length => (Kind::Empty, true),
             // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
             None if bytes.is_empty() && reads => (Kind::Empty, true),
-            content_type => kind(&content_type.unwrap_or_default().to_ascii_lowercase()),
+            // A message of gRPC begins with 0 or 1. Some backends read any `+json` as JSON.
+            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => (Kind::Mixed, false),
+            text => kind(&text.unwrap_or_default()),
         };
         let encoding = request.header("content-encoding").unwrap_or("identity");
         let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
-        let first = bytes.iter().find(|byte| !byte.is_ascii_whitespace());
-        let has_brackets = matches!(first, Some(b'{' | b'['));
+        let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
         let read = (kind == Kind::Json || has_brackets).then(|| json::written(bytes));
+        let form = match kind {
+            Kind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
+            Kind::Multipart => parts(&String::from_utf8_lossy(bytes)),
+            Kind::Empty | Kind::Json | Kind::Other | Kind::Mixed => Some(Vec::new()),
+        };
         let fault = match (kind, &read) {
             (Kind::Empty | Kind::Other, _) => None,
-            (Kind::Json, Some(Err(error))) if error.is_data() && is_usual => {
+            (Kind::Mixed, _) => Some("has a Content-Type that names two types"),
+            (Kind::Form | Kind::Multipart, Some(_)) => Some("looks like JSON, but is a form"),
+            (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
+            (_, Some(Err(error))) if is_usual && error.is_data() => {
                 Some("has a member that stands twice, or more than 32 levels")
             }
-            (Kind::Form, Some(Ok(_))) => Some("is JSON, so its type must be application/json"),
-            (Kind::Multipart, _) if is_usual && parts(bytes).is_some() => None,
-            (Kind::Json, Some(Ok(_))) | (Kind::Form, _) if is_usual => None,
             _ => Some("can be read in different ways: send it plain, with its type and in UTF-8"),
         };
-        let json = read.and_then(Result::ok).filter(|_| is_usual);
+        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != Kind::Mixed);
         // A proxy that sends less than it could has sent everything.
-        let has_end = has_brackets && json.is_some() && bytes.len() < longest;
-        let is_open = request.header("content-length").is_none() && !request.says_partial();
-        let is_whole = has_length || has_end && is_open;
-        Self { kind, bytes, json, is_whole, fault }
+        let has_end = has_brackets && json.is_some() && bytes.len() < longest && !is_partial;
+        let is_whole = has_length || has_end && request.header("content-length").is_none();
+        Self { kind, bytes, json, form: form.unwrap_or_default(), is_whole, fault }
     }
 
-    /// Whether backends may look for the method of a request in such a body.
-    pub(super) fn may_name_method(&self, method: &str) -> bool {
-        match self.kind {
-            Kind::Form | Kind::Multipart => true,
-            Kind::Json => method == "POST",
-            Kind::Empty | Kind::Other => false,
-        }
-    }
-
-    /// Refuses a part of a body. `is_needed`: also a body that the proxy has dropped. `is_read`:
-    /// also a body in which backends may find different fields.
-    pub(super) fn check(
-        &self,
-        sent: BodySent,
-        is_needed: bool,
-        is_read: bool,
-    ) -> Result<(), Refusal> {
-        let why = match (sent, self.fault) {
-            (BodySent::NoBody | BodySent::HeadersOnly, _) if is_needed => {
+    /// Refuses a part of a body. `is_needed`: also a body that the proxy has dropped.
+    pub(super) fn check_whole(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
+        let why = match sent {
+            BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
                 "the policy reads the body, and the proxy sent none: Envoy and Traefik can send it"
             }
-            (BodySent::HeadersOnly, _) => {
+            BodySent::HeadersOnly => {
                 "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
             }
-            _ if !self.is_whole => {
-                "the authority needs the whole body, and has only a part of it, or no Content-Length"
-            }
-            (_, Some(why)) if is_read => return Err(Refusal::Invalid(format!("the body {why}"))),
-            (BodySent::Body | BodySent::Part | BodySent::NoBody, _) => return Ok(()),
+            _ if self.is_whole => return Ok(()),
+            _ => "the authority needs the whole body, but has only a part, or no Content-Length",
         };
         Err(Refusal::Incomplete(why.to_owned()))
     }
@@ -108,39 +100,29 @@ impl<'a> Body<'a> {
         let members = self.json.and_then(json::members).unwrap_or_default();
         members.into_iter().map(|(name, value)| (name, text(value))).collect()
     }
-
-    /// The fields of a form.
-    pub(super) fn form(&self) -> Vec<Field> {
-        match self.kind {
-            Kind::Form => pairs(&String::from_utf8_lossy(self.bytes)),
-            Kind::Multipart => parts(self.bytes).unwrap_or_default(),
-            Kind::Empty | Kind::Json | Kind::Other => Vec::new(),
-        }
-    }
 }
 
 /// The names in a multipart form, each with the first line of its value. `None`: some are encoded.
-fn parts(form: &[u8]) -> Option<Vec<Field>> {
-    let text = String::from_utf8_lossy(form).replace("\r\n", "\n");
-    let blocks: Vec<&str> = text.split("\n\n").collect();
+fn parts(form: &str) -> Option<Vec<Field>> {
+    let form = form.replace("\r\n", "\n");
+    let is_plain = |line: &str| ["7bit", "8bit", "binary"].iter().any(|way| line.contains(way));
     let mut fields = Vec::new();
-    for block in blocks.windows(2) {
-        // The headers of a part end the first block, and its value begins the second.
-        let (headers, value) = (block[0].to_ascii_lowercase(), block[1].lines().next());
-        let is_plain = |line: &str| ["7bit", "8bit", "binary"].iter().any(|way| line.contains(way));
-        let mut encodings = headers.lines().filter(|line| line.contains("-transfer-encoding"));
-        if !encodings.all(is_plain) {
+    // The headers of a part end one block, and its value begins the next.
+    for (headers, value) in form.split("\n\n").zip(form.split("\n\n").skip(1)) {
+        // Some backends name a part after its id.
+        let headers = headers.to_ascii_lowercase().replace("content-id:", "name=");
+        if headers.lines().any(|line| line.contains("-transfer-encoding") && !is_plain(line)) {
             return None;
         }
+        let value = value.lines().next().unwrap_or_default();
         for (at, word) in headers.match_indices("name") {
-            let rest = block[0][at + word.len()..].trim_start();
+            let rest = headers[at + word.len()..].trim_start();
             if rest.starts_with('*') && !headers[..at].ends_with("file") {
                 return None;
             }
             let Some(name) = rest.strip_prefix('=') else { continue };
             let name = name.trim_start_matches([' ', '\t', '"']).split(['"', ';', '\n']).next();
-            fields
-                .push((name.unwrap_or_default().to_owned(), value.unwrap_or_default().to_owned()));
+            fields.push((name.unwrap_or_default().to_owned(), value.to_owned()));
         }
     }
     Some(fields)
@@ -153,8 +135,13 @@ const CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows
 /// The kind of a type in lower case, and whether all backends read the type in the same way. Some
 /// look for a word anywhere in it.
 fn kind(content_type: &str) -> (Kind, bool) {
-    let has = |word| content_type.contains(word);
+    let has = |word: &str| content_type.contains(word);
+    // The letters `json` alone can stand in a random boundary, and in `application/grpc+json`.
+    let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
+    let json = if needs_slash { "/json" } else { "json" };
+    let kinds = ["application/grpc", "multipart", "urlencoded", json];
     let kind = match content_type.trim() {
+        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => Kind::Mixed,
         text if text.starts_with("application/grpc") => Kind::Other,
         _ if has("multipart") => Kind::Multipart,
         _ if has("json") => Kind::Json,
@@ -208,7 +195,7 @@ mod tests {
     fn fields_are_found_in_each_reading() {
         let names = |headers: &[(&str, &str)], body: &str| {
             let body = read(headers, body);
-            let fields = body.members().into_iter().chain(body.form());
+            let fields = body.members().into_iter().chain(body.form);
             fields.map(|(name, value)| format!("{name}={value}|")).collect::<String>()
         };
         assert_eq!(names(&[], r#"{"a":"&b=1&"}"#), r#"a=&b=1&|{"a":"=|b=1|"}=|"#);

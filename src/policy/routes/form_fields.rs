@@ -2,26 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 
-use super::path::lower;
-use crate::parse::json;
+use crate::{approval::folded::fold, parse::json};
+
+/// The name of a field, and its value as text.
+pub(super) type Field = (String, String);
 
 /// The fields of a query or a form. Some backends also separate them with `;`.
-pub(super) fn pairs(text: &str) -> Vec<(String, String)> {
-    let pairs = text.split(['&', ';']).filter(|pair| !pair.is_empty());
-    let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.map(|(name, value)| (decoded(name), decoded(value))).collect()
-}
-
-/// The items of a list in a header or in JSON. Any other text is one item.
-pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
-    list.split([',', '"']).map(str::trim)
-}
-
-fn decoded(text: &str) -> String {
-    percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
+pub(super) fn pairs(text: &str) -> Vec<Field> {
+    text.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()).into_owned()).collect()
 }
 
 /// Whether a backend may take two names for the same: some read `workspace-id[]` or
@@ -36,11 +26,9 @@ pub(super) fn is_field(one: &str, other: &str) -> bool {
 /// at U+0000, and read `[a]` as `a`.
 pub(super) fn plain(name: &str) -> String {
     let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
-    let name = match name.split_once('[') {
-        Some((name, rest)) if rest.contains(']') => name,
-        _ => name,
-    };
-    lower(name).chars().filter(|c| c.is_alphanumeric()).collect()
+    let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
+    let name = closed.map_or(name, |(before, _)| before);
+    fold(name).chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
 /// The member of an object. It is an error if a member has nearly the same name: backends disagree
@@ -65,10 +53,8 @@ pub(super) fn at<'a>(
             Some(items) => name.parse().ok().and_then(|index: usize| items.get(index).copied()),
             None => member(&json::members(value).unwrap_or_default(), &name)?,
         };
-        match found {
-            Some(found) => value = found,
-            None => return Ok(None),
-        }
+        let Some(found) = found else { return Ok(None) };
+        value = found;
     }
     Ok(Some(value))
 }
@@ -80,35 +66,23 @@ pub(super) fn names(pointer: &str) -> impl Iterator<Item = String> {
 
 /// Whether the pointers lead to all that an object says.
 pub(super) fn is_covered(value: &RawValue, pointers: &[Vec<String>]) -> bool {
-    if pointers.iter().any(Vec::is_empty) {
-        return true;
-    }
     // An empty object can say something, so a pointer must lead to it or into it.
-    json::members(value).is_some_and(|members| {
-        members.into_iter().all(|(name, value)| {
-            let below = below(pointers, &name);
-            !below.is_empty() && is_covered(value, &below)
-        })
-    })
+    let is_reached = |(name, value): (String, &RawValue)| {
+        let through = pointers.iter().filter(|pointer| pointer[0] == name);
+        let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
+        !below.is_empty() && is_covered(value, &below)
+    };
+    pointers.iter().any(Vec::is_empty)
+        || json::members(value).is_some_and(|members| members.into_iter().all(is_reached))
 }
 
-/// Whether a field stands more than once in a value, at any depth. Backends disagree about which
-/// one counts.
-pub(super) fn stands_again(value: &RawValue, name: &str) -> bool {
-    fn count(value: &RawValue, name: &str) -> usize {
-        let items = json::items(value).unwrap_or_default();
-        let members = json::members(value).unwrap_or_default();
-        let below = items.into_iter().chain(members.values().copied());
-        members.keys().filter(|own| is_field(own, name)).count()
-            + below.map(|value| count(value, name)).sum::<usize>()
-    }
-    count(value, name) > 1
-}
-
-/// The rest of the pointers that lead through a member.
-fn below(pointers: &[Vec<String>], name: &str) -> Vec<Vec<String>> {
-    let through = pointers.iter().filter(|pointer| pointer[0] == name);
-    through.map(|pointer| pointer[1..].to_vec()).collect()
+/// How often a field stands in a value, at any depth. Backends disagree about which one counts.
+pub(super) fn count(value: &RawValue, name: &str) -> usize {
+    let items = json::items(value).unwrap_or_default();
+    let members = json::members(value).unwrap_or_default();
+    let below = items.into_iter().chain(members.values().copied());
+    members.keys().filter(|own| is_field(own, name)).count()
+        + below.map(|value| count(value, name)).sum::<usize>()
 }
 
 #[cfg(test)]
@@ -164,7 +138,7 @@ mod tests {
             (r#"{"amount":30,"refunds":[{"Amount":5000}]}"#, true),
             (r#"{"amount":30,"refund":{"currency":"EUR"}}"#, false),
         ] {
-            assert_eq!(stands_again(written(text), "amount"), expected, "{text}");
+            assert_eq!(count(written(text), "amount") > 1, expected, "{text}");
         }
     }
 

@@ -83,6 +83,16 @@ const HEADERS: &[(&str, &str)] = &[
     ("workspace-id", "w2"),
 ];
 
+/// Each backend reads a form for all of these.
+const TYPES: &[&str] = &[
+    "application/x-www-form-urlencoded",
+    "application/x-www-form-urlencoded",
+    "application/x-www-form-urlencoded",
+    "",
+    "application/x-www-form-urlencoded; a=json",
+    "application/x-www-form-urlencoded; a=multipart",
+];
+
 /// How a backend reads a request.
 #[derive(Clone, Copy, Debug)]
 struct Backend {
@@ -179,19 +189,17 @@ fn no_backend_deletes_what_nobody_approved() {
     let paths = prop_oneof![paths, plain.prop_map(str::to_owned)];
     let method = select(&["DELETE", "DELETE", "POST", "GET", "PUT"][..]);
     let fields = || option::weighted(0.3, select(FIELDS));
-    let requests = (method, paths, fields(), fields(), option::weighted(0.3, select(HEADERS)));
+    let header = option::weighted(0.3, select(HEADERS));
+    let requests = (method, paths, fields(), fields(), header, select(TYPES));
     fuzz::run(
         "requests",
         &["held", "refused", "allowed"],
         requests,
-        |(method, path, query, form, header)| {
+        |(method, path, query, form, header, content_type)| {
             let target = format!("{path}?{}", query.unwrap_or_default());
             let body = form.unwrap_or_default();
             let length = body.len().to_string();
-            let headers = [
-                ("content-length", &*length),
-                ("content-type", "application/x-www-form-urlencoded"),
-            ];
+            let headers = [("content-length", &*length), ("content-type", content_type)];
             let headers: Vec<(&str, &str)> = headers.into_iter().chain(header).collect();
             let request = HttpRequest {
                 method,

@@ -8,7 +8,7 @@
 //! 4. An approval covers all headers that clients do not renew by themselves.
 //! 5. An approval covers the whole body, and approvers see it.
 
-use std::{collections::BTreeMap, ptr};
+use std::collections::BTreeMap;
 
 use approval_client::{
     digest::{Context, RequestHash},
@@ -20,15 +20,14 @@ use serde::Serialize;
 pub(super) use self::path::fits;
 use self::{
     body::{Body, Kind},
-    form_fields::{items, pairs},
-    path::Path,
+    form_fields::pairs,
+    path::{Path, is_same},
     request::names_method,
     source::Parts,
-    template::Fields,
     tool_call::ToolCall,
 };
 pub use self::{
-    request::{BodySent, HttpRequest},
+    request::{BodySent, HttpRequest, is_twin},
     source::Source,
     template::Template,
     tool_call::{ClientRequest, PAGE},
@@ -52,9 +51,6 @@ mod tool_call;
 /// The member of the context that holds what the approval is bound to, besides the fields that a
 /// route names.
 pub const REQUEST: &str = "request";
-
-/// The methods of an MCP server's transport.
-const MCP_METHODS: [&str; 3] = ["GET", "POST", "DELETE"];
 
 /// The methods that a field can name instead of the request's own, besides those of gated routes.
 const METHODS: [&str; 9] =
@@ -188,148 +184,159 @@ impl Routes {
         request: &HttpRequest<'_>,
         settings: &Settings,
     ) -> (Treatment, Option<ClientRequest>) {
-        let mut client = None;
-        let gating = self.treat(request, settings, &mut client);
-        (gating.unwrap_or_else(Treatment::Refused), client)
-    }
-
-    fn treat(
-        &self,
-        request: &HttpRequest<'_>,
-        settings: &Settings,
-        client: &mut Option<ClientRequest>,
-    ) -> Result<Treatment, Refusal> {
         let mcp: &[Template] = if self.tools.is_empty() { &[] } else { &settings.mcp };
-        let gates = self.routes.iter().filter(|route| route.gate.is_some());
-        let read = Read {
-            request,
-            method: request.method.to_ascii_uppercase(),
-            path: Path::read(request.path()),
-            body: Body::read(request, settings.longest_body),
-            gates: gates.map(|route| &route.request).chain(mcp).collect(),
+        let gated = self.routes.iter().filter(|route| route.gate.is_some());
+        let gates = gated.map(|route| &route.request).chain(mcp).collect();
+        let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
+        let is_for_mcp = mcp.iter().any(|mcp| mcp.fits(&path));
+        let read = Read { policy: self, settings, gates, request, path, body, is_for_mcp };
+        let (treatment, call) = match read.check() {
+            Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
+            Err(refusal) => (Err(refusal), None),
         };
-        let Read { method, path, body, .. } = &read;
-        let is_for_mcp = mcp.iter().any(|mcp| mcp.fields(path).is_some());
-        let found = match self.route(&read) {
-            // The server's own requests need no route.
-            Err(_) if is_for_mcp && MCP_METHODS.contains(&&**method) => None,
-            found => Some(found?),
-        };
-        let gate = found.and_then(|(route, fields)| Some((route.gate.as_ref()?, fields)));
-
-        let is_on_gated_path = read.check_alone()?;
-        let is_message = is_for_mcp && method == "POST";
-        // A tool can be called on any path.
-        let may_call = !self.tools.is_empty() && body.kind == Kind::Json;
-        let is_read = !is_message && body.may_name_method(method) && (is_on_gated_path || may_call);
-        if gate.is_some() || is_message || is_read {
-            let reads_body = is_message || gate.as_ref().is_some_and(|(rule, _)| rule.reads_body());
-            body.check(request.sent, reads_body, is_read)?;
-        }
-        let has_gates = self.tools.iter().any(|tool| tool.gate.is_some());
-        let json = body.json.filter(|_| !self.tools.is_empty());
-        let call = ToolCall::find(json, is_message, has_gates)
-            .map_err(|why| Refusal::Invalid(format!("the body {why}")))?;
-        *client = call.as_ref().map(|call| call.client.clone());
-        let tool = call.as_ref().map(|call| {
-            let tool = self.tools.iter().find(|tool| fits(&tool.tool, &call.name));
-            let why = || format!("the policy does not list the tool {:?}", call.name);
-            tool.ok_or_else(|| Refusal::Unlisted(why()))
-        });
-        let two = "the request is two different operations";
-        let tool_gate = tool.transpose()?.and_then(|tool| tool.gate.as_ref());
-        let (rule, fields, call) = match (gate, tool_gate) {
-            (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
-            (Some((rule, fields)), None) => (rule, fields, None),
-            (None, Some(rule)) => (rule, Fields::new(), call.as_ref()),
-            (None, None) => return Ok(Treatment::Ungated),
-        };
-        let parts = Parts::new(request, &fields, body, call);
-        let operation = rule.operation(&parts, call, settings.hiding_key.as_ref());
-        Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
-    }
-
-    /// The route of a request, whether a backend takes encoded slashes for plain ones or not.
-    fn route(&self, read: &Read<'_>) -> Result<(&Route, Fields), Refusal> {
-        let (route, fields) = self.find(read, &read.path)?;
-        let plain = read.path.with_plain_slashes(|at| route.request.has_slashes(at));
-        let Some(plain) = plain else { return Ok((route, fields)) };
-        match self.find(read, &plain) {
-            Ok((other, _)) if route.gate.is_none() && other.gate.is_none() => Ok((route, fields)),
-            Ok((other, others)) if ptr::eq(route, other) && fields == others => Ok((route, fields)),
-            _ => Err(Refusal::Invalid(
-                "backends disagree about the encoded slash in the path: name it {+name} in the route".to_owned(),
-            )),
-        }
-    }
-
-    /// The first route that fits a path.
-    fn find(&self, read: &Read<'_>, path: &Path<'_>) -> Result<(&Route, Fields), Refusal> {
-        let Read { method, gates, .. } = read;
-        // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
-        let reads = ["GET", "HEAD"].contains(&&**method);
-        let counts = |gate: &&&Template| !reads || ["GET", "POST"].contains(&&*gate.method);
-        let mut why = String::new();
-        for route in self.routes.iter().filter(|route| route.request.is_for(method)) {
-            let Some(fields) = route.request.fields(path) else { continue };
-            let mut gates = gates.iter().filter(counts).filter(|_| route.gate.is_none());
-            let Some(gate) = gates.find(|gate| gate.is_hidden_from(&route.request, path)) else {
-                return Ok((route, fields));
-            };
-            let missing = match gate.fields(path) {
-                Some(_) => gate.to_string().replacen(&gate.method, method, 1),
-                None => format!("{method} {}", path.written),
-            };
-            why = format!(
-                ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as {missing:?}"
-            );
-        }
-        Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
+        (treatment.unwrap_or_else(Treatment::Refused), call.map(|call| call.client))
     }
 }
 
 /// A request, as the rules read it.
 struct Read<'a> {
-    request: &'a HttpRequest<'a>,
-    /// In capitals.
-    method: String,
-    path: Path<'a>,
-    body: Body<'a>,
+    policy: &'a Routes,
+    settings: &'a Settings,
     /// The gated routes, and the paths of the MCP server.
     gates: Vec<&'a Template>,
+    request: &'a HttpRequest<'a>,
+    path: Path<'a>,
+    body: Body<'a>,
+    is_for_mcp: bool,
 }
 
 impl Read<'_> {
-    /// Refuses a request that names a second method or path. Returns whether some backends find a
-    /// gated path in it.
-    fn check_alone(&self) -> Result<bool, Refusal> {
-        let Self { request, method, path, body, gates } = self;
+    /// Checks that the request has one meaning. Returns its route, and its call of a tool.
+    fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
+        let Self { policy, request, body, .. } = self;
+        let route = match self.route() {
+            // The transport of an MCP server needs no route.
+            Err(_) if self.is_for_mcp && request.is(&["GET", "POST", "DELETE"]) => None,
+            route => Some(route?),
+        };
         request.check_headers()?;
+        let is_on_gated_path = self.check_fields()?;
+
+        let (has_tools, is_post) = (!policy.tools.is_empty(), request.is(&["POST"]));
+        let is_message = self.is_for_mcp && is_post;
+        // Whether the body can name a method or call a tool. A tool can be called on any path.
+        let is_read = match body.kind {
+            Kind::Empty | Kind::Other => false,
+            Kind::Form | Kind::Multipart => is_on_gated_path,
+            Kind::Json => is_post && (is_on_gated_path || has_tools),
+            Kind::Mixed => true,
+        };
+        let gate = route.and_then(|route| route.gate.as_ref());
+        if gate.is_some() || is_message || is_read {
+            body.check_whole(request.sent, is_message || gate.is_some_and(GateRule::reads_body))?;
+        }
+        let has_gates = policy.tools.iter().any(|tool| tool.gate.is_some());
+        let call = match body.fault {
+            Some(why) if is_read && !is_message => Err(why.to_owned()),
+            _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
+        };
+        Ok((route, call.map_err(|why| Refusal::Invalid(format!("the body {why}")))?))
+    }
+
+    /// Holds the request if its route or its tool is gated.
+    fn treatment(
+        &self,
+        route: Option<&Route>,
+        call: Option<&ToolCall<'_>>,
+    ) -> Result<Treatment, Refusal> {
+        let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
+        let tool = call.map(|call| self.tool(&call.name)).transpose()?;
+        let two = "the request is two different operations";
+        let (rule, fields, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
+            (None, None) => return Ok(Treatment::Ungated),
+            (Some((rule, template)), None) => (rule, template.fields(&self.path), None),
+            (None, Some(rule)) => (rule, Vec::new(), call),
+            (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
+        };
+        let parts = Parts::new(self.request, &fields, &self.body, call);
+        let operation = rule.operation(&parts, call, self.settings.hiding_key.as_ref());
+        Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
+    }
+
+    /// The first tool that fits a name.
+    fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
+        let tool = self.policy.tools.iter().find(|tool| fits(&tool.tool, name));
+        tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
+    }
+
+    /// The route of the request, whether a backend takes encoded slashes for plain ones or not.
+    fn route(&self) -> Result<&Route, Refusal> {
+        let route = self.find(&self.path)?;
+        let Route { request: template, gate } = route;
+        let agrees = |plain: Path<'_>| {
+            self.find(&plain) == Ok(route)
+                && (gate.is_none() || template.fields(&plain) == template.fields(&self.path))
+        };
+        let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
+        let why = "backends disagree about the encoded slash: name it {+name} in the route";
+        plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+    }
+
+    /// The first route that fits a path. It allows no gated path without naming its fixed segments.
+    fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
+        let method = self.request.method;
+        // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
+        let reads = self.request.is(&["GET", "HEAD"]);
+        let counts = |gate: &&&Template| !reads || gate.is_for("GET") || gate.is_for("POST");
+        let mut why = String::new();
+        let routes = self.policy.routes.iter().filter(|route| route.request.is_for(method));
+        for route in routes.filter(|route| route.request.fits(path)) {
+            let mut gates = self.gates.iter().filter(counts).filter(|_| route.gate.is_none());
+            let Some(gate) = gates.find(|gate| gate.is_hidden_from(&route.request, path)) else {
+                return Ok(route);
+            };
+            let missing = if gate.fits(path) { gate.path() } else { path.written };
+            why = format!(
+                ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{method} {missing}\""
+            );
+        }
+        Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
+    }
+
+    /// Refuses a request that names a second path or method. Returns whether some backends find a
+    /// gated path in it.
+    fn check_fields(&self) -> Result<bool, Refusal> {
+        let Self { request, path, body, gates, .. } = self;
         let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
-        let mut fields = [pairs(request.query().unwrap_or_default()), body.form()].concat();
+        let query = pairs(request.query().unwrap_or_default());
+        let (fields, destination) = (query.iter().chain(&body.form), request.destination());
         let mut is_on_gated_path = path.segments.is_none();
         for gate in gates {
             let is_named =
-                fields.iter().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
-            if request.destination().is_some_and(|target| gate.is_in(&target)) {
+                fields.clone().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
+            if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
                 return invalid(format!("the header destination is the path of {gate}"));
-            } else if is_named && gate.is_for(method) {
+            } else if is_named && gate.is_for(request.method) {
                 return invalid(format!("a field is the path of {gate}"));
             }
             is_on_gated_path |= is_named || gate.is_in(path);
         }
+        if !is_on_gated_path {
+            return Ok(false);
+        }
         // In JSON, `method` is often a field of its own, for example of a webhook.
-        if is_on_gated_path && method == "POST" {
-            fields.extend(body.members().into_iter().filter(|(name, _)| name != "method"));
+        let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
+        let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
+        let methods = gates.iter().map(|gate| &*gate.method).chain(METHODS);
+        let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
+        for (name, value) in fields.filter(|(name, _)| names_method(name)) {
+            // Backends disagree about where the value of a part begins, so its name is enough.
+            let is_part = body.kind == Kind::Multipart && name != "method";
+            // The value can be a list.
+            if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
+                return invalid(format!("{name:?} replaces the method"));
+            }
         }
-        let fields = fields.iter().map(|(name, value)| (&**name, &**value));
-        let mut fields = fields.filter(|_| is_on_gated_path).chain(request.headers.iter().copied());
-        let methods = || gates.iter().map(|gate| &*gate.method).chain(METHODS);
-        let is_other = |text| methods().any(|one| one.eq_ignore_ascii_case(text) && one != method);
-        // The value comes first: reading a name allocates.
-        match fields.find(|(name, value)| items(value).any(is_other) && names_method(name)) {
-            Some((name, _)) => invalid(format!("{name:?} replaces the method")),
-            None => Ok(is_on_gated_path),
-        }
+        Ok(true)
     }
 }

@@ -15,7 +15,7 @@ use super::{
     GateRule, GatedRequest, REQUEST,
     body::Kind,
     covered::Covered,
-    form_fields::{is_covered, is_field, pairs, stands_again},
+    form_fields::{count, is_covered, is_field, pairs},
     source::{Parts, Place, Source},
     tool_call::ToolCall,
 };
@@ -213,7 +213,7 @@ impl GateRule {
         let covers = |json, place| {
             let mut read = read.clone().filter_map(Source::pointer);
             let is_single = |(_, names): (Place, Vec<String>)| {
-                names.last().is_none_or(|name| !stands_again(json, name))
+                names.last().is_none_or(|name| count(json, name) <= 1)
             };
             is_covered(json, &pointers(place)) && read.all(is_single)
         };
@@ -224,10 +224,12 @@ impl GateRule {
             }
             (None, Kind::Empty) => true,
             (None, Kind::Json) => parts.body.json.is_some_and(|json| covers(json, Place::Body)),
-            (None, Kind::Form) => str::from_utf8(parts.body.bytes)
-                .is_ok_and(|form| names_fields(&pairs(form), Place::Body)),
+            (None, Kind::Form) => {
+                str::from_utf8(parts.body.bytes).is_ok()
+                    && names_fields(&parts.body.form, Place::Body)
+            }
             // Nobody here can read them.
-            (None, Kind::Multipart | Kind::Other) => false,
+            (None, Kind::Multipart | Kind::Other | Kind::Mixed) => false,
         };
         let headers = self.covered(Place::Header, key).headers(parts.request.headers);
         let named = pointers(Place::Header);

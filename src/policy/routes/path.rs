@@ -1,11 +1,13 @@
 //! Reads a path in one spelling. Backends disagree about all others.
 
+use std::borrow::Cow;
+
 use percent_encoding::percent_decode_str;
 
 use crate::approval::folded::fold;
 
-/// The most segments of a path. No resource lies deeper.
-pub(super) const SEGMENTS: usize = 63;
+/// The most segments of a path. No resource lies deeper, and a template needs a bit for each.
+const SEGMENTS: usize = 63;
 
 /// How often a backend and its proxies may decode a path.
 const DECODED: usize = 3;
@@ -14,7 +16,7 @@ const DECODED: usize = 3;
 pub(super) struct Path<'a> {
     pub(super) written: &'a str,
     /// The decoded segments. `None`: backends disagree about them.
-    pub(super) segments: Option<Vec<String>>,
+    pub(super) segments: Option<Vec<Cow<'a, str>>>,
 }
 
 impl<'a> Path<'a> {
@@ -28,7 +30,7 @@ impl<'a> Path<'a> {
         let all = self.segments.as_ref().filter(|all| all.iter().any(|one| one.contains('/')))?;
         let all = all.iter().zip((0..).map(keeps));
         let parts = all.flat_map(|(one, is_kept)| one.split(move |c| c == '/' && !is_kept));
-        let parts = parts.filter(|part| !part.is_empty()).map(str::to_owned);
+        let parts = parts.filter(|part| !part.is_empty()).map(|part| part.to_owned().into());
         Some(Self { written: self.written, segments: Some(parts.collect()) })
     }
 
@@ -40,25 +42,24 @@ impl<'a> Path<'a> {
         // Some backends know more encodings.
         text.contains(char::REPLACEMENT_CHARACTER)
             || text.contains("%u")
-            || words.all(|word| lower(&text).contains(&lower(word)))
+            || words.all(|word| fold(&text).contains(&fold(word)))
     }
 }
 
-fn segments(path: &str) -> Option<Vec<String>> {
+fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     let segments = path.split('/').filter(|_| !path.is_empty()).map(segment);
     segments.collect::<Option<Vec<_>>>().filter(|segments| segments.len() <= SEGMENTS)
 }
 
-fn segment(encoded: &str) -> Option<String> {
+fn segment(encoded: &str) -> Option<Cow<'_, str>> {
     let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
-    let is_odd =
-        |c: char| r"\%;?#".contains(c) || c.is_control() || c == char::REPLACEMENT_CHARACTER;
-    let is_plain = !decoded.contains(is_odd)
+    let is_odd = |c| matches!(c, '\\' | '%' | ';' | '?' | '#' | char::REPLACEMENT_CHARACTER);
+    let is_plain = !decoded.contains(|c: char| is_odd(c) || c.is_control())
         && !decoded.trim_matches([' ', '.']).is_empty()
         && !decoded.split('/').any(|part| [".", ".."].contains(&part));
-    is_plain.then(|| decoded.into_owned())
+    is_plain.then_some(decoded)
 }
 
 /// Whether a backend may take two names for the same.
@@ -72,27 +73,19 @@ pub(super) fn is_named(word: &str, segment: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
     is_same(word, segment)
         || !segment.chars().all(is_part) && {
-            let (word, segment) = (lower(word), lower(segment));
+            let (word, segment) = (fold(word), fold(segment));
             segment.trim().starts_with(&word) || segment.trim().ends_with(&word)
         }
 }
 
 /// Whether a name fits a pattern, in which `*` stands for any text.
 pub(in crate::policy) fn fits(pattern: &str, name: &str) -> bool {
-    let (pattern, name) = (lower(pattern), lower(name));
+    let (pattern, name) = (fold(pattern), fold(name));
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
-    let Some(mut name) = name.strip_prefix(first) else { return false };
+    let Some(name) = name.strip_prefix(first) else { return false };
     let (between, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    for part in between.split('*') {
-        let Some((_, after)) = name.split_once(part) else { return false };
-        name = after;
-    }
-    name.ends_with(last)
-}
-
-/// A text in lower case. Others are equal to their plain forms, as in [`is_same`].
-pub(super) fn lower(text: &str) -> String {
-    if text.is_ascii() { text.to_ascii_lowercase() } else { fold(text) }
+    let end = between.split('*').try_fold(name, |name, part| Some(name.split_once(part)?.1));
+    end.is_some_and(|end| end.ends_with(last))
 }
 
 #[cfg(test)]

@@ -9,11 +9,9 @@ const PARTIAL_BODY: &str = "x-envoy-auth-partial-body";
 const PATH_HEADERS: [&str; 6] =
     ["originalur", "rewriteur", "forwardeduri", "forwardedpath", "pathinfo", "scriptname"];
 
-/// Some backends take these for headers that the gate reads or sets.
-const TWINS: [&str; 4] = ["content_encoding", "content_type", "idempotency_key", "x_approval_id"];
-
-/// The length of the header of a gRPC message: a flag, and the length of the message in 4 bytes.
-const GRPC_HEADER: usize = 5;
+/// Headers that the gate reads or sets.
+const OWN_HEADERS: [&str; 5] =
+    ["content-encoding", "content-length", "content-type", "idempotency-key", "x-approval-id"];
 
 /// A request, as a proxy received it. It cannot be printed, since its headers hold credentials.
 #[derive(Clone, Copy, Default)]
@@ -54,18 +52,21 @@ pub(super) fn names_method(name: &str) -> bool {
         && words.iter().fold(name, |rest, word| rest.replace(word, "")).is_empty()
 }
 
-/// Whether the letters and digits of a header's name hold a word. It allocates nothing, because it
-/// runs for each header of each request.
-fn spells(name: &str, word: &str) -> bool {
-    let letters = |at| name.as_bytes().iter().skip(at).filter(|byte| byte.is_ascii_alphanumeric());
-    let mut starts = (0..name.len()).filter(|at| name.as_bytes()[*at] == word.as_bytes()[0]);
-    starts.any(|at| letters(at).take(word.len()).eq(word.as_bytes()))
+/// Whether some backends take a header for another one: CGI reads `x_user` as `x-user`.
+pub fn is_twin(name: &str, own: &str) -> bool {
+    let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };
+    name.len() == own.len() && name != own && name.bytes().map(in_cgi).eq(own.bytes().map(in_cgi))
 }
 
 impl<'a> HttpRequest<'a> {
     /// A header.
     pub fn header(&self, name: &str) -> Option<&'a str> {
         self.headers.iter().find(|(other, _)| *other == name).map(|(_, value)| *value)
+    }
+
+    /// Whether the request has one of these methods, in any case.
+    pub(super) fn is(&self, methods: &[&str]) -> bool {
+        methods.iter().any(|method| method.eq_ignore_ascii_case(self.method))
     }
 
     pub(super) fn path(&self) -> &'a str {
@@ -99,34 +100,38 @@ impl<'a> HttpRequest<'a> {
     /// The proxy's own header does not: without `with_request_body` in Envoy, it comes from the
     /// client.
     pub(super) fn has_length(&self) -> bool {
-        let length = match (self.header("content-length"), self.body.first_chunk::<GRPC_HEADER>()) {
-            (Some(length), _) => length.parse().ok(),
-            (None, Some([_, length @ ..])) if self.is_grpc() => {
-                Some(GRPC_HEADER.saturating_add(u32::from_be_bytes(*length) as usize))
+        // Envoy does not pass on that a body comes in chunks. Its type announces it too.
+        let has_type = self.is(&["POST", "PUT", "PATCH"]) && self.header("content-type").is_some();
+        match (self.header("content-length"), self.body) {
+            (Some(length), body) => length.parse() == Ok(body.len()),
+            (None, []) => !has_type && self.header("transfer-encoding").is_none(),
+            // A message of gRPC has a flag and its length before it.
+            (None, [_, a, b, c, d, message @ ..]) if self.is_grpc() => {
+                u32::from_be_bytes([*a, *b, *c, *d]) as usize == message.len()
             }
-            (None, _) => {
-                let is_usual = ["POST", "PUT", "PATCH"].contains(&self.method);
-                let is_announced = self.header("transfer-encoding").is_some()
-                    || is_usual && self.header("content-type").is_some();
-                (!is_announced).then_some(0)
-            }
-        };
-        length == Some(self.body.len())
+            (None, _) => false,
+        }
     }
 
-    /// Refuses a header that some backends take for the path or for a header that the gate reads.
+    /// Refuses a header that some backends take for another method, path or header.
     pub(super) fn check_headers(&self) -> Result<(), Refusal> {
-        let is_own = |path: &str| path == self.target || path == self.path();
-        let replaces = |(name, value): &&(&str, &str)| {
-            TWINS.contains(name)
-                || PATH_HEADERS.iter().any(|part| spells(name, part)) && !is_own(value)
-        };
-        match self.headers.iter().find(replaces) {
-            Some((name, _)) => Err(Refusal::Invalid(format!(
-                "the header {name} replaces the path or another header for some backends"
-            ))),
-            None => Ok(()),
+        let is_own = |path| path == self.target || path == self.path();
+        // One buffer for all names, because this runs for each request.
+        let mut letters = String::with_capacity(64);
+        for &(name, value) in self.headers.iter().filter(|(name, _)| !name.starts_with(':')) {
+            letters.clear();
+            letters.extend(name.chars().filter(char::is_ascii_alphanumeric));
+            let has = |word: &str| letters.contains(word);
+            let replaced = match value {
+                _ if PATH_HEADERS.into_iter().any(has) && !is_own(value) => "the path",
+                _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
+                _ if OWN_HEADERS.iter().any(|own| is_twin(name, own)) => "another header",
+                _ => continue,
+            };
+            let why = format!("{name:?} replaces {replaced} for some backends");
+            return Err(Refusal::Invalid(why));
         }
+        Ok(())
     }
 }
 
@@ -154,6 +159,10 @@ mod tests {
             (("x-envoy-original-path", "/y"), false),
             (("idempotency_key", "1"), true),
             (("x_approval_id", "1"), true),
+            (("x-approval_id", "1"), true),
+            (("idempotency.key", "1"), true),
+            (("content_length", "1"), true),
+            (("x-http-method", "MERGE"), true),
             (("x_team", "red"), false),
             ((":path", "/x"), false),
         ] {

@@ -258,7 +258,7 @@ impl<'a> Parts<'a> {
         if call.is_none() {
             let members = body.members().into_iter();
             fields.extend(members.map(|(name, value)| Known::new(&name, Some(value))));
-            fields.extend(body.form().iter().map(|(name, _)| Known::new(name, None)));
+            fields.extend(body.form.iter().map(|(name, _)| Known::new(name, None)));
         }
         Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
     }
@@ -283,8 +283,7 @@ impl<'a> Parts<'a> {
             (BodyKind::Empty, _) => Ok(None),
             (BodyKind::Json, Some(json)) => Ok(at(json, pointer)?.map(shown)),
             (BodyKind::Form, _) => {
-                let fields = pairs(&String::from_utf8_lossy(self.body.bytes));
-                let value = named(&fields, pointer.trim_start_matches('/'))?;
+                let value = named(&self.body.form, pointer.trim_start_matches('/'))?;
                 Ok(value.map(|value| Value::String(value.to_owned())))
             }
             _ => Err("is neither JSON nor a plain form".to_owned()),

@@ -1,10 +1,13 @@
 //! Templates of requests, such as `DELETE /workspaces/{workspace_id}`.
 
-use std::fmt;
+use std::{collections::HashSet, fmt};
 
 use serde::{Deserialize, Serialize};
 
-use super::path::{Path, SEGMENTS, is_named, is_same};
+use super::{
+    form_fields::Field,
+    path::{Path, is_named, is_same},
+};
 
 /// A method and a path with fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,57 +18,65 @@ pub struct Template {
     path: Vec<Part>,
 }
 
+/// A segment of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
-    /// This segment, in any case.
-    Fixed(String),
-    /// `{name}`: any segment.
-    Field(String),
-    /// `{+name}`: any segment. It may hold encoded slashes.
-    Slashes(String),
-    /// `{name...}`: all further segments, if there are any.
-    Rest(String),
+struct Part {
+    kind: Kind,
+    /// The fixed segment, or the name of the field.
+    name: String,
 }
 
-/// The fields of a template and their values in a request.
-pub(super) type Fields = Vec<(String, String)>;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// This segment, in any case.
+    Fixed,
+    /// `{name}`: any segment.
+    Field,
+    /// `{+name}`: any segment. It may hold encoded slashes.
+    Slashes,
+    /// `{name...}`: all further segments, if there are any.
+    Rest,
+}
 
 impl Template {
-    /// Whether the template is for a method in capitals.
+    /// Whether the template is for a method.
     pub(super) fn is_for(&self, method: &str) -> bool {
         // Frameworks pass HEAD to the code for GET.
-        self.method == if method == "HEAD" { "GET" } else { method }
+        let method = if method.eq_ignore_ascii_case("HEAD") { "GET" } else { method };
+        self.method.eq_ignore_ascii_case(method)
     }
 
-    /// The fields, if the template fits a path.
-    pub(super) fn fields(&self, path: &Path<'_>) -> Option<Fields> {
-        let Some(mut rest) = path.segments.as_deref() else {
+    /// The path, as the policy writes it.
+    pub(super) fn path(&self) -> &str {
+        &self.text[self.method.len() + 1..]
+    }
+
+    /// Whether a path is exactly what the template says.
+    pub(super) fn fits(&self, path: &Path<'_>) -> bool {
+        let Some(segments) = &path.segments else {
             // Nobody can say what such a path means, so only a template for everything fits it.
-            let is_all = matches!(*self.path, [Part::Rest(_)]) && self.method == "GET";
-            return is_all.then(Fields::new);
+            return self.method == "GET" && shortest(&self.path) == 0 && has_rest(&self.path);
         };
-        let mut fields = Vec::new();
-        for part in &self.path {
-            if let Part::Rest(name) = part {
-                fields.push((name.clone(), rest.join("/")));
-                return Some(fields);
-            }
-            let (segment, further) = rest.split_first()?;
-            rest = further;
-            match part {
-                Part::Fixed(word) if is_same(word, segment) => {}
-                Part::Field(name) | Part::Slashes(name) => {
-                    fields.push((name.clone(), segment.clone()));
-                }
-                Part::Fixed(_) | Part::Rest(_) => return None,
-            }
-        }
-        rest.is_empty().then_some(fields)
+        let fits = |part: &Part, segment| part.kind != Kind::Fixed || is_same(&part.name, segment);
+        segments.len() >= shortest(&self.path)
+            && (segments.len() == self.path.len() || has_rest(&self.path))
+            && self.path.iter().zip(segments).all(|(part, segment)| fits(part, segment))
+    }
+
+    /// The values of the fields in a path that fits.
+    pub(super) fn fields(&self, path: &Path<'_>) -> Vec<Field> {
+        let value = |at: usize, kind| match kind {
+            Kind::Fixed => None,
+            Kind::Field | Kind::Slashes => Some(path.segments.as_ref()?.get(at)?.to_string()),
+            Kind::Rest => Some(path.segments.as_ref()?.get(at..)?.join("/")),
+        };
+        let parts = self.path.iter().enumerate();
+        parts.filter_map(|(at, part)| Some((part.name.clone(), value(at, part.kind)?))).collect()
     }
 
     /// Whether a segment may hold encoded slashes.
     pub(super) fn has_slashes(&self, at: usize) -> bool {
-        matches!(self.path.get(at), Some(Part::Slashes(_)))
+        self.path.get(at).is_some_and(|part| part.kind == Kind::Slashes)
     }
 
     /// Whether a backend may take a path for that of this template, and `route` does not name the
@@ -92,73 +103,59 @@ impl Template {
     /// The parts that a backend may find in a path: all of them, or the last ones.
     fn found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Part]> {
         self.forms().filter(move |form| match &path.segments {
-            Some(found) => {
-                may_be(form, found.iter().map(String::as_str), form.len() == self.path.len())
-            }
+            Some(found) => may_be(form, found, form.len() == self.path.len()),
             None => path.may_hold(words(form)),
         })
     }
 
     /// The path, and what remains of it below a prefix that a proxy removes.
     fn forms(&self) -> impl Iterator<Item = &[Part]> {
-        let prefix = self.path.iter().take_while(|part| matches!(part, Part::Fixed(_))).count();
+        let prefix = self.path.iter().take_while(|part| part.kind == Kind::Fixed).count();
         (0..prefix.max(1)).map(move |start| &self.path[start..])
     }
 
     /// Whether the template has a field of this name.
     pub fn has(&self, field: &str) -> bool {
-        self.path.iter().any(|part| part.field().is_some_and(|name| name == field))
+        self.path.iter().any(|part| part.kind != Kind::Fixed && part.name == field)
     }
 
     /// Whether this template fits every request that the other fits, and opens its path.
     pub fn covers(&self, other: &Self) -> bool {
-        let has_rest = |path: &[Part]| matches!(path.last(), Some(Part::Rest(_)));
-        let path = other.text.trim_start_matches(|c: char| c != '/');
         self.method == other.method
             && (has_rest(&self.path) || !has_rest(&other.path))
-            && self.fields(&Path::read(path)).is_some()
+            && self.fits(&Path::read(other.path()))
             && words(&other.path).all(|word| words(&self.path).any(|name| is_same(word, name)))
     }
 }
 
-impl Part {
-    fn field(&self) -> Option<&String> {
-        match self {
-            Self::Field(name) | Self::Slashes(name) | Self::Rest(name) => Some(name),
-            Self::Fixed(_) => None,
-        }
-    }
+/// The fixed segments.
+fn words(path: &[Part]) -> impl Iterator<Item = &str> {
+    path.iter().filter(|part| part.kind == Kind::Fixed).map(|part| &*part.name)
 }
 
-fn words(path: &[Part]) -> impl Iterator<Item = &str> {
-    path.iter().filter_map(|part| match part {
-        Part::Fixed(word) => Some(&**word),
-        Part::Field(_) | Part::Slashes(_) | Part::Rest(_) => None,
-    })
+fn has_rest(path: &[Part]) -> bool {
+    path.last().is_some_and(|part| part.kind == Kind::Rest)
+}
+
+/// The fewest segments that fit.
+fn shortest(path: &[Part]) -> usize {
+    path.len() - usize::from(has_rest(path))
 }
 
 /// Whether a backend may find a template's path in some segments. It may drop segments between two
 /// fixed ones, and with `drops` also before the first.
-fn may_be<'a>(path: &[Part], segments: impl Iterator<Item = &'a str>, drops: bool) -> bool {
-    let is_fixed = |at: usize| matches!(path.get(at), Some(Part::Fixed(_)));
-    let ends = |at: usize| at == path.len() || matches!(path[at], Part::Rest(_));
+fn may_be(path: &[Part], segments: impl IntoIterator<Item: AsRef<str>>, drops: bool) -> bool {
+    let is_fixed = |at: usize| path[at].kind == Kind::Fixed;
+    let may_drop = |at: usize| is_fixed(at) && at.checked_sub(1).map_or(drops, is_fixed);
     // The places in the template that the segments so far can lead to, as bits.
-    let mut places = 1_u64;
-    for segment in segments {
-        let before = places;
-        places = 0;
-        for at in (0..path.len()).filter(|at| before >> at & 1 == 1) {
-            match &path[at] {
-                Part::Rest(_) => return true,
-                Part::Fixed(word) if !is_named(word, segment) => {}
-                Part::Fixed(_) | Part::Field(_) | Part::Slashes(_) => places |= 2 << at,
-            }
-            if is_fixed(at) && at.checked_sub(1).map_or(drops, is_fixed) {
-                places |= 1 << at;
-            }
-        }
-    }
-    (0..=path.len()).any(|at| places >> at & 1 == 1 && ends(at))
+    let places = segments.into_iter().fold(1_u64, |places, segment| {
+        (0..path.len()).filter(|at| places >> at & 1 == 1).fold(0, |next, at| {
+            let advances = !is_fixed(at) || is_named(&path[at].name, segment.as_ref());
+            let stays = path[at].kind == Kind::Rest || may_drop(at);
+            next | u64::from(advances) << (at + 1) | u64::from(stays) << at
+        })
+    });
+    places >> shortest(path) != 0
 }
 
 impl TryFrom<String> for Template {
@@ -172,45 +169,32 @@ impl TryFrom<String> for Template {
         if method == "HEAD" {
             return Err("must not be for HEAD: a template for GET fits HEAD too".to_owned());
         }
-        let segments = path.strip_prefix('/').ok_or("must have a path that begins with a slash")?;
-        let segments = segments.strip_suffix('/').unwrap_or(segments);
-        let segments = segments.split('/').filter(|_| !segments.is_empty());
-        let path: Vec<Part> = segments.map(part).collect::<Result<_, _>>()?;
-        let names: Vec<&String> = path.iter().filter_map(Part::field).collect();
-        if names.iter().enumerate().any(|(index, name)| names[..index].contains(name)) {
+        let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
+        let segments =
+            segments.ok_or("must have a path of 0 to 63 plain segments, such as /a/{b}")?;
+        let path: Vec<Part> = segments.iter().map(|one| part(one)).collect::<Result<_, _>>()?;
+        let mut names = HashSet::new();
+        if !path.iter().all(|part| part.kind == Kind::Fixed || names.insert(part.name.clone())) {
             return Err("must not have two fields of one name".to_owned());
         }
-        if path.iter().rev().skip(1).any(|part| matches!(part, Part::Rest(_))) {
+        if path.iter().rev().skip(1).any(|part| part.kind == Kind::Rest) {
             return Err("can have a field with ... only at its end".to_owned());
-        }
-        // Longer ones would fit no path.
-        if path.len() > SEGMENTS {
-            return Err(format!("must have at most {SEGMENTS} segments"));
         }
         Ok(Self { method: method.to_owned(), path, text })
     }
 }
 
-fn part(segment: &str) -> Result<Part, String> {
-    if let Some(name) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
-        let (name, part): (_, fn(String) -> Part) =
-            match (name.strip_suffix("..."), name.strip_prefix('+')) {
-                (Some(name), _) => (name, Part::Rest),
-                (None, Some(name)) => (name, Part::Slashes),
-                (None, None) => (name, Part::Field),
-            };
-        let allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        if name.is_empty() || !name.chars().all(allowed) {
-            return Err("must name its fields with letters, digits and _".to_owned());
-        }
-        return Ok(part(name.to_owned()));
+fn part(segment: &str) -> Result<Part, &'static str> {
+    if !segment.contains(['{', '}']) {
+        return Ok(Part { kind: Kind::Fixed, name: segment.to_owned() });
     }
-    let path = format!("/{segment}");
-    let is_plain = Path::read(&path).segments.is_some_and(|segments| segments == [segment]);
-    if !is_plain || segment.contains(['{', '}', '*', '?']) {
-        return Err("must have plain segments, or fields in braces, between its slashes".to_owned());
-    }
-    Ok(Part::Fixed(segment.to_owned()))
+    let ways = [("{", "...}", Kind::Rest), ("{+", "}", Kind::Slashes), ("{", "}", Kind::Field)];
+    let field = ways.into_iter().find_map(|(start, end, kind)| {
+        Some(Part { kind, name: segment.strip_prefix(start)?.strip_suffix(end)?.to_owned() })
+    });
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let field = field.filter(|Part { name, .. }| !name.is_empty() && name.chars().all(is_allowed));
+    field.ok_or("must have each field as a whole segment, named with letters, digits and _")
 }
 
 impl From<Template> for String {
@@ -236,7 +220,8 @@ mod tests {
     #[test]
     fn a_template_fits_its_requests_alone() {
         let fit = |text, path| {
-            let fields = template(text).fields(&Path::read(path))?;
+            let (template, path) = (template(text), Path::read(path));
+            let fields = template.fits(&path).then(|| template.fields(&path))?;
             Some(fields.iter().map(|(name, value)| format!("{name}={value} ")).collect::<String>())
         };
         assert_eq!(fit("GET /a/{b}/c", "/A/x/c"), Some("b=x ".to_owned()));
@@ -300,6 +285,9 @@ mod tests {
             "GET /a?b",
             "GET /../a",
             "GET /a*",
+            "GET /{+a...}",
+            "GET /a{b}",
+            &format!("GET {}", "/a".repeat(64)),
         ] {
             assert!(Template::try_from(text.to_owned()).is_err(), "{text}");
         }

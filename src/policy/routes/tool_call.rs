@@ -32,6 +32,9 @@ const SHOWS_PAGES: &str = "/elicitation/url";
 /// approval's id follows.
 pub const PAGE: &str = "approval-";
 
+/// The members of a message.
+type Message<'a> = BTreeMap<String, &'a RawValue>;
+
 /// The request of an MCP client that calls a tool, as far as the response depends on it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientRequest {
@@ -67,19 +70,17 @@ impl<'a> ToolCall<'a> {
     ) -> Result<Option<Self>, String> {
         let Some(message) = body.and_then(json::members) else {
             let batch = body.and_then(json::items).unwrap_or_default();
-            return match batch.into_iter().filter_map(json::members).any(|one| calls_tool(&one)) {
+            let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
+            return match batch.into_iter().filter_map(json::members).any(matters) {
                 _ if is_for_mcp => Err("must be exactly one message of JSON-RPC".to_owned()),
-                true => Err("must not call a tool in a batch".to_owned()),
+                true => Err("must not call a tool or answer a server in a batch".to_owned()),
                 false => Ok(None),
             };
         };
-        if is_for_mcp
-            && message.get("jsonrpc").and_then(|version| json::text(version)).as_deref()
-                != Some("2.0")
-        {
+        if is_for_mcp && !is_json_rpc(&message) {
             return Err("must be a message of JSON-RPC 2.0".to_owned());
         }
-        if is_for_mcp && has_gates && chooses(&message) {
+        if has_gates && chooses(&message) {
             return Err(
                 "must not answer the server: the answer could choose what a tool does".to_owned()
             );
@@ -149,20 +150,25 @@ enum Action {
     Cancel,
 }
 
+fn is_json_rpc(message: &Message<'_>) -> bool {
+    message.get("jsonrpc").and_then(|version| json::text(version)).is_some_and(|text| text == "2.0")
+}
+
 /// Whether a message answers a question that a server asks in the middle of a call (MCP 2025-06-18
 /// and older), and not with "no". It does not say which tool asks.
-fn chooses(message: &BTreeMap<String, &RawValue>) -> bool {
+fn chooses(message: &Message<'_>) -> bool {
     let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
-    answers.any(|(_, answer)| {
+    let is_empty_or_no = |answer: &RawValue| {
         let says_no = serde_json::from_str(answer.get()).is_ok_and(|answer: Shown| {
             answer.action != Action::Accept && answer.content.is_none_or(|all| all.is_empty())
         });
-        !says_no && json::compact(answer) != "{}"
-    })
+        says_no || json::compact(answer) == "{}"
+    };
+    is_json_rpc(message) && !answers.all(|(_, answer)| is_empty_or_no(answer))
 }
 
 /// Whether any member that a server may take for the method says so.
-fn calls_tool(message: &BTreeMap<String, &RawValue>) -> bool {
+fn calls_tool(message: &Message<'_>) -> bool {
     let mut methods = message.iter().filter(|(name, _)| is_same(name, "method"));
     methods
         .any(|(_, method)| json::text(method).is_some_and(|method| is_same(&method, "tools/call")))

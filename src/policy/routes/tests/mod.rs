@@ -190,6 +190,8 @@ fn an_encoded_slash_is_read_both_ways() {
             gated("DELETE /queues/{+vhost}/{name}"),
             gated("DELETE /topics/{name}"),
             gated("DELETE /files/{path...}"),
+            allowing("DELETE /drafts/{name}"),
+            allowing("DELETE /projects/{+name}"),
             allowing("DELETE /{rest...}"),
         ]
         .concat(),
@@ -200,10 +202,13 @@ fn an_encoded_slash_is_read_both_ways() {
         ("DELETE /queues/%2F/a%2Fb", "400"),
         ("DELETE /topics/a%2Fb", "400"),
         ("DELETE /topics%2Fa", "400"),
+        ("DELETE /topics/a%2F", "400"),
         ("DELETE /x%2Ftopics/a", "403"),
         ("DELETE /files/a%2Fb", "delete_workspace in w1"),
         ("DELETE /x/a%2Fb", "allow"),
         ("DELETE /topics/a%2F..", "403"),
+        ("DELETE /drafts/a%2Fb", "400"),
+        ("DELETE /projects/a%2Fb", "allow"),
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
@@ -233,6 +238,7 @@ fn no_request_names_a_second_method_or_path() {
         ("POST /workspaces/w1", &[multipart], named),
         ("DELETE /workspaces/w1?_method=PUT", &[], ""),
         ("GET /x;/workspaces/w1?_method=DELETE", &[], ""),
+        ("GET /x;y?_method=DELETE", &[], ""),
         ("GET /?s=/workspaces/w1&_method=DELETE", &[], ""),
         ("DELETE /index.php?s=/workspaces/w1", &[], ""),
         ("DELETE /index.php?/workspaces/w1", &[], ""),
@@ -244,6 +250,10 @@ fn no_request_names_a_second_method_or_path() {
         ("POST /workspaces/w1", &[JSON], r#"{"_method":["DELETE"]}"#),
         ("POST /api/x", &[("x-http-method-override", "DELETE")], ""),
         ("POST /api/x", &[("x_http_method", "PUT,DELETE")], ""),
+        ("POST /api/x", &[("x-http-method", "MERGE")], ""),
+        ("PUT /workspaces/w1?_method=po\u{17f}t", &[], ""),
+        ("POST /workspaces/w1", &[multipart], &named.replace("DELETE", "a")),
+        ("POST /workspaces/w1", &[multipart], "--x\r\nContent-ID: _method\r\n\r\na\r\n--x--"),
         ("POST /api/x", &[("x-original-url", "/workspaces/w1")], ""),
     ] {
         assert_eq!(brief(&policy, sent), "400", "{sent:?}");
@@ -253,6 +263,7 @@ fn no_request_names_a_second_method_or_path() {
         ("POST /workspaces/w1", &[JSON], r#"{"method":"DELETE","a":{"_method":"DELETE"}}"#),
         ("POST /workspaces/w1", &[("x-http-method-override", "POST")], ""),
         ("POST /workspaces/w1", &[multipart], &named.replace("_method", "a")),
+        ("POST /workspaces/w1", &[multipart], &named.replace("_m", "m").replace("DELETE", "a")),
         ("GET /login?next=/workspaces/w1", &[], ""),
         ("GET /logs?method=DELETE&next=/workspaces/w1/files", &[], ""),
         ("POST /api/x?_method=PUT&next=/workspaces/w1x/a", &[], ""),
@@ -278,6 +289,10 @@ fn a_form_on_a_gated_path_arrives_whole_and_can_be_read() {
         ("POST", &[JSON], r#"{"a":1,"a":2}"#, "400"),
         ("POST", &[("content-type", "application/json; charset=utf-7")], "{}", "400"),
         ("POST", &[FORM], "{}", "400"),
+        ("POST", &[], r#"{"a":1,"a":2}"#, "400"),
+        ("POST", &[multipart], r#"{"a":1,"a":2}"#, "400"),
+        ("POST", &[("content-type", "application/grpc+json"), ("content-length", "1")], "{", "400"),
+        ("POST", &[("content-type", "application/grpc+json")], "\0\0\0\0\x01{", "allow"),
         ("PUT", &[JSON, gzip], "x", "allow"),
         ("PUT", &[JSON, partial], "{", "allow"),
         ("POST", &[("content-type", "image/png"), partial], "x", "allow"),
@@ -294,6 +309,41 @@ fn a_form_on_a_gated_path_arrives_whole_and_can_be_read() {
         );
     }
     assert_eq!(brief(&policy, ("DELETE /workspaces/w1", &[partial], "x")), "413");
+}
+
+#[test]
+fn a_route_that_ends_with_a_rest_gates_each_longer_path() {
+    let gated = "[[routes]]\nrequest = \"PURGE /cache/{workspace_id}/{rest...}\"\naction = \"secret_write\"\n";
+    let policy = policy(
+        &[gated, &allowing("POST /cache/{rest...}"), &allowing("PURGE /{rest...}")].concat(),
+    );
+    for (line, body, expected) in [
+        ("PURGE /cache/w1/a/b", "", "secret_write in w1"),
+        ("PURGE /en/cache/w1/a/b", "", "403"),
+        ("POST /cache/w1/a/b", "{}", "allow"),
+        ("POST /cache/w1/a/b", r#"{"_method":"PURGE"}"#, "400"),
+        ("POST /cache/w1/a/b", r#"{"a":1,"a":2}"#, "400"),
+    ] {
+        let headers = if body.is_empty() { &[][..] } else { &[JSON] };
+        assert_eq!(brief(&policy, (line, headers, body)), expected, "{line} {body}");
+    }
+}
+
+#[test]
+fn a_body_has_one_type() {
+    let policy = policy(ROUTES);
+    for (content_type, body, expected) in [
+        ("application/x-www-form-urlencoded; a=multipart", "a=1", "400"),
+        ("application/x-www-form-urlencoded; a=json", "{}", "400"),
+        ("application/json; a=multipart", "1", "400"),
+        ("multipart/form-data; a=application/json", "1", "400"),
+        ("application/grpc, application/x-www-form-urlencoded", "\0", "400"),
+        ("multipart/form-data; boundary=FormBoundary7jSon", "1", "allow"),
+        ("application/vnd.terraform+json", "{}", "allow"),
+    ] {
+        let sent = ("POST /open/x", &[("content-type", content_type)][..], body);
+        assert_eq!(brief(&policy, sent), expected, "{content_type}");
+    }
 }
 
 #[test]

@@ -106,6 +106,8 @@ fn the_mcp_path_takes_single_messages_alone() {
     ] {
         assert_eq!(brief(&policy, (line, &[], body)), expected, "{line} {body}");
     }
+    let mixed = ("content-type", "application/json; a=multipart");
+    assert_eq!(brief(&policy, ("POST /mcp", &[mixed], ping)), "400");
 }
 
 #[test]
@@ -146,4 +148,9 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
         ("POST /mcp", &[JSON][..], r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept"}}"#);
     assert_eq!(brief(&policy(ROUTES), sent), "400");
     assert_eq!(brief(&policy("[[tools]]\ntool = \"*\"\nallow = true\n"), sent), "allow");
+    for (body, expected) in
+        [(sent.2, "400"), (&format!("[{}]", sent.2), "400"), (r#"{"result":7}"#, "allow")]
+    {
+        assert_eq!(brief(&policy(ROUTES), ("POST /open/x", &[JSON], body)), expected, "{body}");
+    }
 }
