@@ -1,6 +1,6 @@
 //! The Rust client does what `clients/conformance/` asks of every client.
 
-use std::time::Duration;
+use std::{cell::Cell, error::Error, path::Path, time::Duration};
 
 use approval_client::{Fault, Held, Operation, Outcome, User, subscribe::Ended};
 use futures_util::future::join_all;
@@ -11,7 +11,11 @@ use super::{
     endpoints::Endpoints,
     script::{GateCase, Gates, SubscriptionCase, Subscriptions, cases, message},
 };
-use crate::{gate::gate_of, server::TestServer};
+use crate::{
+    documents::read,
+    gate::{Token, gate_of},
+    server::TestServer,
+};
 
 fn operation(gates: &Gates, case: &GateCase) -> Operation {
     let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));
@@ -107,4 +111,51 @@ async fn after_a_pause_only_the_named_approval_is_used() {
     assert_eq!(told(require().await).0, "permitted");
     let Outcome::Held(Held::Unavailable(fault)) = require().await else { panic!("used twice") };
     assert_eq!(fault.state().as_deref(), Some("CONSUMED"));
+}
+
+/// The example of the README.
+#[rustfmt::skip]
+async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(), ()>) -> Result<(), Box<dyn Error>> {
+    use approval_client::{Gate, Held, Operation, Outcome, Report, User};
+
+    // Once, at start. The authority need not be there yet.
+    let gate = Gate::connect(url, token).await?;
+
+    let operation = Operation::new("w1", "delete_workspace", User::named("sam@example.com"))
+        .context(serde_json::json!({"with_backups": true}))
+        .reason("nobody has used it since May");
+    match gate.require(operation).await {
+        Outcome::Permitted(permit) => {
+            let deleted = delete("w1").await;
+            permit.report(if deleted.is_ok() { Report::Succeeded } else { Report::Unknown }).await?;
+        }
+        Outcome::Held(Held::Pending(approval)) => println!("{} waits for a person", approval.id),
+        Outcome::Held(held) => println!("not now: {held}"),
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_example_of_the_readme_runs_as_it_stands() {
+    let readme = read("clients/rust/README.md")
+        .replace(r#""https://approvals.example.com:50051", "/run/secrets/token""#, "url, token");
+    let (_, shown) = readme.split_once("```rust\n").expect("an example");
+    let (shown, _) = shown.split_once("```").expect("its end");
+    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
+    assert!(without_spaces(include_str!("rust.rs")).contains(&without_spaces(shown)));
+
+    let (_database, server) = TestServer::new().await;
+    let (url, token) = (format!("http://{}", server.address), Token::of("backend"));
+    let (alice, deletions) = (server.caller("alice").await, Cell::new(0));
+    let run = async || {
+        let delete = async |_: &str| {
+            deletions.set(deletions.get() + 1);
+            Ok(())
+        };
+        example(&url, &token.path(), delete).await.expect("no error");
+        deletions.get()
+    };
+    assert_eq!(run().await, 0);
+    alice.approve(&alice.list(Default::default()).await.expect("a list").approvals[0].id).await;
+    assert_eq!((run().await, run().await), (1, 1));
 }
