@@ -16,7 +16,7 @@ run: linker ## start the service for trying it out; ARGS="--listen 127.0.0.1:500
 test: linker ## run the tests; ARGS="name" for some, PG_BIN=DIR for another server
 	scripts/test $(ARGS)
 
-agent-test: linker ## test with CrewAI, smolagents, Claude Code and Codex, which are large downloads
+agent-test: linker ## test with the large downloads: CrewAI, smolagents, Mastra, Temporal, Claude Code, its SDK, and Codex
 	scripts/test --ignored large_agents
 
 bench: linker ## measure; figures of one run belong together

@@ -1,25 +1,35 @@
-"""The servers of this run. See ../../conformance/README.md."""
-
-import json
+import gc
 import os
 import sys
-from collections import defaultdict
-from pathlib import Path
 
 import pytest
+from forks import Forks
+from servers import RUN, Approver
 
-RUN = json.loads(Path(os.environ["CONFORMANCE"]).read_text())
-
-# Strands needs an older package for MCP than the other frameworks.
-OTHERS = os.environ.get("PYTHON_STRANDS", sys.executable)
-PYTHONS = defaultdict(lambda: sys.executable, strands=OTHERS, claude_agent_sdk=OTHERS, temporal=OTHERS)
-"""The interpreter that has a framework."""
+# The frameworks create millions of objects. Collecting them would take longer than the tests.
+gc.disable()
 
 
-def cases(name):
-    return json.loads(Path(RUN["cases"], name).read_text())
+def pytest_unconfigure():
+    gc.freeze()
 
 
 @pytest.fixture
 def run():
     return RUN
+
+
+@pytest.fixture
+def approver():
+    return Approver()
+
+
+@pytest.fixture(scope="session")
+def forks(tmp_path_factory):
+    """A function that returns the forks of the interpreter that has a framework."""
+    if sys.version_info < (3, 11):
+        pytest.skip("the frameworks need Python 3.11")
+    # Strands needs an older package for MCP than the other frameworks.
+    strands, others = (Forks(python, tmp_path_factory.mktemp("home")) for python in (os.environ["PYTHON_STRANDS"], sys.executable))
+    with strands.parent, others.parent:
+        yield lambda framework: strands if framework == "strands" else others

@@ -1,8 +1,7 @@
 """Scripted models for several frameworks. Each makes the calls of a function for the user's text, and then repeats the results as JSON."""
 
 import json
-import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from uuid import uuid4
@@ -133,12 +132,7 @@ def strands(calls: Calls):
     return Scripted()
 
 
-def claude_agent_sdk(calls: Calls) -> None:
-    ((name, input),) = calls("").values()
-    os.environ |= claude_code(f"mcp__workspaces__{name}", input, [])
-
-
-def stream(respond: Callable[[dict], list[dict]]) -> str:
+def stream(respond: Callable[[dict], Iterable[dict]]) -> str:
     """Starts a server that answers each request with events. Returns its URL."""
 
     class Server(BaseHTTPRequestHandler):
@@ -158,28 +152,30 @@ def stream(respond: Callable[[dict], list[dict]]) -> str:
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def claude_code(tool: str, input: dict[str, object], results: list[str]) -> dict[str, str]:
-    """A model for Claude Code that calls a tool, and adds the result to `results`. Returns the variables that lead to it."""
+def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str]) -> dict[str, str]:
+    """A model for Claude Code. In one message, it calls a tool with each of the inputs for the history. It adds the results to `results`.
+
+    Returns the variables that lead to it.
+    """
 
     def respond(asked):
         # A reminder for the model can stand below the user's message.
         parts = [part for sent in asked["messages"][-2:] for part in sent["content"] if isinstance(part, dict)]
         results.extend(str(part["content"]) for part in parts if part["type"] == "tool_result")
+        blocks, reason = [({"type": "text", "text": ""}, {"type": "text_delta", "text": "done"})], "end_turn"
         if asked.get("tools") and not any(part["type"] == "tool_result" for part in parts):
-            start = {"type": "tool_use", "id": f"call-{uuid4()}", "name": tool, "input": {}}
-            delta, reason = {"type": "input_json_delta", "partial_json": json.dumps(input)}, "tool_use"
-        else:
-            start, delta, reason = {"type": "text", "text": ""}, {"type": "text_delta", "text": "done"}, "end_turn"
+            call = {"type": "tool_use", "name": tool, "input": {}}
+            deltas = [{"type": "input_json_delta", "partial_json": json.dumps(one)} for one in inputs(str(asked["messages"]))]
+            blocks, reason = [(call | {"id": f"call-{uuid4()}"}, delta) for delta in deltas], "tool_use"
         usage = {"input_tokens": 1, "output_tokens": 1}
-        message = {"id": "m", "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
-        return [
-            {"type": "message_start", "message": message},
-            {"type": "content_block_start", "index": 0, "content_block": start},
-            {"type": "content_block_delta", "index": 0, "delta": delta},
-            {"type": "content_block_stop", "index": 0},
-            {"type": "message_delta", "delta": {"stop_reason": reason}, "usage": usage},
-            {"type": "message_stop"},
-        ]
+        message = {"id": str(uuid4()), "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
+        yield {"type": "message_start", "message": message}
+        for index, (start, delta) in enumerate(blocks):
+            yield {"type": "content_block_start", "index": index, "content_block": start}
+            yield {"type": "content_block_delta", "index": index, "delta": delta}
+            yield {"type": "content_block_stop", "index": index}
+        yield {"type": "message_delta", "delta": {"stop_reason": reason}, "usage": usage}
+        yield {"type": "message_stop"}
 
     quiet = {"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1", "ENABLE_TOOL_SEARCH": "false"}
     return {"ANTHROPIC_BASE_URL": stream(respond), "ANTHROPIC_API_KEY": "none", **quiet}

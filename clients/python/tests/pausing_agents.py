@@ -1,31 +1,28 @@
 """An agent for each framework. Its scripted model calls gated tools, and another one beside them.
 
-usage: pausing_agents.py FRAMEWORK FOLDER MESSAGE...     (each line of the input is a step: begin or go_on)
+usage: pausing_agents.py FRAMEWORK begin|go_on MESSAGE...
 
 A message names workspaces: for `w1+w2`, the model calls the gated tool twice in one message. `begin` starts a run for each message, and
 prints the approvals for which it waits. `go_on` resumes each run in another process, and prints the same, or the results of the tools.
-The file `executed` has a line for each executed call. Each step has its own process, which is killed at its end.
+The file `executed` has a line for each executed call. At the end of its step, the process kills itself.
 """
 
 import asyncio
-import gc
-import inspect
 import json
 import os
-import re
 import signal
 import sys
 from pathlib import Path
 
 import models
 from approval_client import NOBODY, AsyncGate, Operation
+from servers import RUN
 
-framework, folder, *messages = sys.argv[1:]
-authority = json.loads(Path(os.environ["CONFORMANCE"]).read_text())
+gate = AsyncGate(RUN["authority"], RUN["tokens"]["backend"])
 
 
 def execute(what: str) -> str:
-    with Path(folder, "executed").open("a") as executed:
+    with Path("executed").open("a") as executed:
         print(what, file=executed)
     return what
 
@@ -61,7 +58,7 @@ async def langgraph(message, saved):
     from langgraph.types import Command
 
     config = {"configurable": {"thread_id": message}}
-    async with AsyncSqliteSaver.from_conn_string(f"{folder}/checkpoints") as saver:
+    async with AsyncSqliteSaver.from_conn_string("checkpoints") as saver:
         agent = create_agent(models.langgraph(calls), [gated(gate, operation)(delete), other], checkpointer=saver)
         start = {"messages": [("user", message)]}
         if saved:
@@ -120,7 +117,7 @@ async def google_adk(message, saved):
 
     agent = LlmAgent(name="agent", model=models.google_adk(calls), tools=[gated(gate, operation)(delete), other])
     app = App(name="app", root_agent=agent, resumability_config=ResumabilityConfig(is_resumable=True))
-    runner = Runner(app=app, session_service=SqliteSessionService(f"{folder}/sessions"), auto_create_session=True)
+    runner = Runner(app=app, session_service=SqliteSessionService("sessions"), auto_create_session=True)
     sent, text = types.Content(role="user", parts=[types.Part(text=message)]), ""
     if saved:
         session = await runner.session_service.get_session(app_name="app", user_id="sam", session_id=message)
@@ -154,7 +151,7 @@ async def strands(message, saved):
     from strands import Agent, tool
     from strands.session.file_session_manager import FileSessionManager
 
-    sessions = FileSessionManager(session_id=message.replace("+", "-"), storage_dir=f"{folder}/sessions")
+    sessions = FileSessionManager(session_id=message.replace("+", "-"), storage_dir="sessions")
     tools = [gated(gate, operation)(delete), tool(other)]
     agent = Agent(models.strands(calls), tools=tools, session_manager=sessions, callback_handler=None)
     if saved:
@@ -197,10 +194,10 @@ async def mcp(message, saved):
     return [page.removeprefix("approval-") for page in waits.values()], waits or results
 
 
-async def main(step: str) -> None:
+async def main(framework: str, step: str, *messages: str) -> None:
     told = {}
     for message in messages:
-        file = Path(folder, f"{message}.json")
+        file = Path(f"{message}.json")
         saved = json.loads(file.read_text()) if step == "go_on" else None
         waits, result = await globals()[framework](message, saved)
         if waits:
@@ -209,14 +206,6 @@ async def main(step: str) -> None:
     print("\ntold", json.dumps(told), flush=True)
 
 
-# Importing a framework takes much longer than a step. So this process imports it once, runs no agent, and forks for each step.
-gc.disable()
-for statement in re.findall(r"from \S+ import .+", inspect.getsource(globals()[framework])):
-    exec(statement, {})
-for line in sys.stdin:
-    if os.fork() == 0:
-        gate = AsyncGate(authority["authority"], authority["tokens"]["backend"])
-        asyncio.run(main(line.strip()))
-        os.kill(os.getpid(), signal.SIGKILL)
-    if os.waitstatus_to_exitcode(os.wait()[1]) != -signal.SIGKILL:
-        sys.exit("the step has failed")
+if __name__ == "__main__":
+    asyncio.run(main(*sys.argv[1:]))
+    os.kill(os.getpid(), signal.SIGKILL)

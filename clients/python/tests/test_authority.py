@@ -1,20 +1,12 @@
 """The client in front of the real server."""
 
 import asyncio
-import re
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
+import pages
 import pytest
 from approval_client import NOBODY, AsyncGate, Closed, Gate, Held, Operation, Pending, Tls, Unavailable, proto
 from approval_client.tools import gated
-
-README = (Path(__file__).parents[1] / "README.md").read_text()
-
-
-@pytest.fixture
-def approver(run):
-    return Gate(run["authority"], run["tokens"]["approver"])
 
 
 def decide(approver, approval_id, decision):
@@ -35,10 +27,8 @@ def pending(gate, workspace_id):
     return held.value.approval.id
 
 
-def test_the_example_of_the_readme(run, approver, capsys):
-    code = re.search(r"```python\n(.*?)```", README, re.DOTALL)[1]
-    code = code.replace("https://approvals.example.com:50051", run["authority"])
-    code = code.replace("/run/secrets/token", run["tokens"]["backend"])
+def test_the_example_of_the_readme(approver, capsys):
+    (code,) = pages.snippets(pages.README)
 
     def output():
         exec(code, {})
@@ -138,8 +128,9 @@ def test_only_a_verified_server_is_asked(run):
         return held.value
 
     assert isinstance(outcome(**trusted), Pending)
-    for wrong in (trusted | {"server_name": "other.test"}, trusted | {"authorities": None}, trusted | {"server_name": None}):
-        assert outcome(**wrong).fault == "unreachable"
+    wrong = ({"server_name": "other.test"}, {"authorities": None}, {"server_name": None})
+    with ThreadPoolExecutor() as threads:
+        assert set(threads.map(lambda tls: outcome(**trusted | tls).fault, wrong)) == {"unreachable"}
 
 
 def test_a_wrong_token_is_refused(run, tmp_path):

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 from approval_client.context import LARGEST_NUMBER, canonical, request_hash
-from conftest import cases
+from servers import cases
 
 
 @pytest.mark.parametrize("case", cases("request_hash.json"), ids=lambda case: case["name"])

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from approval_client import NOBODY, AsyncGate, Denied, Gate, Held, Operation, Pending, Unavailable
-from conftest import cases
+from servers import cases
 
 GATES = cases("gate.json")
 
@@ -40,7 +40,7 @@ def check(case, outcomes):
     return [(case["name"], outcome) for outcome in outcomes if not expected.items() <= outcome.items()]
 
 
-def test_every_case_with_threads(run):
+def failures_with_threads(run):
     def ask(case):
         gate = Gate(**settings(run, case))
         outcomes = []
@@ -54,10 +54,10 @@ def test_every_case_with_threads(run):
         return check(case, outcomes)
 
     with ThreadPoolExecutor(len(GATES["cases"])) as threads:
-        assert sum(threads.map(ask, GATES["cases"]), []) == []
+        return sum(threads.map(ask, GATES["cases"]), [])
 
 
-def test_every_case_with_asyncio(run):
+def failures_with_asyncio(run):
     async def ask(case):
         gate = AsyncGate(**settings(run, case))
         outcomes = []
@@ -73,7 +73,15 @@ def test_every_case_with_asyncio(run):
     async def ask_all():
         return await asyncio.gather(*map(ask, GATES["cases"]))
 
-    assert sum(asyncio.run(ask_all()), []) == []
+    return sum(asyncio.run(ask_all()), [])
+
+
+def test_every_case(run):
+    # At the same time, since some cases wait for seconds.
+    with ThreadPoolExecutor() as threads:
+        with_threads = threads.submit(failures_with_threads, run)
+        assert failures_with_asyncio(run) == []
+        assert with_threads.result() == []
 
 
 def test_the_token_is_read_for_each_call(run, tmp_path):

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from approval_client import AsyncGate, Ended, Gate, proto
-from conftest import cases
+from servers import cases
 from google.protobuf import json_format
 
 CASES = pytest.mark.parametrize("case", cases("subscription.json")["cases"], ids=lambda case: case["name"])

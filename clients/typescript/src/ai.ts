@@ -61,7 +61,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
 
 /**
  * The answers to the `tool-approval-request`s of a paused run, for its next message: `{ role: "tool", content }`. Undefined while
- * approvers still decide about one of them: the SDK needs all answers at once.
+ * approvers still decide about one of them: the SDK needs all answers at once. Also undefined if the run has ended.
  */
 export async function answers(
   gate: Gate,
@@ -70,6 +70,7 @@ export async function answers(
 ): Promise<ToolModelMessage | undefined> {
   const last = messages.filter(({ role }) => role === "assistant").at(-1)?.content ?? "";
   const requests = typeof last === "string" ? [] : last.filter((part) => part.type === "tool-approval-request");
+  if (requests.length === 0) return undefined;
   for (const { reason: approvalId } of requests) {
     if (!approvalId) continue;
     const { approval } = await gate.call((approvals, options) => approvals.getApproval({ namespace, approvalId }, options));
@@ -111,6 +112,6 @@ function told(held: Held): string {
   if (state === "EXPIRED") {
     return "Not executed: its approval has expired. Call this again, and people will be asked again.";
   }
-  const advice = " People have been asked. Call this again later, with the same arguments.";
+  const advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

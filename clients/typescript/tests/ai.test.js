@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { generateText, isStepCount, jsonSchema, tool } from "ai";
 import { Decision, Gate, NOBODY } from "approval-client";
-import { answers, gated } from "approval-client/ai";
+import { gated } from "approval-client/ai";
 import { run } from "./run.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
@@ -78,32 +78,9 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
   });
 }
 
-test("two calls of one message go on when both are decided", async () => {
-  const executed = [];
-  const workspaces = [randomUUID(), randomUUID()];
-  const inputSchema = jsonSchema({ type: "object", properties: { workspace: { type: "string" } } });
-  const remove = tool({ inputSchema, execute: ({ workspace }) => executed.push(workspace) });
-  const operations = { remove: ({ workspace }) => ({ workspaceId: workspace, action: "delete_workspace", onBehalfOf: NOBODY }) };
-  const asks = (workspace) => ({ type: "tool-call", toolCallId: workspace, toolName: "remove", input: JSON.stringify({ workspace }) });
-  const twice = {
-    ...model,
-    doGenerate: async ({ prompt }) => {
-      const isDone = prompt.at(-1).role === "tool";
-      const content = isDone ? [{ type: "text", text: "done" }] : workspaces.map(asks);
-      return { content, finishReason: { unified: isDone ? "stop" : "tool-calls" }, usage, warnings: [] };
-    },
-  };
-  const ask = (messages) => generateText({ model: twice, messages, ...gated(gate, { remove }, operations), stopWhen: isStepCount(5) });
-  const prompt = [{ role: "user", content: "go" }];
-  const stored = JSON.parse(JSON.stringify([...prompt, ...(await ask(prompt)).response.messages]));
-  for (const workspaceId of workspaces) {
-    assert.equal(await answers(gate, stored), undefined, "one is pending");
-    const { approvals } = await approver.call((calls, options) => calls.listApprovals({ workspaceIds: [workspaceId] }, options));
-    const decided = { approvalId: approvals[0].id, decision: Decision.APPROVE };
-    await approver.call((calls, options) => calls.decide(decided, options));
-  }
-  await ask([...stored, await answers(gate, stored)]);
-  assert.deepEqual(executed.sort(), workspaces.sort());
+test("a tool to gate must exist", () => {
+  const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });
+  assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is no tool/);
 });
 
 test.after(() => {

@@ -5,7 +5,6 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { Decision, EventType, Gate, NOBODY, Pending, Result, Start } from "approval-client";
 import { run } from "./run.js";
-import { compile } from "./snippets.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
 const approver = new Gate(run.authority, run.tokens.approver);
@@ -25,8 +24,7 @@ async function pending(workspaceId) {
 }
 
 test("the example of the README", async () => {
-  const example = compile("", 0);
-  const output = () => execFileSync("node", [example], { encoding: "utf8" }).trim();
+  const output = () => execFileSync("node", ["snippets/example.mjs"], { encoding: "utf8" }).trim();
 
   const asked = output();
   assert.match(asked, /^\S+ waits for a person$/);
@@ -88,7 +86,6 @@ test("only a verified server is asked", async () => {
   };
   const held = await outcome(trusted);
   assert.ok(held instanceof Pending, held);
-  for (const wrong of [{ servername: "other.test" }, { ca: undefined }, { servername: undefined }]) {
-    assert.equal((await outcome({ ...trusted, ...wrong })).fault, "unreachable");
-  }
+  const wrong = [{ servername: "other.test" }, { ca: undefined }, { servername: undefined }];
+  for (const { fault } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls })))) assert.equal(fault, "unreachable");
 });

@@ -1,7 +1,4 @@
-// A scripted model that calls `deleteWorkspace` for w1, once.
-
-const input = JSON.stringify({ workspace: "w1" });
-const call = { type: "tool-call", toolCallId: "c", toolName: "deleteWorkspace", input };
+// A scripted model. In one message, it calls `deleteWorkspace` for each word of the user. Then it repeats the results.
 
 /** For a version of the specification of models, which differ in how they count and end. */
 const scripted = (specificationVersion, usage, reason) => ({
@@ -10,16 +7,12 @@ const scripted = (specificationVersion, usage, reason) => ({
   modelId: "scripted",
   supportedUrls: {},
   async doGenerate({ prompt }) {
-    const isLast = prompt.at(-1).role === "tool";
-    const content = [isLast ? { type: "text", text: "done" } : call];
-    return { content, finishReason: reason(isLast ? "stop" : "tool-calls"), usage, warnings: [] };
-  },
-  async doStream(options) {
-    const { content, ...end } = await this.doGenerate(options);
-    const [part] = content;
-    const text = [{ type: "text-start", id: "t" }, { type: "text-delta", id: "t", delta: part.text }, { type: "text-end", id: "t" }];
-    const parts = [{ type: "stream-start", warnings: [] }, ...(part.text ? text : [part]), { type: "finish", ...end }];
-    return { stream: ReadableStream.from(parts) };
+    const parts = (of) => prompt.flatMap(({ role, content }) => (role === of ? content : []));
+    const said = (content, why) => ({ content, finishReason: reason(why), usage, warnings: [] });
+    const results = parts("tool").map(({ output }) => output.value);
+    if (results.length) return said([{ type: "text", text: JSON.stringify(results) }], "stop");
+    const call = (workspace) => ({ type: "tool-call", toolCallId: workspace, toolName: "deleteWorkspace", input: JSON.stringify({ workspace }) });
+    return said(parts("user")[0].text.split(" ").map(call), "tool-calls");
   },
 });
 

@@ -121,5 +121,5 @@ async fn the_go_client_passes_its_suite() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "downloads more than 1 GB: make agent-test"]
 async fn large_agents_are_gated() {
-    run("python/tests/large").await;
+    tokio::join!(run("python/tests/large"), run("typescript/tests/large"));
 }

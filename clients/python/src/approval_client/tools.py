@@ -21,8 +21,9 @@ def told(held: Held) -> str:
         return "This call was allowed before, and was not executed again. Check whether it took effect then."
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again, and people will be asked again."
-    advice = " People have been asked. Call this again later, with the same arguments." if isinstance(held, Pending) else ""
-    return f"Not executed: {held}.{advice}"
+    # A model that reads "call again later" calls again at once.
+    advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
+    return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 
 def about(held: Pending) -> dict[str, str]:

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import models
 import pytest
-from approval_client import Gate, proto
 
 PAGE = (Path(__file__).parents[4] / "docs/coding-agents.md").read_text()
 COMMAND = "terraform destroy"
@@ -27,7 +26,7 @@ def setting(language):
 
 def claude(home, variables, results):
     write(home / ".claude/settings.json", setting("json"))
-    variables |= models.claude_code("Bash", {"command": COMMAND}, results)
+    variables |= models.claude_code("Bash", lambda _: [{"command": COMMAND}], results)
     return [os.environ["CLAUDE"], "--print", "go", "--allowedTools", f"Bash({COMMAND})"]
 
 
@@ -46,7 +45,7 @@ def codex(home, variables, results):
 
 
 @pytest.mark.parametrize("agent", [claude, codex])
-def test_a_command_runs_only_with_an_approval_and_once(agent, run, tmp_path):
+def test_a_command_runs_only_with_an_approval_and_once(agent, run, approver, tmp_path):
     home, project, programs = (tmp_path / name for name in ("home", "project", "bin"))
     write(home / ".config/approvals/agent", Path(run["tokens"]["backend"]).read_text())
     write(project / "executed", "")
@@ -67,9 +66,7 @@ def test_a_command_runs_only_with_an_approval_and_once(agent, run, tmp_path):
         return (project / "executed").read_text().count("once")
 
     assert executions() == 0 and "Held. Do not repeat it now" in results[0]
-    approver = Gate(run["authority"], run["tokens"]["approver"])
-    newest = approver.call(proto.ListApprovalsRequest(workspace_ids=["prod"])).approvals[0]
-    approver.call(proto.DecideRequest(approval_id=newest.id, decision=proto.DECISION_APPROVE))
+    approver.decide("prod")
     assert executions() == 1, results
     assert executions() == 1 and "Held." in results[0]
     (programs / "approval-authority").unlink()

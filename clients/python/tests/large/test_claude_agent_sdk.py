@@ -1,0 +1,40 @@
+"""The snippets for the Claude Agent SDK of docs/agent-frameworks.md. The SDK brings its own Claude Code."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from uuid import uuid4
+
+import models
+from approval_client import proto
+
+
+def test_two_calls_of_a_message_are_decided_apart_and_outlive_their_processes(approver, tmp_path):
+    first, second, results = str(uuid4()), str(uuid4()), []
+
+    def inputs(history):
+        """The model knows only from the resumed session which calls are done."""
+        return [{"workspace": name} for name in (first, second) if f"deleted {name}" not in history]
+
+    # No variable of the developer's, so that no real model or account is used.
+    variables = {"CONFORMANCE": os.environ["CONFORMANCE"], "HOME": str(tmp_path), "PATH": os.defpath, "PYTHONPATH": ":".join(sys.path)}
+    variables |= models.claude_code("mcp__workspaces__delete_workspace", inputs, results)
+
+    def agent(*session):
+        results.clear()
+        command = [sys.executable, Path(__file__).with_name("claude_agent.py"), *session]
+        ended = subprocess.run(command, cwd=tmp_path, env=variables, stdout=subprocess.PIPE, text=True, start_new_session=True, timeout=120)
+        assert ended.returncode == -signal.SIGKILL
+        return ended.stdout.strip()
+
+    session = agent()
+    assert len(results) == 2 and all("is pending" in result for result in results)
+    approver.decide(second)
+    agent(session)
+    assert len(results) == 2 and "is pending" in results[0] and f"deleted {second}" in results[1]
+    approver.decide(first)
+    agent(session)
+    assert len(results) == 1 and f"deleted {first}" in results[0]
+    assert approver.results(first) == approver.results(second) == [proto.RESULT_SUCCEEDED]

@@ -1,0 +1,74 @@
+"""The module for Temporal of docs/agent-frameworks.md, on Temporal's server."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+from uuid import uuid4
+
+import pages
+import pytest
+from approval_client import Gate, proto
+from temporalio.client import WorkflowFailureError
+from temporalio.testing import WorkflowEnvironment
+
+
+@contextmanager
+def worker(client, folder):
+    """A worker in a process of its own, which is killed at the end."""
+    command = [sys.executable, Path(__file__).with_name("temporal_worker.py"), client.service_client.config.target_host]
+    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": f"{folder}:{os.environ['PYTHONPATH']}"}) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+async def waits(approver, client, workspace):
+    """Returns between two attempts of an activity. Temporal would notice a killed attempt only after its timeout."""
+    while True:
+        if approver.approvals(workspace):
+            activities = (await client.get_workflow_handle(workspace).describe()).raw_description.pending_activities
+            paused = [one.last_failure for one in activities if one.HasField("next_attempt_schedule_time")]
+            if paused and paused[0].application_failure_info.type == "Pending":
+                return
+        await asyncio.sleep(0.05)
+
+
+def test_two_calls_of_a_workflow_are_decided_apart_and_outlive_their_workers(run, approver, tmp_path):
+    (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
+    (tmp_path / "deleting.py").write_text(module)
+    first, second, denied, withdrawn = (str(uuid4()) for _ in range(4))
+
+    async def steps(client):
+        with worker(client, tmp_path):
+            both = await client.start_workflow("DeleteAll", [first, second], id="both", task_queue="q")
+            for workspace in (denied, withdrawn):
+                await client.start_workflow("DeleteWorkspace", workspace, id=workspace, task_queue="q")
+            for workspace in (first, second, denied, withdrawn):
+                await waits(approver, client, workspace)
+
+        approver.decide(second)
+        approver.decide(denied, proto.DECISION_DENY)
+        backend = Gate(run["authority"], run["tokens"]["backend"])
+        backend.call(proto.WithdrawApprovalRequest(approval_id=approver.approvals(withdrawn)[0].id))
+        with worker(client, tmp_path):
+            assert await client.get_workflow_handle(second).result() == f"deleted {second}"
+            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed")):
+                with pytest.raises(WorkflowFailureError) as failure:
+                    await client.get_workflow_handle(workspace).result()
+                assert failure.value.cause.cause.type == error
+            await waits(approver, client, first)
+
+        approver.decide(first)
+        with worker(client, tmp_path):
+            assert await both.result() == [f"deleted {first}", f"deleted {second}"]
+
+    async def main():
+        async with await WorkflowEnvironment.start_local(dev_server_existing_path=os.environ["TEMPORAL"]) as server:
+            await asyncio.wait_for(steps(server.client), 180)
+
+    asyncio.run(main())
+    assert approver.results(first) == approver.results(second) == [proto.RESULT_SUCCEEDED]

@@ -1,0 +1,31 @@
+"""The servers of this run. See ../../conformance/README.md."""
+
+import json
+import os
+from pathlib import Path
+
+from approval_client import Gate, proto
+
+RUN = json.loads(Path(os.environ["CONFORMANCE"]).read_text())
+
+
+def cases(name):
+    return json.loads(Path(RUN["cases"], name).read_text())
+
+
+class Approver(Gate):
+    def __init__(self):
+        super().__init__(RUN["authority"], RUN["tokens"]["approver"])
+
+    def approvals(self, workspace):
+        """The approvals of a workspace, the newest first."""
+        return self.call(proto.ListApprovalsRequest(workspace_ids=[workspace])).approvals
+
+    def results(self, workspace):
+        return [approval.result for approval in self.approvals(workspace)]
+
+    def decide(self, workspace, decision=proto.DECISION_APPROVE):
+        """Decides the newest approval of a workspace, which must be pending."""
+        newest = self.approvals(workspace)[0]
+        assert newest.state == proto.APPROVAL_STATE_PENDING
+        self.call(proto.DecideRequest(approval_id=newest.id, decision=decision, reason="as discussed"))

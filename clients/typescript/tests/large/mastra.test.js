@@ -1,0 +1,25 @@
+// The snippet for Mastra of the README runs as it stands.
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { test } from "node:test";
+import { Decision, Result } from "approval-client";
+import { approver, decide, results, step } from "../steps.js";
+
+test("two calls of a message are decided apart, and outlive their processes", async () => {
+  const [first, second, denied] = [randomUUID(), randomUUID(), randomUUID()];
+  const [both, other] = step("mastra", "start", `${first} ${second}`, denied).map(({ runId }) => runId);
+  assert.deepEqual(await results(first, second), [[Result.UNSPECIFIED], []], "Mastra makes one call after the other");
+  await decide(first);
+  await decide(denied, Decision.DENY);
+  const [again, early, refused] = step("mastra", "resume", both, both, other);
+  assert.deepEqual([again.finishReason, early.finishReason], ["suspended", "suspended"]);
+  assert.match(refused.text, /was denied: as discussed/);
+  assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.UNSPECIFIED]]);
+  await decide(second);
+  const [ended] = step("mastra", "resume", both);
+  assert.deepEqual(JSON.parse(ended.text), [`deleted ${first}`, `deleted ${second}`]);
+  assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
+});
+
+test.after(() => approver.close());
