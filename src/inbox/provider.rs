@@ -61,6 +61,8 @@ pub struct Provider {
     endpoints: Mutex<Option<(Instant, Result<Endpoints, LoginError>)>>,
     codes: Semaphore,
     outage: Outage,
+    /// Client secrets expire, and only people who try to log in would notice.
+    secret_outage: Outage,
 }
 
 /// The provider's addresses (OpenID Connect Discovery 1.0, section 3).
@@ -124,6 +126,7 @@ impl Provider {
             endpoints: Mutex::default(),
             codes: Semaphore::new(CODES),
             outage: Outage::of("the login to the inbox page".into()),
+            secret_outage: Outage::of("the client secret of the inbox page".into()),
         })
     }
 
@@ -193,7 +196,16 @@ impl Provider {
         let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
         let request =
             request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form);
-        let Tokens { id_token, access_token } = self.fetch(request).await?;
+        let tokens = self.fetch(request).await;
+        match &tokens {
+            Ok(_) => self.secret_outage.works(),
+            Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
+                self.secret_outage.refuses(refusal);
+            }
+            // Anybody can bring a wrong code.
+            Err(_) => {}
+        }
+        let Tokens { id_token, access_token } = tokens?;
         let nonce = challenge(verifier);
         let login = Login { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
         let identity = access.issuers.admit_login(&id_token, &login, Timestamp::now()).await;

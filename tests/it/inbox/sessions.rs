@@ -172,6 +172,18 @@ async fn a_login_that_is_not_for_this_page_signs_nobody_in() {
 }
 
 #[tokio::test]
+async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let mut site = Site::new().await;
+    site.process.write("client-secret", "expired\n");
+    browser.open(&site.url("/")).await;
+    browser.press("link", "Log in as alice").await;
+    browser.see("invalid_client").await;
+    let admin = site.process.admin().await;
+    crate::telemetry::until_failing(admin, "the client secret of the inbox page").await;
+}
+
+#[tokio::test]
 async fn the_link_of_dev_signs_in_once() {
     let dev = Dev::start_fresh().await;
     let link = dev.output.lines().find_map(|line| line.strip_prefix("inbox ")).expect("a link");
