@@ -60,9 +60,6 @@ impl ApprovalService {
     ) -> Result<proto::LiftDenialResponse, Error> {
         let (namespace, id, reason) =
             with_reason(&request.namespace, &request.approval_id, &request.reason)?;
-        if !caller.may_approve {
-            return Err(Error::NotAnApprover);
-        }
         let command = Command::LiftDenial { approver: caller.actor(), reason };
         let approval = self.command(caller, &namespace, id, command).await?;
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
@@ -100,6 +97,10 @@ impl ApprovalService {
         self.with_current_rights(caller, |caller| {
             let mut command = command.clone();
             async move {
+                if command.can_permit() && !caller.may_approve {
+                    tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
+                    return Err(Error::NotAnApprover);
+                }
                 if let Command::Decide { groups, .. } = &mut command {
                     groups.clone_from(&caller.groups);
                 }
@@ -153,9 +154,7 @@ fn with_reason(namespace: &str, id: &str, reason: &str) -> Result<(Namespace, Uu
 /// The check of a caller's rights to the approval that a command names. None: they hold for every
 /// approval, as with most approvers.
 fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<ScopeCheck> {
-    // To lift a denial gives a permission back, too.
-    let decides = matches!(command, Command::Decide { .. } | Command::LiftDenial { .. });
-    let must_confirm = decides && caller.policy.has_confirmations();
+    let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
     if caller.holds_for_all(namespace) && !must_confirm {
         return None;
     }
@@ -172,7 +171,7 @@ fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Opt
             // For a caller who may not see it, it does not exist.
             (None, _) => return Err(Error::ApprovalNotFound),
         };
-        if decides {
+        if must_confirm {
             caller.confirm(&operation.action, Timestamp::now())?;
         }
         Ok(permitted)

@@ -34,10 +34,6 @@ impl ApprovalService {
         else {
             return Err(fields.into_error());
         };
-        if decision == Decision::Approve && !caller.may_approve {
-            tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
-            return Err(Error::NotAnApprover);
-        }
         let approver = caller.actor();
         let (path, groups) = (Vec::new(), caller.groups.clone());
         let command = Command::Decide {

@@ -76,6 +76,34 @@ pub enum Command {
     Recount,
 }
 
+impl Command {
+    /// Whether it needs the confirmation that the policy demands for a decision.
+    pub fn needs_confirmation(&self) -> bool {
+        match self {
+            Self::Decide { .. } | Self::LiftDenial { .. } => true,
+            Self::Withdraw { .. }
+            | Self::Revoke { .. }
+            | Self::Report { .. }
+            | Self::End { .. }
+            | Self::Recount => false,
+        }
+    }
+
+    /// Whether it can lead to a permission. Then the service must know which person gives it, and
+    /// its rule must refuse the requester.
+    pub fn can_permit(&self) -> bool {
+        match self {
+            Self::Decide { decision: Decision::Approve, .. } | Self::LiftDenial { .. } => true,
+            Self::Decide { decision: Decision::Deny, .. }
+            | Self::Withdraw { .. }
+            | Self::Revoke { .. }
+            | Self::Report { .. }
+            | Self::End { .. }
+            | Self::Recount => false,
+        }
+    }
+}
+
 /// The effect of a command. The events are written even if the command is refused: a verdict on an
 /// expired request is refused, and the expiry is recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]

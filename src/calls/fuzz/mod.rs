@@ -278,7 +278,10 @@ fn good(method: &str) -> Vec<u8> {
         "GetApproval" | "WithdrawApproval" => {
             proto::GetApprovalRequest { approval_id, ..Default::default() }.encode_to_vec()
         }
-        _ => Vec::new(),
+        "GetPolicy" | "ListApprovals" | "ListStops" | "ListWorkspaces" | "WatchApprovals" => {
+            Vec::new()
+        }
+        other => panic!("add a valid request for {other} here"),
     }
 }
 

@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_authority::approval::EventKind;
+
 mod walkthroughs;
 
 fn root() -> &'static Path {
@@ -67,6 +69,14 @@ fn every_link_leads_somewhere() {
                 assert!(headings.any(|h| anchor(h) == heading), "{}: {link}", page.display());
             }
         }
+    }
+}
+
+#[test]
+fn the_diagram_of_states_has_every_event() {
+    let diagram = section("States");
+    for kind in EventKind::ALL {
+        assert!(diagram.contains(kind.as_str()), "{kind:?} is missing in docs/architecture.md");
     }
 }
 

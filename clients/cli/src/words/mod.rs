@@ -1,7 +1,7 @@
 //! The words about an approval: on the inbox page, in a terminal and in messages.
 //!
-//! Each of these places adds its layout, and times as its readers know them. So a new fact, or a
-//! better word for an old one, is written here once.
+//! Each of these places adds its layout, and times as its readers know them. So each sentence is
+//! written here once.
 
 use approval_client::{
     names::Namespace,
