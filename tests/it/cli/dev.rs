@@ -111,7 +111,8 @@ impl Drop for Dev {
         // Its PostgreSQL goes when it goes, and then the folder.
         let postgres = self.folder.join("postgres/data/postmaster.pid");
         if let Some(pid) = self.child.id() {
-            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGTERM);
+            // After SIGTERM, it would wait for the test's connections, which this thread drives.
+            let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
         }
         let until = Instant::now() + Duration::from_secs(20);
         while postgres.exists() && Instant::now() < until {
