@@ -40,46 +40,52 @@ const CONTEXTS: usize = 2;
 /// `RequireApproval`: consumes an approval, or requests one.
 pub(super) async fn require_approval(
     service: &Arc<ApprovalService>,
-    mut request: Request<proto::RequireApprovalRequest>,
+    request: Request<proto::RequireApprovalRequest>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    let deadline = timeout_header::of(request.metadata());
-    let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-    let call = ParsedRequire::parse(request.into_inner(), &caller)?;
-    let answer = service.answer(deadline, &slot, caller, call).await?;
-    slot.complete();
-    Ok(answer)
+    serve(service, request, |call| call).await
 }
 
 /// `RequestApproval`: the same, but it consumes nothing.
 pub(super) async fn request_approval(
     service: &Arc<ApprovalService>,
-    mut request: Request<proto::RequestApprovalRequest>,
+    request: Request<proto::RequestApprovalRequest>,
 ) -> Result<proto::RequestApprovalResponse, Error> {
+    let request = request.map(|request| {
+        let proto::RequestApprovalRequest {
+            namespace,
+            workspace_id,
+            action,
+            reason,
+            context,
+            on_behalf_of,
+        } = request;
+        proto::RequireApprovalRequest {
+            namespace,
+            workspace_id,
+            action,
+            reason,
+            context,
+            on_behalf_of,
+            ..Default::default()
+        }
+    });
+    let only_request = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
+    let proto::RequireApprovalResponse { approval, obstacle, url, .. } =
+        serve(service, request, only_request).await?;
+    Ok(proto::RequestApprovalResponse { approval, obstacle, url })
+}
+
+async fn serve(
+    service: &Arc<ApprovalService>,
+    mut request: Request<proto::RequireApprovalRequest>,
+    adjust: fn(ParsedRequire) -> ParsedRequire,
+) -> Result<proto::RequireApprovalResponse, Error> {
     let deadline = timeout_header::of(request.metadata());
     let GuardedCall { caller, slot } = guard::admitted(&mut request)?;
-    let proto::RequestApprovalRequest {
-        namespace,
-        workspace_id,
-        action,
-        reason,
-        context,
-        on_behalf_of,
-    } = request.into_inner();
-    let call = proto::RequireApprovalRequest {
-        namespace,
-        workspace_id,
-        action,
-        reason,
-        context,
-        on_behalf_of,
-        ..Default::default()
-    };
-    let call = ParsedRequire::parse(call, &caller)?;
-    let call = ParsedRequire { consumes: Consumes::Nothing, ..call };
-    let answer = service.answer(deadline, &slot, caller, call).await?;
+    let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
+    let response = service.answer(deadline, &slot, caller, call).await?;
     slot.complete();
-    let proto::RequireApprovalResponse { approval, obstacle, url, .. } = answer;
-    Ok(proto::RequestApprovalResponse { approval, obstacle, url })
+    Ok(response)
 }
 
 /// A parsed call to the gate.

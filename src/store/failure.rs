@@ -14,7 +14,7 @@ pub static REACHING: Outage =
 pub static WRITING: Outage =
     Outage::with_calm(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
 
-/// What the log says if the database refuses the user or the password.
+/// Begins the reason of a failure if the database refuses the user or the password.
 const REFUSED: &str = "the login is refused";
 
 /// The reason why the store failed.
