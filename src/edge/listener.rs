@@ -197,8 +197,8 @@ impl Connection {
         &self.peer
     }
 
-    /// Counts the calls that have begun since the transport last reset this. Writes wait until it is
-    /// zero, and do not wake their task: the transport must poll again after a reset.
+    /// Counts the calls that have begun since the transport last reset this. Writes wait until it
+    /// is zero, and do not wake their task: the transport must poll again after a reset.
     pub(crate) fn begun(&self) -> Arc<AtomicUsize> {
         self.begun.clone()
     }
