@@ -1,4 +1,4 @@
-//! The gRPC service of the contract. Each call is in the file of its name.
+//! The gRPC service of the contract. It passes each call to the file of its handler.
 
 use std::{pin::Pin, sync::Arc};
 

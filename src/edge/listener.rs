@@ -213,7 +213,7 @@ impl Connection {
     /// Lets other responses join a write, so that each does not need a packet of its own.
     ///
     /// Calls that arrive together begin one after the other, and HTTP/2 tries to write after each.
-    /// Other responses come from a batch, which completes many calls together: they get one yield.
+    /// A batch also completes many calls together. For these, the task yields once.
     fn gather(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let had_a_chance = std::mem::replace(&mut self.gathered, true);
         if self.begun.load(Ordering::Relaxed) > 0 {

@@ -56,8 +56,8 @@ impl Buttons {
                 caller.scope_about(grants_for(call), namespace, &approval.request.operation);
             scope.is_some_and(|scope| scope.covers(path))
         };
-        // Logins go by the clock of this server.
         let action = &approval.request.operation.action;
+        // Logins go by the clock of this server.
         let must_log_in = caller.confirm(action, Timestamp::now()).is_err();
         if approval.has_expired(now) {
             return Self::Nothing("The time to decide is over");

@@ -42,7 +42,7 @@ const QUIET: Duration = Duration::from_secs(15);
 /// Pending approvals that are read at once.
 const PENDING_PAGE: usize = 16;
 
-/// `WatchApprovals`. The client's deadline is for the start.
+/// `WatchApprovals`. The client's deadline limits only the start of the stream.
 pub(super) async fn watch_approvals(
     service: Arc<ApprovalService>,
     mut request: Request<WatchApprovalsRequest>,
