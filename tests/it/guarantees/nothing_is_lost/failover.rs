@@ -27,6 +27,10 @@ use crate::{
     watch::{after, from, next, revision},
 };
 
+/// Cancels the COMMITs that wait for the standby, and counts them.
+const CANCEL: &str =
+    "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
 /// A primary and its synchronous standby.
 pub struct Pair {
     pub primary: Cluster,
@@ -111,10 +115,8 @@ async fn until_positive(client: &Client, query: &str) {
 /// Cancels every COMMIT that waits for the standby, until a call has its answer.
 async fn cancelling<T>(admin: &Client, call: JoinHandle<T>) -> (T, i64) {
     let mut cancelled = 0;
-    let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-        WHERE wait_event = 'SyncRep'";
     while !call.is_finished() {
-        cancelled += admin.query_one(cancel, &[]).await.expect("cancelled").get::<_, i64>(0);
+        cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     (call.await.expect("no panic"), cancelled)
@@ -207,14 +209,17 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     // One COMMIT is cancelled while the standby is silent; then it speaks, and the executor finds
     // out.
     let silence = Silence::of(&pair.standby);
-    let admin = connect(&pair.primary.url("postgres")).await;
+    let admin = connect(&pair.primary.url("approvals")).await;
     let consume = tokio::spawn({
         let backend = backend.clone();
         async move { backend.ask(request("w1", "delete_workspace")).await }
     });
-    let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-        WHERE wait_event = 'SyncRep'";
-    until_positive(&admin, cancel).await;
+    // Other COMMITs wait, too, and a backend that wakes up late ignores the cancellation. The
+    // change is only seen once the wait of its own COMMIT has ended.
+    let cancelled = format!(
+        "SELECT count(*), ({CANCEL}) FROM approval_authority.approvals WHERE state = 'CONSUMED'"
+    );
+    until_positive(&admin, &cancelled).await;
     drop(silence);
     let through = consume.await.expect("no panic").expect("found out");
     assert_eq!(told(&through), (Outcome::Approved, ApprovalState::Consumed));
