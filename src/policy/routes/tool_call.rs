@@ -164,7 +164,11 @@ fn chooses(message: &Message<'_>) -> bool {
         });
         says_no || json::compact(answer) == "{}"
     };
-    is_json_rpc(message) && !answers.all(|(_, answer)| is_empty_or_no(answer))
+    // A server need not check the version. MCP's results are objects, unlike most in other APIs.
+    let has_id = message.keys().any(|name| is_same(name, "id"));
+    let is_answer =
+        |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();
+    answers.any(|(_, answer)| is_answer(answer) && !is_empty_or_no(answer))
 }
 
 /// Whether any member that a server may take for the method says so.

@@ -148,9 +148,13 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
         ("POST /mcp", &[JSON][..], r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept"}}"#);
     assert_eq!(brief(&policy(ROUTES), sent), "400");
     assert_eq!(brief(&policy("[[tools]]\ntool = \"*\"\nallow = true\n"), sent), "allow");
-    for (body, expected) in
-        [(sent.2, "400"), (&format!("[{}]", sent.2), "400"), (r#"{"result":7}"#, "allow")]
-    {
+    for (body, expected) in [
+        (sent.2, "400"),
+        (&format!("[{}]", sent.2), "400"),
+        (r#"{"id":1,"result":{"colour":"blue"}}"#, "400"),
+        (r#"{"id":1,"result":"passed"}"#, "allow"),
+        (r#"{"result":{"colour":"blue"}}"#, "allow"),
+    ] {
         assert_eq!(brief(&policy(ROUTES), ("POST /open/x", &[JSON], body)), expected, "{body}");
     }
 }
