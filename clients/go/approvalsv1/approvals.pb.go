@@ -245,7 +245,7 @@ const (
 	// Waiting for a human. Try again later with the same arguments.
 	Outcome_OUTCOME_PENDING Outcome = 3
 	// A human refused the same workspace, action and context, whoever asked, and
-	// the cooldown has not passed.
+	// the cooldown has not passed. Or approval_id names a denied approval.
 	Outcome_OUTCOME_DENIED Outcome = 4
 )
 

@@ -117,7 +117,7 @@ pub enum Permission {
     Pending(Approval),
     /// There is an approval, and the call consumes nothing.
     Unused(Approval),
-    /// The operation was denied, and the cooldown is not over.
+    /// The operation was denied. The cooldown is not over, or the call names the denied approval.
     Denied {
         /// The approval that was denied.
         approval: Approval,
@@ -155,7 +155,7 @@ pub fn require(
     if let Some(id) = command.consumes.named()
         && found.open.as_ref().is_none_or(|open| open.id() != id)
     {
-        return Outcome::unchanged(Err(why_unusable(command, found)));
+        return Outcome::unchanged(how_it_ended(command, found));
     }
     let mut events = Vec::new();
     if let Some(open) = &found.open {
@@ -270,17 +270,21 @@ fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People
     aliases.into_iter().any(|alias| concerns(stop, command, alias.as_ref(), people))
 }
 
-/// Why the approval that a call names cannot be consumed. It is not open.
-fn why_unusable(command: &Require, found: &RequireInputs) -> Error {
+/// The answer to a call that names an approval that is not open. A paused run can go on long after
+/// a denial, and must still get the approver's reason.
+fn how_it_ended(command: &Require, found: &RequireInputs) -> Result<Permission, Error> {
     let own = |approval: &&Approval| {
         approval.request.operation.requested_by == command.operation.requested_by
     };
     match found.named.as_ref().filter(own) {
-        None => Error::ApprovalNotFound,
+        None => Err(Error::ApprovalNotFound),
         Some(named) if !named.request.operation.is_same_as(&command.operation) => {
-            Error::OtherOperation
+            Err(Error::OtherOperation)
         }
-        Some(named) => Error::NotApproved(named.state()),
+        Some(named) if named.state() == State::Denied => {
+            Ok(Permission::Denied { approval: named.clone(), retry_after: SignedDuration::ZERO })
+        }
+        Some(named) => Err(Error::NotApproved(named.state())),
     }
 }
 

@@ -209,6 +209,18 @@ fn a_call_that_names_its_approval_makes_no_request() {
 }
 
 #[test]
+fn a_call_that_names_a_denied_approval_reads_the_denial_after_the_cooldown_too() {
+    let approval = Approval::example_in(State::Denied);
+    let call = Require { consumes: Consumes::Only(approval.id()), ..Require::example() };
+    let found = RequireInputs { named: Some(approval.clone()), ..nothing() };
+    let outcome = |call| require(call, &found, &People::default(), NEW_ID, Timestamp::MAX);
+    let denied = Permission::Denied { approval, retry_after: SignedDuration::ZERO };
+    assert_eq!(outcome(&call), Outcome::unchanged(Ok(denied)));
+    let stranger = call.clone().by("stranger");
+    assert_eq!(outcome(&stranger).answer, Err(Error::ApprovalNotFound));
+}
+
+#[test]
 fn a_request_is_recorded_on_the_terms_of_the_policy() {
     let found = RequireInputs { recent_denials: 4, ..nothing() };
     let outcome = call(&found);

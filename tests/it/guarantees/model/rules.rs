@@ -178,6 +178,11 @@ impl World {
             if self.approvals[own].operation != *operation {
                 return Err(refused(Code::Aborted, "HASH_MISMATCH", ""));
             }
+            if self.approvals[own].state == ApprovalState::Denied {
+                let (outcome, about) = (Outcome::Denied, Some(self.about(own)));
+                let retry_after = Some(0);
+                return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
+            }
             self.must_be(own, ApprovalState::Approved, "NOT_APPROVED")?;
         }
         if let Some(place) = self.open(operation) {
