@@ -651,7 +651,7 @@ CREATE FUNCTION approval_authority.refuse_change() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RAISE EXCEPTION 'approval % is %, which does not allow this change', OLD.id, OLD.state
+    RAISE EXCEPTION 'approval % is %: the trigger % refuses this change', OLD.id, OLD.state, TG_NAME
         USING ERRCODE = 'insufficient_privilege';
 END
 $$;
@@ -721,7 +721,7 @@ BEGIN
         WHERE e.namespace = n.namespace AND e.approval_id = n.id AND e.version = n.version
     ) IS NOT TRUE LIMIT 1;
     IF FOUND THEN
-        RAISE EXCEPTION 'approval % lacks an event with its verdicts and cooldown, or has too few verdicts', id_
+        RAISE EXCEPTION 'check_verdicts: approval % lacks an event with its verdicts and cooldown, or has too few verdicts', id_
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
@@ -742,7 +742,7 @@ BEGIN
         WHERE e.namespace = NEW.namespace AND e.approval_id = NEW.id AND e.version > OLD.version AND e.version <= NEW.version
             AND e.type = 'REASON_ADDED'
     ) THEN
-        RAISE EXCEPTION 'approval % lacks events with its reasons', NEW.id USING ERRCODE = 'insufficient_privilege';
+        RAISE EXCEPTION 'check_reasons: approval % lacks events with its reasons', NEW.id USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END

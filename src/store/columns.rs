@@ -341,4 +341,18 @@ mod tests {
             assert_ne!(is_kept, is_erased, "{column}");
         }
     }
+
+    /// Otherwise an old event would show a new column with today's value, or with none.
+    #[test]
+    fn events_copy_each_column_or_do_not_on_purpose() {
+        let not_copied = "further_reasons consumed_key close_time closed_by close_reason \
+            escalated_to escalate_time";
+        for column in standing!("").split(", ") {
+            assert!(
+                standing_after_event!().contains(&format!("e.{column}"))
+                    || not_copied.split(' ').any(|name| name == column),
+                "copy {column} in src/store/append.rs, src/store/leaves.rs and src/evidence/leaf.rs"
+            );
+        }
+    }
 }

@@ -8,6 +8,7 @@ use std::{
 
 use approval_authority::approval::EventKind;
 
+mod places;
 mod walkthroughs;
 
 fn root() -> &'static Path {
