@@ -29,3 +29,10 @@ class Approver(Gate):
         newest = self.approvals(workspace)[0]
         assert newest.state == proto.APPROVAL_STATE_PENDING
         self.call(proto.DecideRequest(approval_id=newest.id, decision=decision, reason="as discussed"))
+
+    def expire(self, workspace):
+        """Lets the pending approval of a workspace expire now: a stop has that effect."""
+        stop = self.call(proto.StopRequest(workspace_id=workspace, reason="a test")).stop
+        follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[workspace])
+        next(None for event, _ in self.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_EXPIRED)
+        self.call(proto.ResumeRequest(stop_id=stop.id, reason="a test"))

@@ -3,7 +3,7 @@
 import { type ModelMessage, type Tool, type ToolModelMessage, type ToolApprovalStatus, type ToolExecutionOptions, type ToolSet } from "ai";
 import { type Gate } from "./gate.js";
 import { ApprovalState } from "./gen/approvals/v1/approvals_pb.js";
-import { Closed, Held, Pending } from "./held.js";
+import { Held, told } from "./held.js";
 import { type Operation } from "./operation.js";
 
 /** For each gated tool, a function that names the operation of a call. Without a context, the whole input becomes the context. */
@@ -102,16 +102,4 @@ async function last(result: unknown): Promise<unknown> {
   let value: unknown;
   for await (value of result as AsyncIterable<unknown>);
   return value;
-}
-
-function told(held: Held): string {
-  const state = held instanceof Closed ? held.state : "";
-  if (state === "CONSUMED") {
-    return "This call was allowed before, and was not executed again. Check whether it took effect then.";
-  }
-  if (state === "EXPIRED") {
-    return "Not executed: its approval has expired. Call this again, and people will be asked again.";
-  }
-  const advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
-  return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

@@ -65,3 +65,16 @@ export class Unavailable extends Held {
 export class Closed extends Unavailable {
   override readonly name = "Closed";
 }
+
+/** What a model reads instead of a tool's result. */
+export function told(held: Held): string {
+  const state = held instanceof Closed ? held.state : "";
+  if (state === "CONSUMED") {
+    return "This call was allowed before, and was not executed again. Check whether it took effect then.";
+  }
+  if (state === "EXPIRED") {
+    return "Not executed: its approval has expired. Call this again, and people will be asked again.";
+  }
+  const advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
+  return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
+}

@@ -8,7 +8,7 @@ import { createServer } from "node:net";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Result } from "approval-client";
-import { approver, decide, results, step } from "./steps.js";
+import { approver, decide, expire, results, step } from "./steps.js";
 
 /** The results of the tools in messages of the AI SDK. */
 const outputs = (messages) =>
@@ -40,6 +40,16 @@ test("the AI SDK: two calls of a message are decided apart, and outlive their pr
   assert.equal(outputs(twice).filter((text) => /was not executed again/.test(text)).length, 2);
   assert.deepEqual(step("ai", "resume", ended), [ended], "a late webhook does not start the model again");
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
+});
+
+test("the AI SDK: an expired call does not hold up the approved one beside it", async () => {
+  const [expired, approved] = [randomUUID(), randomUUID()];
+  const [paused] = step("ai", "start", `${expired} ${approved}`);
+  await decide(approved);
+  await expire(expired);
+  const [ended] = step("ai", "resume", paused);
+  assert.match(outputs(ended)[0], /its approval has expired/);
+  assert.deepEqual(await results(expired, approved), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
 });
 
 test("following approvals", async () => {

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { Decision, Gate } from "approval-client";
+import { setTimeout as pause } from "node:timers/promises";
+import { ApprovalState, Decision, Gate } from "approval-client";
 import { run } from "./run.js";
 
 export const approver = new Gate(run.authority, run.tokens.approver);
@@ -13,6 +14,13 @@ const approvals = async (workspaceId) =>
 export async function decide(workspaceId, decision = Decision.APPROVE) {
   const [{ id: approvalId }] = await approvals(workspaceId);
   await approver.call((calls, options) => calls.decide({ approvalId, decision, reason: "as discussed" }, options));
+}
+
+/** Lets the pending approval of a workspace expire now: a stop has that effect. */
+export async function expire(workspaceId) {
+  const { stop } = await approver.call((calls, options) => calls.stop({ workspaceId, reason: "a test" }, options));
+  while ((await approvals(workspaceId))[0].state !== ApprovalState.EXPIRED) await pause(20);
+  await approver.call((calls, options) => calls.resume({ stopId: stop.id, reason: "a test" }, options));
 }
 
 /** For each workspace, the results of its approvals. */

@@ -32,9 +32,12 @@ def test_two_calls_of_a_message_are_decided_apart_and_outlive_their_processes(ap
     session = agent()
     assert len(results) == 2 and all("is pending" in result for result in results)
     approver.decide(second)
+    approver.expire(first)
     agent(session)
     assert len(results) == 2 and "is pending" in results[0] and f"deleted {second}" in results[1]
+    assert approver.approvals(first)[0].id in results[0], "people are asked again"
     approver.decide(first)
     agent(session)
     assert len(results) == 1 and f"deleted {first}" in results[0]
-    assert approver.results(first) == approver.results(second) == [proto.RESULT_SUCCEEDED]
+    assert approver.results(first) == [proto.RESULT_SUCCEEDED, proto.RESULT_UNSPECIFIED]
+    assert approver.results(second) == [proto.RESULT_SUCCEEDED]

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Decision, Result } from "approval-client";
-import { approver, decide, results, step } from "../steps.js";
+import { approver, decide, expire, results, step } from "../steps.js";
 
 test("two calls of a message are decided apart, and outlive their processes", async () => {
   const [first, second, denied] = [randomUUID(), randomUUID(), randomUUID()];
@@ -20,6 +20,18 @@ test("two calls of a message are decided apart, and outlive their processes", as
   const [ended] = step("mastra", "resume", both);
   assert.deepEqual(JSON.parse(ended.text), [`deleted ${first}`, `deleted ${second}`]);
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
+});
+
+test("an expired call does not hold up the next one", async () => {
+  const [expired, next] = [randomUUID(), randomUUID()];
+  const [{ runId }] = step("mastra", "start", `${expired} ${next}`);
+  await expire(expired);
+  assert.equal(step("mastra", "resume", runId)[0].finishReason, "suspended");
+  await decide(next);
+  const [told, done] = JSON.parse(step("mastra", "resume", runId)[0].text);
+  assert.match(told, /its approval has expired. Call this again/);
+  assert.equal(done, `deleted ${next}`);
+  assert.deepEqual(await results(expired, next), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
 });
 
 test.after(() => approver.close());
