@@ -18,7 +18,7 @@ use crate::{
 
 const GRACE: (&str, &str) = ("SERVER__DRAIN_GRACE", "2s");
 
-async fn ends(mut process: Process) {
+async fn ends(process: &mut Process) {
     process.signal(Signal::SIGTERM);
     let exited = timeout(PATIENCE, process.child.wait()).await.expect("it ends");
     assert_eq!(exited.expect("exited").code(), Some(0));
@@ -27,7 +27,7 @@ async fn ends(mut process: Process) {
 #[tokio::test]
 async fn with_peers_that_say_nothing_read_nothing_or_take_nothing() {
     let database = Database::new().await;
-    let process = Process::with_settings(&database.url, &[GRACE]).await;
+    let mut process = Process::with_settings(&database.url, &[GRACE]).await;
     let _silent = TcpStream::connect(process.address).await.expect("accepted");
     let mut reads_nothing = Peer::new(process.address, &[]).await;
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(10_000);
@@ -41,7 +41,8 @@ async fn with_peers_that_say_nothing_read_nothing_or_take_nothing() {
     }
     let mut says_half = Peer::new(process.address, &[]).await;
     says_half.begin(1, "RequireApproval", "backend").await;
-    ends(process).await;
+    ends(&mut process).await;
+    process.logs("the grace is over").await;
 }
 
 #[tokio::test]
@@ -51,10 +52,10 @@ async fn with_a_peer_that_does_not_finish_its_handshake() {
     let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
     write_deployment(folder.path(), &database.url, tls);
     Authority::new("servers").certify(&["authority.test"]).write(folder.path());
-    let process = Process::of(folder).await;
+    let mut process = Process::of(folder).await;
     let mut begins = TcpStream::connect(process.address).await.expect("accepted");
     begins.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.expect("written");
-    ends(process).await;
+    ends(&mut process).await;
 }
 
 /// They hold up nothing, and so the drain is complete.

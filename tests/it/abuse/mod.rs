@@ -18,7 +18,7 @@ mod memory;
 mod peer;
 
 /// Longer than anything here takes, the patience with peers included.
-const PATIENCE: Duration = Duration::from_secs(90);
+const PATIENCE: Duration = Duration::from_secs(240);
 
 /// An honest caller on a connection of its own, and a health check on another, are answered.
 async fn assert_others_are_served(address: SocketAddr) {

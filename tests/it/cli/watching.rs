@@ -10,6 +10,7 @@ use super::{Person, Terminal};
 use crate::{
     database::Database,
     harness::id,
+    port::unused_address,
     server::{Process, log_of, until},
 };
 
@@ -128,9 +129,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
-    drop(listener);
+    let address = unused_address();
     let viewer = Person::of("viewer", address);
     let mut watch = Watcher::start(&viewer, &["--output", "json"]);
     let mut told = log_of(&mut watch.child);

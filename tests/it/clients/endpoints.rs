@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::script;
-use crate::gate::fake::Fake;
+use crate::{gate::fake::Fake, port::unused_address};
 
 /// A connection that takes longer finds the queue full. On a slower machine the endpoint is silent,
 /// which is as bad.
@@ -35,10 +35,7 @@ impl Endpoints {
     pub const NAMES: [&str; 6] = ["server", "gone", "closes", "silent", "http1", "deaf"];
 
     pub async fn open() -> Self {
-        let gone = {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            listener.local_addr().expect("an address")
-        };
+        let gone = unused_address();
         let closes = peer(|_| async {}).await;
         let silent = peer(|connection| async move {
             std::future::pending::<()>().await;

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{HashMap, hash_map::Entry},
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -232,6 +233,8 @@ pub fn message<T: Message + Name + Default>(json: Value) -> T {
 }
 
 fn descriptor<T: Message + Name>(_: &T) -> prost_reflect::MessageDescriptor {
-    let contract = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
-    contract.get_message_by_name(&T::full_name()).expect("in the contract")
+    // Decoding takes long. Done for each call, it stalls the server, and clients give up.
+    static CONTRACT: LazyLock<DescriptorPool> =
+        LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("descriptors"));
+    CONTRACT.get_message_by_name(&T::full_name()).expect("in the contract")
 }

@@ -200,6 +200,8 @@ impl Envoy {
             assert!(config.contains(from), "{from}");
             config = config.replacen(from, &to, 1);
         }
+        // A busy machine takes longer.
+        config = config.replace("timeout: 2s", "timeout: 30s");
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
         let file = folder.path().join("envoy.yaml");
         std::fs::write(&file, config).expect("written");

@@ -115,13 +115,15 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 #[tokio::test]
 async fn a_proxy_that_gives_up_first_executes_nothing() {
     let scene = Scene::new().await;
+    let short = [("timeout: 2s", "timeout: 1s")];
+    let impatient = Envoy::with(scene.server.address, scene.backend.address, &short).await;
     let held = scene.envoy.delete("w1").await;
     scene.alice.approve(&held.id()).await;
     let mut client = scene.database.connect().await;
     let holder = client.transaction().await.expect("begun");
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
-    let late = scene.envoy.delete("w1").await;
+    let late = impatient.delete("w1").await;
     assert_eq!(late.status, 503, "{late:?}");
     holder.rollback().await.expect("unlocked");
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);

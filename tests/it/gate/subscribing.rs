@@ -12,6 +12,7 @@ use super::{Token, gate_of, to};
 use crate::{
     database::Database,
     harness::{TestServer, id},
+    port::unused_address,
     relay::Relay,
     server::Process,
     watch::{after, from},
@@ -77,9 +78,7 @@ async fn a_subscription_survives_the_end_of_its_server() {
 #[tokio::test]
 async fn a_subscription_renews_its_token_and_changes_servers() {
     let (_database, server) = TestServer::new().await;
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let gone = nobody.local_addr().expect("an address");
-    drop(nobody);
+    let gone = unused_address();
     let token = Token::new("not-yet-a-token-of-anybody");
     let gate = to(&[gone, server.address], &token).connect().await.expect("a gate");
     let mut subscription = gate.subscribe(from(Start::Oldest));
@@ -137,9 +136,7 @@ async fn dropping_the_future_makes_no_extra_connection() {
     assert!(matches!(message, Some(Message::Bookmark(_))), "{message:?}");
     assert_eq!(slow.connections(), 1);
 
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let gone = nobody.local_addr().expect("an address");
-    drop(nobody);
+    let gone = unused_address();
     let broken = Relay::new(gone, Duration::ZERO).await;
     let mut subscription = viewer(broken.address).await.subscribe(from(Start::Oldest));
     assert!(impatiently(&mut subscription, 100).await.is_none());

@@ -1,6 +1,6 @@
 //! Receivers that refuse, and logs that have lost what an endpoint needs.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use approval_client::proto::{ResumeRequest, StopRequest};
 use axum::http::{StatusCode, header};
@@ -30,19 +30,16 @@ async fn a_refused_event_is_sent_again_before_all_others() {
     until_followed(&database, "audit").await;
     let backend = server.caller("backend").await;
     let other = format!("http://{}/", elsewhere.address);
-    receiver.answers(StatusCode::TEMPORARY_REDIRECT, Some((header::LOCATION, &other)));
+    receiver.answers_once(StatusCode::TEMPORARY_REDIRECT, (header::LOCATION, &other));
+    receiver.answers_once(StatusCode::TOO_MANY_REQUESTS, (header::RETRY_AFTER, "4"));
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "delete_workspace").await;
     let first = receiver.next().await;
     server.logs("the receiver answered 307").await;
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"audit\"}";
     assert!(metric(admin, waiting).await > 0);
-    receiver.answers(StatusCode::TOO_MANY_REQUESTS, Some((header::RETRY_AFTER, "4")));
-    let second = receiver.next().await;
-    let asked = Instant::now();
-    receiver.answers(StatusCode::OK, None);
-    let third = receiver.next().await;
-    assert!(asked.elapsed() >= Duration::from_secs(3), "it asked for four seconds");
+    let (second, third) = (receiver.next().await, receiver.next().await);
+    assert!(third.time - second.time >= Duration::from_secs(4), "it asked for four seconds");
     for again in [&second, &third] {
         assert_eq!(again.header("webhook-id"), first.header("webhook-id"));
         assert_eq!(again.body, first.body);

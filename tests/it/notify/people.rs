@@ -104,6 +104,9 @@ async fn a_burst_is_one_message_without_what_is_decided() {
     phone.next().await;
     alice.deny(&ids[0]).await;
     alice.approve(&ids[1]).await;
+    // An attempt that is on its way may not know of these decisions.
+    phone.received();
+    phone.next().await;
     phone.answers(StatusCode::OK, None);
     let taken = phone.next_taken().await;
     let first_message = Instant::now();

@@ -1,12 +1,13 @@
 //! A program that receives notifications, and that can refuse them or die.
 
 use std::{
+    collections::VecDeque,
     net::SocketAddr,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use axum::{
@@ -30,6 +31,7 @@ pub struct Received {
     pub body: Bytes,
     /// The response.
     pub status: StatusCode,
+    pub time: Instant,
 }
 
 impl Received {
@@ -49,6 +51,8 @@ pub type Answer = (StatusCode, Option<(header::HeaderName, String)>);
 struct Desk {
     received: mpsc::UnboundedSender<Received>,
     answer: Arc<Mutex<Answer>>,
+    /// Responses that are given once each, before `answer`.
+    first: Arc<Mutex<VecDeque<Answer>>>,
     /// ntfy's `message-size-limit`.
     message_size: Arc<AtomicUsize>,
     hangs: Arc<AtomicBool>,
@@ -67,8 +71,9 @@ impl Receiver {
         let (received, requests) = mpsc::unbounded_channel();
         let answer = Arc::new(Mutex::new((StatusCode::OK, None)));
         let message_size = Arc::new(usize::MAX.into());
-        let desk = Desk { received, answer, message_size, hangs: Arc::default() };
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let desk =
+            Desk { received, answer, first: Arc::default(), message_size, hangs: Arc::default() };
+        let address = crate::port::unused_address();
         let mut receiver = Self { address, desk, requests, runtime: None };
         receiver.start().await;
         receiver
@@ -107,6 +112,12 @@ impl Receiver {
     pub fn answers(&self, status: StatusCode, header: Option<(header::HeaderName, &str)>) {
         let header = header.map(|(name, value)| (name, value.to_owned()));
         *self.desk.answer.lock().expect("unharmed") = (status, header);
+    }
+
+    /// The response to one request, after those of earlier calls.
+    pub fn answers_once(&self, status: StatusCode, (name, value): (header::HeaderName, &str)) {
+        let answer = (status, Some((name, value.to_owned())));
+        self.desk.first.lock().expect("unharmed").push_back(answer);
     }
 
     /// Refuses messages as ntfy does: with 400 if the text is too long for a message, and with 413
@@ -153,7 +164,8 @@ async fn take(
     headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, HeaderMap) {
-    let (mut status, header) = desk.answer.lock().expect("unharmed").clone();
+    let first = desk.first.lock().expect("unharmed").pop_front();
+    let (mut status, header) = first.unwrap_or(desk.answer.lock().expect("unharmed").clone());
     let most = desk.message_size.load(Ordering::Acquire);
     if body.len() >= most.saturating_mul(2) {
         status = StatusCode::PAYLOAD_TOO_LARGE;
@@ -164,7 +176,13 @@ async fn take(
         }
     }
     let hangs = desk.hangs.swap(false, Ordering::AcqRel);
-    let _ = desk.received.send(Received { path: uri.to_string(), headers, body, status });
+    let _ = desk.received.send(Received {
+        path: uri.to_string(),
+        headers,
+        body,
+        status,
+        time: Instant::now(),
+    });
     if hangs {
         std::future::pending::<()>().await;
     }

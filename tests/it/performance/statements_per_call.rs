@@ -11,8 +11,10 @@ use crate::{
     harness::{Caller, TestServer, id},
 };
 
-/// Statements of the keeper and the feed, and those that a server makes once.
-const BESIDE: [&str; 12] = [
+/// Statements of the keeper and the feed, and those of a new server or connection.
+const BESIDE: [&str; 14] = [
+    "SET",
+    "-- check_server()",
     "-- clock()",
     "-- compatibility()",
     "-- due()",

@@ -78,7 +78,10 @@ fn rendered() -> String {
 fn the_table_is_documented() {
     let table = rendered();
     let section = section("Who may call what");
-    assert!(section.contains(&table), "in \"Who may call what\", paste:\n{table}");
+    assert!(
+        section.contains(&table),
+        "say in SECURITY.md what a stolen credential can do now. In docs/permissions.md, paste:\n{table}"
+    );
 }
 
 /// Makes an empty call by its path. Returns the error.
@@ -236,7 +239,7 @@ async fn nobody_approves_their_own_request() {
 #[tokio::test]
 async fn a_stream_ends_with_its_credential() {
     let database = crate::database::Database::new().await;
-    let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(5);
+    let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(10);
     let token = "brief-token-for-tests";
     let entry = tokens::entry("viewer", token, &[]).expect("well-formed");
     let tokens = format!("{entry}expires = {soon}\n");

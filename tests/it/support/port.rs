@@ -1,7 +1,7 @@
 //! Ports for programs that cannot listen on port 0.
 
 use std::{
-    net::TcpListener,
+    net::{SocketAddr, TcpListener},
     sync::atomic::{AtomicU32, Ordering},
 };
 
@@ -17,4 +17,9 @@ pub fn free_port() -> u16 {
             return port;
         }
     }
+}
+
+/// An address where nobody listens, and no other test will.
+pub fn unused_address() -> SocketAddr {
+    ([127, 0, 0, 1], free_port()).into()
 }

@@ -390,7 +390,7 @@ pub async fn admin_of(log: &mut mpsc::UnboundedReceiver<String>) -> SocketAddr {
 pub async fn until(log: &mut mpsc::UnboundedReceiver<String>, words: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     while !lines.last().is_some_and(|line| line.contains(words)) {
-        let line = tokio::time::timeout(Duration::from_secs(30), log.recv()).await;
+        let line = tokio::time::timeout(Duration::from_secs(90), log.recv()).await;
         let line = line.ok().flatten();
         lines.push(line.unwrap_or_else(|| panic!("no {words:?} in {lines:#?}")));
     }

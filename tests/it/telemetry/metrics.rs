@@ -247,7 +247,7 @@ async fn the_feed_lags_while_a_log_that_somebody_follows_cannot_be_read() {
     let mut stream = loop {
         let mut stream = alice.watch(Default::default()).await.expect("a stream");
         watch::next(&mut stream).await;
-        assert_eq!(numbers(admin).await[LAG], 0.0);
+        until_page(admin, |page| page[LAG] == 0.0).await;
         rename("approvals", "hidden").await;
         if tokio::time::timeout(Duration::from_secs(1), stream.message()).await.is_err() {
             break stream;

@@ -122,9 +122,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     // If the database stops responding, calls fail, and the server stays ready.
     let silence = Silence::of(&cluster);
     let backend = crate::harness::Caller::new(address.parse().expect("one"), "backend").await;
-    let mut ask = tonic::Request::new(request("w1", "delete_workspace"));
-    ask.set_timeout(Duration::from_secs(1));
-    let refused = backend.approvals.clone().require_approval(ask).await.expect_err("no database");
+    let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("no database");
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(get(admin, "/livez").await.0, 200);
     assert_eq!(get(admin, "/readyz").await.0, 200);
@@ -181,6 +179,9 @@ async fn calls_are_counted_by_method_and_status() {
         unknown.unary(request, path, codec).await.expect_err("no such call");
     }
 
+    let unknown = "grpc_server_handling_seconds_count{grpc_method=\"unknown\",grpc_service=\"unknown\",grpc_type=\"unary\"}";
+    // All unknown methods are one series. A call can be counted after its response.
+    until_page(admin, |page| page.get(unknown) == Some(&2.0)).await;
     let page = numbers(admin).await;
     let handled =
         |method, kind, code| page[&series("grpc_server_handled_total", method, kind, code)];
@@ -191,8 +192,6 @@ async fn calls_are_counted_by_method_and_status() {
     let seconds = series("grpc_server_handling_seconds_count", "Decide", "unary", "");
     assert_eq!(page[&seconds], 1.0);
     assert_eq!(handled("WatchApprovals", "server_stream", "OK"), 0.0, "it goes on");
-    let unknown = "grpc_server_handling_seconds_count{grpc_method=\"unknown\",grpc_service=\"unknown\",grpc_type=\"unary\"}";
-    assert_eq!(page[unknown], 2.0, "all unknown methods are one series");
     assert!(!page.keys().any(|name| name.contains("w1") || name.contains("alice")));
 
     drop(stream);

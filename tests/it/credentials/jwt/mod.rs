@@ -285,7 +285,7 @@ async fn a_watch_ends_when_its_token_expires() {
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let (_database, server, _) = at_pace(&keys, Pace::default()).await;
     // Over already, but for the leeway.
-    let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -28));
+    let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
     let watch = WatchApprovalsRequest { start: Start::Unspecified.into(), ..Default::default() };
     let mut stream = bob.watch(watch).await.expect("a stream");

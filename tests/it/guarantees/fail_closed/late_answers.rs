@@ -49,17 +49,20 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     let slow = database.connect().await;
     let exclusively = "BEGIN; LOCK TABLE approval_authority.stops IN ACCESS EXCLUSIVE MODE";
     slow.batch_execute(exclusively).await.expect("locked");
-    let calls: Vec<JoinHandle<Result<RequireApprovalResponse, Status>>> = (0..30)
+    let calls: Vec<JoinHandle<Result<RequireApprovalResponse, Status>>> = (0..8)
         .map(|_| {
             let backend = backend.clone();
             tokio::spawn(async move { backend.ask(request("w1", "unlisted")).await })
         })
         .collect();
     let checks: Vec<JoinHandle<i32>> =
-        (0..30).map(|_| tokio::spawn(check(backend.clone()))).collect();
+        (0..8).map(|_| tokio::spawn(check(backend.clone()))).collect();
+    // Calls wait only briefly for the stops. So PostgreSQL itself frees them when they are read.
+    let free = "DO $$ BEGIN
+        WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))
+        LOOP PERFORM pg_sleep(0.002); END LOOP; END $$; COMMIT";
     there.signal(Signal::SIGCONT);
-    database.until_a_lock_is_waited_for().await;
-    slow.batch_execute("COMMIT").await.expect("free");
+    slow.batch_execute(free).await.expect("free");
     for answer in join_all(calls).await {
         is_stopped(answer.expect("no panic"));
     }

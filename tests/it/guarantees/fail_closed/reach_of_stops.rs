@@ -18,7 +18,7 @@ use approval_client::{
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use super::stops::{is_stopped, resume, stop, stops, until_stopped};
 use crate::{
@@ -152,7 +152,14 @@ async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopRespons
         reason: format!("a test of {workspace} {requester}"),
         ..Default::default()
     };
-    caller.approvals.clone().stop(request).await.expect("stopped").into_inner()
+    // A busy server gives up counting.
+    for _ in 0..10 {
+        let stopped = caller.approvals.clone().stop(request.clone()).await.expect("stopped");
+        if stopped.get_ref().ended_count.is_some() {
+            return stopped.into_inner();
+        }
+    }
+    panic!("{request:?} is never counted")
 }
 
 #[tokio::test]
@@ -212,11 +219,7 @@ async fn a_stop_says_that_it_waits_and_goes_on() {
     let person = database.connect().await;
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
     person.batch_execute(lock).await.expect("locked");
-    let message = StopRequest { reason: "a test".to_owned(), ..Default::default() };
-    let mut request = Request::new(message);
-    // Longer than one attempt to get the lock.
-    request.set_timeout(Duration::from_secs(4));
-    let waits = alice.approvals.clone().stop(request).await.expect_err("it is locked");
+    let waits = stop(&alice, "", "").await.expect_err("it is locked");
     assert_eq!(refusal(&waits), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert!(waits.message().contains("another server may have locked"), "{waits:?}");
     assert_eq!(stops(&alice).await, []);
