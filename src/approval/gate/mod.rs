@@ -270,8 +270,8 @@ fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People
     aliases.into_iter().any(|alias| concerns(stop, command, alias.as_ref(), people))
 }
 
-/// The answer to a call that names an approval that is not open. A paused run can go on long after
-/// a denial, and must still get the approver's reason.
+/// Answers a call whose named approval is not open. A paused run can go on long after a denial, and
+/// must still get the approver's reason.
 fn how_it_ended(command: &Require, found: &RequireInputs) -> Result<Permission, Error> {
     let own = |approval: &&Approval| {
         approval.request.operation.requested_by == command.operation.requested_by
