@@ -53,6 +53,12 @@ impl Readiness {
     pub fn phase(&self) -> Phase {
         *self.0.borrow()
     }
+
+    /// Returns once the start is over.
+    pub async fn started(&self) {
+        // It cannot fail while this sender exists.
+        let _ = self.0.subscribe().wait_for(|phase| *phase != Phase::Starting).await;
+    }
 }
 
 /// Answers requests until it is dropped.

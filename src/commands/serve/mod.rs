@@ -76,7 +76,7 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
     // The listener starts before the database is there, and ends after the last call.
     let _admin_listener = start_admin_listener(&config, readiness.clone()).await?;
     let server = tokio::select! {
-        server = prepare(&config, readiness) => server?,
+        server = prepare(&config, readiness.clone()) => server?,
         () = &mut stop => return Ok(()),
     };
     let _signing = match &config.evidence {
@@ -89,9 +89,11 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
     println!("listening on {}", listener.local_addr()?);
-    service_manager::ready();
     let mut until = Instant::now();
     let stop = async {
+        // A unit that starts after this one may ask `/readyz` at once.
+        readiness.started().await;
+        service_manager::ready();
         stop.await;
         service_manager::stopping();
         until = Instant::now() + grace;
