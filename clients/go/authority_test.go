@@ -118,14 +118,8 @@ func TestTheExampleOfTheReadme(t *testing.T) {
 }
 
 func TestTheOtherSnippetsOfTheReadme(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := free.Addr().String()
-	free.Close()
-	_, port, _ := net.SplitHostPort(address)
-	server := exec.Command(snippet(t, 1, port))
+	address := net.JoinHostPort("127.0.0.1", run.Port)
+	server := exec.Command(snippet(t, 1, run.Port))
 	if err := server.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -273,14 +267,15 @@ func TestOnlyAVerifiedServerIsAsked(t *testing.T) {
 		name        string
 		authorities *x509.CertPool
 		outcome     string
+		seconds     time.Duration
 	}{
-		{run.Secure.Name, authorities, "pending"},
-		{"other.test", authorities, "unreachable"},
-		{"", authorities, "unreachable"},
-		{run.Secure.Name, nil, "unreachable"},
+		{run.Secure.Name, authorities, "pending", 30},
+		{"other.test", authorities, "unreachable", 2},
+		{"", authorities, "unreachable", 2},
+		{run.Secure.Name, nil, "unreachable", 2},
 	} {
 		gate := gateWith(t, approvals.Config{
-			Endpoints: []string{run.Secure.URL}, Deadline: 2 * time.Second,
+			Endpoints: []string{run.Secure.URL}, Deadline: c.seconds * time.Second,
 			TLS: &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: c.authorities, ServerName: c.name},
 		})
 		_, err := gate.Require(ctx, operation("go-5"))

@@ -13,6 +13,7 @@ import (
 var run struct {
 	Authority string
 	Cases     string
+	Port      string
 	Tokens    struct{ Backend, Approver string }
 	Endpoints map[string]string
 	Secure    struct{ URL, Name, Authorities, Certificate, Key string }

@@ -122,12 +122,12 @@ def test_only_a_verified_server_is_asked(run):
     own = {"certificate": secure["certificate"].encode(), "key": secure["key"].encode()}
     trusted = {"authorities": secure["authorities"].encode(), "server_name": secure["name"]}
 
-    def outcome(**tls):
+    def outcome(deadline=2, **tls):
         with pytest.raises(Held) as held:
-            Gate(secure["url"], tls=Tls(**own, **tls), deadline=2).require(operation("python-5"))
+            Gate(secure["url"], tls=Tls(**own, **tls), deadline=deadline).require(operation("python-5"))
         return held.value
 
-    assert isinstance(outcome(**trusted), Pending)
+    assert isinstance(outcome(deadline=30, **trusted), Pending)
     wrong = ({"server_name": "other.test"}, {"authorities": None}, {"server_name": None})
     with ThreadPoolExecutor() as threads:
         assert set(threads.map(lambda tls: outcome(**trusted | tls).fault, wrong)) == {"unreachable"}

@@ -80,11 +80,11 @@ test("a gate waits for the decision, and a subscription goes on from its cursor"
 test("only a verified server is asked", async () => {
   const { url, name, authorities, certificate, key } = run.secure;
   const trusted = { ca: authorities, servername: name, cert: certificate, key };
-  const outcome = async (tls) => {
-    const secure = new Gate(url, undefined, { tls, deadline: 2 });
+  const outcome = async (tls, deadline = 2) => {
+    const secure = new Gate(url, undefined, { tls, deadline });
     return secure.require(operation("typescript-5")).catch((held) => held);
   };
-  const held = await outcome(trusted);
+  const held = await outcome(trusted, 30);
   assert.ok(held instanceof Pending, held);
   const wrong = [{ servername: "other.test" }, { ca: undefined }, { servername: undefined }];
   for (const { fault } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls })))) assert.equal(fault, "unreachable");

@@ -4,10 +4,10 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { createServer } from "node:net";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Result } from "approval-client";
+import { run } from "./run.js";
 import { approver, decide, expire, results, step } from "./steps.js";
 
 /** The results of the tools in messages of the AI SDK. */
@@ -15,10 +15,7 @@ const outputs = (messages) =>
   messages.flatMap(({ role, content }) => (role === "tool" ? content : [])).flatMap(({ output }) => output?.value ?? []);
 
 test("Express", async (t) => {
-  const free = createServer().listen(0, "127.0.0.1");
-  await once(free, "listening");
-  const { port } = free.address();
-  free.close();
+  const { port } = run;
   const server = spawn("node", ["snippets/express.mjs"], { stdio: "inherit", env: { ...process.env, PORT: port } });
   t.after(() => server.kill());
   const remove = () => fetch(`http://127.0.0.1:${port}/workspaces/w2`, { method: "DELETE", headers: { "x-user": "sam" } });

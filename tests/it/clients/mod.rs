@@ -46,6 +46,7 @@ async fn run(language: &str) {
         "authority": format!("http://{}", server.address),
         "tokens": { "backend": backend.path(), "approver": approver.path() },
         "program": env!("CARGO_BIN_EXE_approval-authority"),
+        "port": crate::port::free_port().to_string(),
         "endpoints": urls,
         "secure": {
             "url": format!("https://{}", secure.address),

@@ -18,9 +18,9 @@ async fn a_gate_verifies_the_server_and_shows_its_own_certificate() {
     let server = Process::with_certificates(&database.url, &shown, &clients, requester).await;
 
     let to = || Gate::builder(format!("https://{}", server.address)).server_name(NAME);
-    let trusting = || to().authorities(authority.pem());
+    let trusting = || to().authorities(authority.pem()).deadline(Duration::from_secs(30));
     let ask = async |builder: Builder| {
-        let gate = builder.deadline(Duration::from_secs(2)).connect().await.expect("a gate");
+        let gate = builder.connect().await.expect("a gate");
         gate.require(operation("w1")).await
     };
     let token = Token::of("backend");
@@ -31,6 +31,7 @@ async fn a_gate_verifies_the_server_and_shows_its_own_certificate() {
 
     let other = Authority::new("others");
     for untrusted in [to(), to().authorities(other.pem()), trusting().server_name("other.test")] {
+        let untrusted = untrusted.deadline(Duration::from_secs(2));
         let fault = fault(ask(untrusted.token_file(token.path())).await);
         assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");
     }

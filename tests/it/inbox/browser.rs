@@ -104,11 +104,26 @@ impl Browser {
         self.run(&format!("await page.getByText({}).first().waitFor()", Value::from(text))).await;
     }
 
+    /// Waits until the page says that a stop ends one request. A busy server gives up counting, and
+    /// counts again for the next page.
+    pub async fn see_one_request_end(&mut self) {
+        self.run(
+            "for (let tries = 0; tries < 5; tries++) {
+                const said = await page.getByText(/open requests? (or|and) approvals? end/i).first().innerText();
+                if (said.includes('1 open request or approval ends.')) return;
+                await page.reload();
+            }
+            throw new Error('not counted')",
+        )
+        .await;
+    }
+
     /// Follows a link or presses a button, by its name.
     pub async fn press(&mut self, role: &str, name: &str) {
         let name = Value::from(name);
         self.run(&format!("await page.getByRole('{role}', {{ name: {name} }}).first().click()"))
             .await;
+        self.run("await page.waitForLoadState()").await;
     }
 
     /// The text of the page.

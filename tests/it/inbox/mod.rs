@@ -93,6 +93,7 @@ impl Site {
         browser.open(&self.url(path)).await;
         browser.press("link", &format!("Log in as {name}")).await;
         browser.see("Sign out").await;
+        browser.run("await page.waitForLoadState()").await;
     }
 }
 

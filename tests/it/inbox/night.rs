@@ -305,7 +305,7 @@ async fn a_stop_is_for_whom_the_form_says() {
     phone.run("await page.getByLabel('Why?').fill('it runs wild')").await;
     phone.press("button", "Next").await;
     phone.see("Stop everything for infra-bot?").await;
-    phone.see("1 open request or approval ends.").await;
+    phone.see_one_request_end().await;
     phone.press("button", "Stop everything for infra-bot").await;
     phone.see("Then nothing is stopped").await;
     site.backend.ask(for_bot).await.expect_err("stopped");

@@ -289,7 +289,7 @@ async fn an_approver_stops_everything_and_lets_it_go_on() {
     phone.run("await page.getByLabel('Why?').fill('an agent runs wild')").await;
     phone.press("button", "Next").await;
     phone.see("Stop everything?").await;
-    phone.see("1 open request or approval ends.").await;
+    phone.see_one_request_end().await;
     phone.check().await;
     phone.press("button", "Stop everything").await;
     phone.see("Let everything go on").await;

@@ -209,7 +209,7 @@ async fn a_stop_can_need_a_fresh_login_to_be_lifted() {
     browser.run("await page.getByLabel('Why?').fill('an agent runs wild')").await;
     browser.press("button", "Next").await;
     browser.press("button", "Stop everything").await;
-    browser.see("1 open request or approval ends.").await;
+    browser.see_one_request_end().await;
     browser.press("link", "Sign in again to let it go on").await;
     browser.press("link", "Log in as bob").await;
     browser.run("await page.getByLabel('Why can it go on?').fill('it is off')").await;
@@ -286,7 +286,8 @@ async fn a_form_comes_back_with_the_reason() {
         await login.getByText('Delete workspace w1?').waitFor();
         await login.close()";
     phone.run(log_in).await;
-    phone.press("button", "Try again to deny").await;
+    // The page ignores a click within a second of the last one, but no key.
+    phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
     phone.see("Denied by corp:alice").await;
     let denied = site.backend.get(&approval).await.expect("there");
     assert_eq!(denied.close_reason, "w1 has the only backup");
