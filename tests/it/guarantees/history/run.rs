@@ -59,10 +59,44 @@ pub fn terms() -> Terms {
     }
 }
 
+/// Answers and events. A run in which little happens proves little.
+const MUST_HAPPEN: &[&str] = &[
+    "require: let through",
+    "require: replayed",
+    "require: allowed",
+    "require: PENDING",
+    "require: DENIED",
+    "require: TOO_MANY_PENDING",
+    "require: IDEMPOTENCY_KEY_REUSED",
+    "require: unknown",
+    "decide: SELF_APPROVAL",
+    "decide: unknown",
+    "withdraw: done",
+    "revoke: done",
+    "report: done",
+    "REVIEWED",
+    "ESCALATED",
+    "EXPIRED",
+];
+
 /// Set `HISTORY_SEED` to repeat a run. A seed repeats the choices, not the order in which they take
 /// effect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_history_keeps_the_promises() {
+    let mut missing = MUST_HAPPEN.to_vec();
+    // On a busy machine, approvals expire before much happens to them. Then it takes more runs.
+    for _ in 0..3 {
+        let Figures { answers, events, lost, .. } = checked_run().await;
+        assert!(lost > 0, "nothing was lost around COMMIT");
+        missing.retain(|it| !answers.contains_key(*it) && !events.contains_key(*it));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("{missing:?} never happened");
+}
+
+async fn checked_run() -> Figures {
     let seed = match std::env::var("HISTORY_SEED") {
         Ok(seed) => seed.parse().expect("a number"),
         Err(_) => Uuid::new_v4().as_u64_pair().0,
@@ -85,32 +119,7 @@ async fn every_history_keeps_the_promises() {
     );
     let first: Vec<_> = found.iter().take(5).collect();
     assert!(first.is_empty(), "seed {seed}: {} violations, such as {first:#?}", found.len());
-    assert_that_much_has_happened(&figures);
-}
-
-/// A run in which little happens proves little.
-fn assert_that_much_has_happened(figures: &Figures) {
-    for answer in [
-        "require: let through",
-        "require: replayed",
-        "require: allowed",
-        "require: PENDING",
-        "require: DENIED",
-        "require: TOO_MANY_PENDING",
-        "require: IDEMPOTENCY_KEY_REUSED",
-        "require: unknown",
-        "decide: SELF_APPROVAL",
-        "decide: unknown",
-        "withdraw: done",
-        "revoke: done",
-        "report: done",
-    ] {
-        assert!(figures.answers.contains_key(answer), "{answer}: none of {:?}", figures.answers);
-    }
-    for event in ["REVIEWED", "ESCALATED", "EXPIRED"] {
-        assert!(figures.events.contains_key(event), "{event}: none of {:?}", figures.events);
-    }
-    assert!(figures.lost > 0, "nothing was lost around COMMIT");
+    figures
 }
 
 async fn run(seed: u64) -> (History, Vec<String>, Figures) {
