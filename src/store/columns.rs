@@ -344,7 +344,7 @@ mod tests {
 
     /// Otherwise an old event would show a new column with today's value, or with none.
     #[test]
-    fn events_copy_each_column_or_do_not_on_purpose() {
+    fn each_column_is_copied_into_events_or_left_out_on_purpose() {
         let not_copied = "further_reasons consumed_key close_time closed_by close_reason \
             escalated_to escalate_time";
         for column in standing!("").split(", ") {

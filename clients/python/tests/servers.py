@@ -30,9 +30,12 @@ class Approver(Gate):
         assert newest.state == proto.APPROVAL_STATE_PENDING
         self.call(proto.DecideRequest(approval_id=newest.id, decision=decision, reason="as discussed"))
 
-    def expire(self, workspace):
-        """Lets the pending approval of a workspace expire now: a stop has that effect."""
-        stop = self.call(proto.StopRequest(workspace_id=workspace, reason="a test")).stop
+    def until_expired(self, workspace):
         follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[workspace])
         next(None for event, _ in self.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_EXPIRED)
+
+    def expire(self, workspace):
+        """Expires the pending approval of a workspace with a short stop."""
+        stop = self.call(proto.StopRequest(workspace_id=workspace, reason="a test")).stop
+        self.until_expired(workspace)
         self.call(proto.ResumeRequest(stop_id=stop.id, reason="a test"))

@@ -37,8 +37,7 @@ def test_each_call_goes_on_once_after_its_decision_in_another_process(framework,
         assert set(agent("go_on")[both]) == set(begun[both]), "too early, it waits again"
     approver.decide(first)
     approver.decide(denied, proto.DECISION_DENY)
-    follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[expired])
-    next(None for event, _ in approver.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_EXPIRED)
+    approver.until_expired(expired)
 
     waits = agent("go_on")
     assert executed() == sorted([*beside, first])

@@ -66,7 +66,7 @@ export class Closed extends Unavailable {
   override readonly name = "Closed";
 }
 
-/** What a model reads instead of a tool's result. */
+/** The text that a model reads instead of a tool's result. */
 export function told(held: Held): string {
   const state = held instanceof Closed ? held.state : "";
   if (state === "CONSUMED") {

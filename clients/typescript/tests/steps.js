@@ -16,7 +16,7 @@ export async function decide(workspaceId, decision = Decision.APPROVE) {
   await approver.call((calls, options) => calls.decide({ approvalId, decision, reason: "as discussed" }, options));
 }
 
-/** Lets the pending approval of a workspace expire now: a stop has that effect. */
+/** Expires the pending approval of a workspace with a short stop. */
 export async function expire(workspaceId) {
   const { stop } = await approver.call((calls, options) => calls.stop({ workspaceId, reason: "a test" }, options));
   while ((await approvals(workspaceId))[0].state !== ApprovalState.EXPIRED) await pause(20);

@@ -155,7 +155,7 @@ pub fn require(
     if let Some(id) = command.consumes.named()
         && found.open.as_ref().is_none_or(|open| open.id() != id)
     {
-        return Outcome::unchanged(how_it_ended(command, found));
+        return Outcome::unchanged(answer_for_closed(command, found));
     }
     let mut events = Vec::new();
     if let Some(open) = &found.open {
@@ -272,7 +272,7 @@ fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People
 
 /// Answers a call whose named approval is not open. A paused run can go on long after a denial, and
 /// must still get the approver's reason.
-fn how_it_ended(command: &Require, found: &RequireInputs) -> Result<Permission, Error> {
+fn answer_for_closed(command: &Require, found: &RequireInputs) -> Result<Permission, Error> {
     let own = |approval: &&Approval| {
         approval.request.operation.requested_by == command.operation.requested_by
     };

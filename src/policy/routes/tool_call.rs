@@ -164,7 +164,8 @@ fn chooses(message: &Message<'_>) -> bool {
         });
         says_no || json::compact(answer) == "{}"
     };
-    // A server need not check the version. MCP's results are objects, unlike most in other APIs.
+    // A server may accept an answer without `jsonrpc`. An answer of MCP has an id, and its result
+    // is an object.
     let has_id = message.keys().any(|name| is_same(name, "id"));
     let is_answer =
         |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();

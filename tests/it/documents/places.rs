@@ -1,5 +1,5 @@
-//! Places that a new call or field concerns, and that the compiler cannot name. See "Where to add"
-//! in docs/architecture.md.
+//! Reminds you of the terminal and the page when you add a call or a field. The compiler cannot.
+//! See "Where to add" in docs/architecture.md.
 
 use approval_authority::{
     auth::permissions::{GrantedFor, PERMISSIONS},
@@ -52,7 +52,7 @@ fn each_field_of_an_approval_is_shown_or_left_out_on_purpose() {
         let name = field.name();
         assert!(
             shown.contains(&format!("approval.{name}")) || left_out.contains(&name),
-            "say {name} in clients/cli/src/words/mod.rs. A line of its own also takes \
+            "show {name} in clients/cli/src/words/mod.rs. For a line of its own, also change \
             clients/cli/src/output/describe.rs and src/inbox/pages/operation.html"
         );
     }

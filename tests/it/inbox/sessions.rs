@@ -286,7 +286,7 @@ async fn a_form_comes_back_with_the_reason() {
         await login.getByText('Delete workspace w1?').waitFor();
         await login.close()";
     phone.run(log_in).await;
-    // The page ignores a click within a second of the last one, but no key.
+    // The page ignores a second click within a second. It always accepts a key.
     phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
     phone.see("Denied by corp:alice").await;
     let denied = site.backend.get(&approval).await.expect("there");

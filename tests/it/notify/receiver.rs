@@ -114,7 +114,7 @@ impl Receiver {
         *self.desk.answer.lock().expect("unharmed") = (status, header);
     }
 
-    /// The response to one request, after those of earlier calls.
+    /// Queues a response for one request.
     pub fn answers_once(&self, status: StatusCode, (name, value): (header::HeaderName, &str)) {
         let answer = (status, Some((name, value.to_owned())));
         self.desk.first.lock().expect("unharmed").push_back(answer);

@@ -19,7 +19,7 @@ pub fn free_port() -> u16 {
     }
 }
 
-/// An address where nobody listens, and no other test will.
+/// An address without a listener. No other test gets it.
 pub fn unused_address() -> SocketAddr {
     ([127, 0, 0, 1], free_port()).into()
 }

@@ -152,6 +152,7 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
         (sent.2, "400"),
         (&format!("[{}]", sent.2), "400"),
         (r#"{"id":1,"result":{"colour":"blue"}}"#, "400"),
+        (r#"{"result":7}"#, "allow"),
         (r#"{"id":1,"result":"passed"}"#, "allow"),
         (r#"{"result":{"colour":"blue"}}"#, "allow"),
     ] {

@@ -57,7 +57,7 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
         .collect();
     let checks: Vec<JoinHandle<i32>> =
         (0..8).map(|_| tokio::spawn(check(backend.clone()))).collect();
-    // Calls wait only briefly for the stops. So PostgreSQL itself frees them when they are read.
+    // Calls wait only briefly. So PostgreSQL releases the lock as soon as the server waits for it.
     let free = "DO $$ BEGIN
         WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))
         LOOP PERFORM pg_sleep(0.002); END LOOP; END $$; COMMIT";

@@ -59,7 +59,7 @@ pub fn terms() -> Terms {
     }
 }
 
-/// Answers and events. A run in which little happens proves little.
+/// Responses and events that the runs must contain. Without them, they prove little.
 const MUST_HAPPEN: &[&str] = &[
     "require: let through",
     "require: replayed",

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// Cancels the COMMITs that wait for the standby, and counts them.
-const CANCEL: &str =
+pub const CANCEL: &str =
     "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
 /// A primary and its synchronous standby.
@@ -214,8 +214,8 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
         let backend = backend.clone();
         async move { backend.ask(request("w1", "delete_workspace")).await }
     });
-    // Other COMMITs wait, too, and a backend that wakes up late ignores the cancellation. The
-    // change is only seen once the wait of its own COMMIT has ended.
+    // One cancellation is not enough: it can hit another COMMIT, or come too late. The consumed
+    // approval becomes visible when the right COMMIT is cancelled.
     let cancelled = format!(
         "SELECT count(*), ({CANCEL}) FROM approval_authority.approvals WHERE state = 'CONSUMED'"
     );

@@ -7,6 +7,7 @@ use super::{
     node::Node,
 };
 use crate::database::connect;
+use crate::guarantees::nothing_is_lost::failover::CANCEL;
 
 /// How long a replaced primary goes on beside the new one.
 const OVERLAP: Duration = Duration::from_secs(3);
@@ -89,12 +90,10 @@ impl Fault {
 /// Cancels COMMITs that wait for the standby. The primary keeps their changes.
 async fn cancel_commits(primary: &Node) -> i64 {
     let admin = connect(&url(&primary.address, "postgres", "postgres")).await;
-    let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-        WHERE wait_event = 'SyncRep'";
     let mut cancelled = 0;
     let until = tokio::time::Instant::now() + CANCELLING;
     while tokio::time::Instant::now() < until {
-        cancelled += admin.query_one(cancel, &[]).await.expect("cancelled").get::<_, i64>(0);
+        cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     cancelled
