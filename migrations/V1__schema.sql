@@ -93,6 +93,7 @@ CREATE TABLE approval_authority.approvals (
     approvers_from     jsonb       NOT NULL DEFAULT '[]',
     condition          text,
     series_hash        bytea,
+    first_request_time timestamptz,
     budget_excess      jsonb,
     state              text COLLATE "C" NOT NULL,
     version            integer     NOT NULL,
@@ -176,9 +177,11 @@ COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
 COMMENT ON COLUMN approval_authority.approvals.condition IS
     'The condition of the policy that set the terms; null: they are those of the action';
 COMMENT ON COLUMN approval_authority.approvals.series_hash IS
-    'Requests with the same hash replace one another; null: its action has no `replaces`';
+    'Identifies its series; null: its action has no `replaces`';
+COMMENT ON COLUMN approval_authority.approvals.first_request_time IS
+    'When its operation was first requested, if it continues an earlier request of its series';
 COMMENT ON COLUMN approval_authority.approvals.budget_excess IS 'Why no budget has allowed it; null: it has none';
-COMMENT ON COLUMN approval_authority.approvals.replace_time IS 'When a newer request of its series was used';
+COMMENT ON COLUMN approval_authority.approvals.replace_time IS 'The run of its series since which it is stale; null: it is not stale';
 COMMENT ON COLUMN approval_authority.approvals.state IS 'PENDING and APPROVED are open, all others final';
 COMMENT ON COLUMN approval_authority.approvals.version IS 'Number of its events';
 COMMENT ON COLUMN approval_authority.approvals.verdicts IS
@@ -212,12 +215,6 @@ CREATE UNIQUE INDEX approvals_one_use_per_attempt ON approval_authority.approval
     (namespace, requested_by, consumed_key) WHERE consumed_key IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_one_use_per_attempt IS
     'An idempotency key of a principal consumes one approval. Only its requester consumes an approval';
-CREATE INDEX approvals_of_a_series ON approval_authority.approvals (namespace, series_hash, create_time)
-    WHERE series_hash IS NOT NULL;
-COMMENT ON INDEX approval_authority.approvals_of_a_series IS 'Finds the newest request of a series that was used';
-CREATE INDEX approvals_replaceable ON approval_authority.approvals (namespace, request_hash, create_time)
-    WHERE series_hash IS NOT NULL;
-COMMENT ON INDEX approval_authority.approvals_replaceable IS 'Finds the first request for an operation of a series';
 
 CREATE TABLE approval_authority.open_approvals (
     namespace    text COLLATE "C" NOT NULL,
@@ -225,6 +222,7 @@ CREATE TABLE approval_authority.open_approvals (
     workspace_id text COLLATE "C" NOT NULL,
     request_hash bytea       NOT NULL,
     denial_hash  bytea,
+    series_hash  bytea,
     requested_by text COLLATE "C" NOT NULL,
     on_behalf_of text COLLATE "C" NOT NULL,
     wake_time    timestamptz NOT NULL,
@@ -238,6 +236,7 @@ COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS 'The approval
 COMMENT ON COLUMN approval_authority.open_approvals.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.request_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.denial_hash IS 'As in approvals';
+COMMENT ON COLUMN approval_authority.open_approvals.series_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.requested_by IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.on_behalf_of IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.wake_time IS
@@ -246,6 +245,9 @@ CREATE INDEX open_approvals_behind_a_proxy ON approval_authority.open_approvals 
     WHERE denial_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_behind_a_proxy IS
     'Finds the approvals that a denial revokes. The others are found by their request_hash';
+CREATE INDEX open_approvals_of_a_series ON approval_authority.open_approvals (namespace, series_hash)
+    WHERE series_hash IS NOT NULL;
+COMMENT ON INDEX approval_authority.open_approvals_of_a_series IS 'Finds the approvals that a run makes stale';
 CREATE INDEX open_approvals_to_wake ON approval_authority.open_approvals (namespace, wake_time);
 COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the approvals that the keeper must look at';
 
@@ -272,6 +274,49 @@ CREATE INDEX denials_of_a_request ON approval_authority.denials (namespace, deni
 COMMENT ON INDEX approval_authority.denials_of_a_request IS 'Finds the denial of a request';
 CREATE INDEX denials_of_an_action ON approval_authority.denials (namespace, workspace_id, action, deny_time);
 COMMENT ON INDEX approval_authority.denials_of_an_action IS 'Counts recent denials';
+
+CREATE TABLE approval_authority.budget_blocks (
+    namespace   text COLLATE "C" NOT NULL,
+    denial_hash bytea       NOT NULL,
+    start_time  timestamptz NOT NULL,
+    CONSTRAINT budget_blocks_pkey PRIMARY KEY (namespace, denial_hash)
+);
+COMMENT ON TABLE approval_authority.budget_blocks IS
+    'The operations that were denied, revoked or ended by a stop, and have not consumed an approval since. No budget allows them';
+COMMENT ON COLUMN approval_authority.budget_blocks.namespace IS 'The namespace';
+COMMENT ON COLUMN approval_authority.budget_blocks.denial_hash IS 'As in denials';
+COMMENT ON COLUMN approval_authority.budget_blocks.start_time IS
+    'The end of the cooldown, or the time of the revocation. The block ends one budget window later, and after 24 hours at the earliest';
+
+CREATE TABLE approval_authority.series (
+    namespace   text COLLATE "C" NOT NULL,
+    series_hash bytea NOT NULL,
+    last_run    jsonb NOT NULL,
+    CONSTRAINT series_pkey PRIMARY KEY (namespace, series_hash)
+);
+COMMENT ON TABLE approval_authority.series IS 'The series in which an operation has run. Retention keeps them';
+COMMENT ON COLUMN approval_authority.series.namespace IS 'The namespace';
+COMMENT ON COLUMN approval_authority.series.series_hash IS 'As in approvals';
+COMMENT ON COLUMN approval_authority.series.last_run IS 'The time, hash, title and result of the last operation that ran';
+
+CREATE TABLE approval_authority.first_requests (
+    namespace     text COLLATE "C" NOT NULL,
+    series_hash   bytea       NOT NULL,
+    denial_hash   bytea       NOT NULL,
+    request_time  timestamptz NOT NULL,
+    preceding_run timestamptz,
+    update_time   timestamptz NOT NULL,
+    CONSTRAINT first_requests_pkey PRIMARY KEY (namespace, series_hash, denial_hash)
+);
+COMMENT ON TABLE approval_authority.first_requests IS
+    'The operations of a series that were requested and have not run since. A new request inherits its staleness from here';
+COMMENT ON COLUMN approval_authority.first_requests.namespace IS 'The namespace';
+COMMENT ON COLUMN approval_authority.first_requests.series_hash IS 'As in approvals';
+COMMENT ON COLUMN approval_authority.first_requests.denial_hash IS 'As in denials';
+COMMENT ON COLUMN approval_authority.first_requests.request_time IS 'When the operation was first requested';
+COMMENT ON COLUMN approval_authority.first_requests.preceding_run IS
+    'The time of the last run that does not make it stale; null: every run does';
+COMMENT ON COLUMN approval_authority.first_requests.update_time IS 'When a request for it was last made or closed';
 
 CREATE TABLE approval_authority.events (
     namespace    text COLLATE "C" NOT NULL,
@@ -538,6 +583,7 @@ DECLARE
     event record;
     last_revision bigint;
     last_batch uuid;
+    last_time timestamptz;
     ended uuid[] := '{}';
     cut bigint;
 BEGIN
@@ -567,6 +613,7 @@ BEGIN
         END IF;
         last_revision := event.revision;
         last_batch := event.batch_id;
+        last_time := event.event_time;
     END LOOP;
     IF last_revision IS NULL THEN
         RETURN 0;
@@ -578,6 +625,14 @@ BEGIN
     DELETE FROM approval_authority.approvals AS a WHERE a.namespace = namespace_ AND a.id = ANY (ended);
     DELETE FROM approval_authority.denials AS d WHERE d.namespace = namespace_ AND d.approval_id = ANY (ended);
     DELETE FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= last_revision AND u.end_time <= time_;
+    -- No budget has a longer window than 366 days. A row that a batch has locked is in use.
+    DELETE FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(
+        SELECT o.denial_hash FROM approval_authority.budget_blocks AS o
+        WHERE o.namespace = namespace_ AND o.start_time <= time_ - interval '8784 hours' FOR UPDATE SKIP LOCKED));
+    -- All open approvals were requested after the last deleted event, which is at least a day old.
+    DELETE FROM approval_authority.first_requests AS f WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
+        SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
+        WHERE o.namespace = namespace_ AND o.update_time < last_time FOR UPDATE SKIP LOCKED);
     UPDATE approval_authority.logs AS l
     SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch)
     WHERE l.namespace = namespace_;
@@ -594,8 +649,8 @@ CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
 AS $$
 BEGIN
     INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, denial_hash,
-        requested_by, on_behalf_of, wake_time)
-    SELECT n.namespace, n.id, n.workspace_id, n.request_hash, n.denial_hash, n.requested_by, n.on_behalf_of,
+        series_hash, requested_by, on_behalf_of, wake_time)
+    SELECT n.namespace, n.id, n.workspace_id, n.request_hash, n.denial_hash, n.series_hash, n.requested_by, n.on_behalf_of,
         least(n.expire_time, n.escalate_time)
     FROM new_approvals AS n WHERE n.state IN ('PENDING', 'APPROVED');
     RETURN NULL;

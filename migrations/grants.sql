@@ -24,11 +24,15 @@ GRANT SELECT,
     INSERT (namespace, id, workspace_id, action, context, request_hash, requested_by, requester_alias,
         on_behalf_of, reason, approvals_required, self_approval, approved_ttl_ms, deny_cooldown_ms, escalate_after_ms,
         policy_digest, recent_denials, create_time, approvers_from, condition, state, version, expire_time, escalated_to, escalate_time, denial_hash,
-        series_hash, budget_excess, replace_time),
+        series_hash, first_request_time, budget_excess, replace_time),
     UPDATE (state, version, verdicts, further_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
         cooldown_end, result, close_time, closed_by, close_reason, escalated_to, escalate_time, replace_time)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (last_run) ON approval_authority.series TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (request_time, preceding_run, update_time), DELETE ON approval_authority.first_requests
+    TO approval_authority_service;
 -- The keeper moves the time at which it looks at an approval again.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (parent_id, display_name), DELETE ON approval_authority.workspaces

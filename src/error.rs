@@ -96,15 +96,24 @@ errors! {
     /// The approver was shown another request than this one.
     #[error("request_hash is not that of this approval")]
     HashMismatch => Aborted, "HASH_MISMATCH";
-    /// The approver has not seen that a newer request was used.
-    #[error("a newer request was used since this one was shown")]
-    Replaced => Aborted, "HASH_MISMATCH";
+    /// The request is stale, and the approver has not seen the run that matters.
+    #[error("another operation of this series ran; review the request again with its last run")]
+    Stale => Aborted, "HASH_MISMATCH";
     /// The approval that a call to the gate names is for another operation.
     #[error("the approval is for another operation")]
     OtherOperation => Aborted, "HASH_MISMATCH";
     /// Somebody has stopped the operation.
     #[error("stopped by {by}: {reason}")]
     Stopped {
+        /// Who.
+        by: Principal,
+        /// Why.
+        reason: Text,
+    } => FailedPrecondition, "STOPPED";
+    /// The call's idempotency key was allowed once, and a stop keeps it from being replayed. The
+    /// operation may have run.
+    #[error("stopped by {by}: {reason}")]
+    StoppedAfterUse {
         /// Who.
         by: Principal,
         /// Why.
@@ -206,6 +215,11 @@ impl Error {
     /// A stop.
     pub fn stopped(stop: &Stop) -> Self {
         Self::Stopped { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+    }
+
+    /// A stop that came after the attempt was allowed.
+    pub fn stopped_after_use(stop: &Stop) -> Self {
+        Self::StoppedAfterUse { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
     }
 
     /// Logs a failure of work that will be done again. The store has logged its own.

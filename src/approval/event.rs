@@ -68,7 +68,7 @@ kinds! {
     DenialLifted = "DENIAL_LIFTED", [Denied] -> Denied,
         "Denial lifted", "ended the cooldown of the denial";
     Replaced = "REPLACED", [Pending] -> Pending,
-        "Replaced by a newer request", "warned the approvers";
+        "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
 }
 
 impl EventKind {

@@ -1,7 +1,7 @@
 //! Approvals: one request for human approval each, from its creation to its end.
 //!
-//! These types and the functions in [`gate`], [`transition`] and [`deadlines`] are the rules.
-//! They do no I/O and read no clock.
+//! These types and [`batch::decide`], with the modules that it calls, are the rules. They do no I/O
+//! and read no clock.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub mod batch;
 pub mod budget;
 pub mod deadlines;
 mod event;
@@ -174,7 +175,7 @@ impl Operation {
 
     /// Whether the two are the same operation.
     pub fn is_same_as(&self, other: &Self) -> bool {
-        self.key() == other.key()
+        self.request_hash == other.request_hash && self.key() == other.key()
     }
 
     /// Identifies the operation. At most one approval is open for it.
@@ -222,8 +223,8 @@ pub struct Terms {
     pub self_approval: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
     pub charges: Vec<budget::Charge>,
-    /// As [`Request::series`].
-    pub series: Option<RequestHash>,
+    /// `None`: the action has no `replaces`.
+    pub series: Option<Arc<series::Membership>>,
     /// SHA-256 (hex) of the policy.
     pub policy_digest: Arc<str>,
 }
@@ -261,6 +262,9 @@ pub struct Request {
     pub recent_denials: u32,
     /// Identifies its [`series`]. `None`: its action has no `replaces`.
     pub series: Option<RequestHash>,
+    /// In a series: when the operation was first requested, if this request continues an earlier
+    /// one.
+    pub first_request_time: Option<Timestamp>,
     /// Why no budget has allowed it. `None`: it has no budget.
     pub excess: Option<Box<budget::Excess>>,
     /// When it was requested.
@@ -296,7 +300,7 @@ pub struct Standing {
     pub escalated_to: Option<WorkspaceId>,
     /// While pending: the time of the next escalation.
     pub escalate_time: Option<Timestamp>,
-    /// When a newer request of its series was used, if approvers had still to decide.
+    /// The [time of the run](series::Run::time) since which it is stale. It never clears.
     pub replace_time: Option<Timestamp>,
 }
 
@@ -377,6 +381,9 @@ pub struct Approval {
     pub request: Arc<Request>,
     /// The part that changes.
     pub standing: Standing,
+    /// The last run of its series when it was read. Only an open approval has one, and the gate
+    /// does not read it.
+    pub last_run: Option<Arc<series::Run>>,
 }
 
 impl Approval {

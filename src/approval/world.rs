@@ -1,19 +1,21 @@
-//! A namespace in memory, for tests: it applies commands as the executor does, without a database.
+//! A namespace in memory, for tests. It stands in for the store: it reads the inputs of a batch and
+//! writes its changes. The rules are the real ones, in [`batch::decide`].
 
-use approval_client::names::{Principal, WorkspaceId};
+use std::collections::BTreeMap;
+
+use approval_client::names::{Namespace, Principal, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::{
-    Approval, Event, EventKind, State,
-    people::People,
-    stop::Stop,
-    transition::{self, Command, Outcome},
-};
-use crate::approval::{
+    Approval, Entry, State,
+    batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
     budget::{AllowedEvent, Charge, EarlierUse, Usage},
-    deadlines,
-    gate::{self, Allowance, Permission, Require, RequireInputs},
+    gate::{Permission, Require, RequireInputs},
+    people::People,
+    series::{Series, SeriesKey},
+    stop::Stop,
+    transition::{Command, Outcome},
 };
 
 /// The principal of a token.
@@ -31,6 +33,15 @@ pub(super) struct World {
     pub(super) approvals: Vec<Approval>,
     pub(super) stop: Option<Stop>,
     pub(super) uses: Vec<AllowedEvent>,
+    pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
+    pub(super) series: BTreeMap<SeriesKey, Series>,
+}
+
+/// A command. Approvals are named by their index in [`World::approvals`].
+pub(super) enum Input<'a> {
+    Require(&'a Require),
+    Command(usize, &'a Command),
+    Deadlines(usize),
 }
 
 impl World {
@@ -40,45 +51,79 @@ impl World {
             approvals: Vec::new(),
             stop: None,
             uses: Vec::new(),
+            blocks: BTreeMap::new(),
+            series: BTreeMap::new(),
         }
+    }
+
+    /// Decides and stores a batch. Returns the answers, and the new entries of the log.
+    pub(super) fn commit(&mut self, inputs: &[Input<'_>]) -> (Vec<Answer>, Vec<Entry>) {
+        let people = &People::default();
+        let key = |index: &usize| self.approvals[*index].key();
+        let paths = inputs.iter().map(|input| match input {
+            Input::Deadlines(index) => path(&self.approvals[*index].request.operation.workspace_id),
+            Input::Require(_) | Input::Command(..) => Vec::new(),
+        });
+        let paths: Vec<Vec<WorkspaceId>> = paths.collect();
+        let last_id = self.approvals.iter().map(|approval| approval.id().as_u128()).max();
+        let ids = (last_id.unwrap_or(0) + 1..).map(Uuid::from_u128);
+        let steps = inputs.iter().zip(&paths).zip(ids).map(|((input, path), new_id)| match input {
+            Input::Require(call) => {
+                Step::Require { call, inputs: Box::new(self.inputs(call)), people, new_id }
+            }
+            Input::Command(index, command) => Step::Command { key: key(index), command, people },
+            Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
+        });
+        let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
+        let snapshot =
+            Snapshot { approvals: approvals.collect(), series: self.series.clone(), now: self.now };
+        let (answers, changes) = batch::decide(snapshot, steps.collect());
+        (answers, self.write(changes))
     }
 
     pub(super) fn require(&mut self, call: &Require) -> Outcome<Permission> {
-        let new_id = Uuid::from_u128(self.approvals.len() as u128 + 1);
-        let outcome = gate::require(call, &self.inputs(call), &People::default(), new_id, self.now);
-        self.write(&outcome.events);
-        if let Ok(Permission::Allowed(Allowance::Used(event))) = &outcome.answer {
-            self.uses.push((**event).clone());
-        }
-        outcome
+        let (mut answers, entries) = self.commit(&[Input::Require(call)]);
+        let Some(Answer::Gate(answer)) = answers.pop() else { unreachable!("a call's answer") };
+        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
     }
 
-    pub(super) fn apply(&mut self, place: usize, command: &Command) -> Outcome<Approval> {
-        let outcome =
-            transition::apply(&self.approvals[place], command, &People::default(), self.now);
-        self.write(&outcome.events);
-        for denial in outcome.events.iter().filter(|event| event.kind == EventKind::Denied) {
-            let denied = |approval| transition::revoke_denied(approval, denial, self.now);
-            let revoked: Vec<Event> = self.approvals.iter().filter_map(denied).collect();
-            self.write(&revoked);
-        }
-        outcome
+    pub(super) fn apply(&mut self, index: usize, command: &Command) -> Outcome<Approval> {
+        let (mut answers, entries) = self.commit(&[Input::Command(index, command)]);
+        let Some(Answer::Command(answer)) = answers.pop() else { unreachable!("its answer") };
+        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
     }
 
-    pub(super) fn keep(&mut self, place: usize) -> Vec<Event> {
-        let workspace = &self.approvals[place].request.operation.workspace_id;
-        let events = deadlines::apply(&self.approvals[place], &path(workspace), self.now);
-        self.write(&events);
-        events
-    }
-
-    fn write(&mut self, events: &[Event]) {
-        for event in events {
-            match self.approvals.iter_mut().find(|approval| approval.id() == event.approval.id()) {
-                Some(row) => *row = event.approval.clone(),
-                None => self.approvals.push(event.approval.clone()),
+    fn write(&mut self, changes: Changes) -> Vec<Entry> {
+        let Changes { entries, ended_blocks, started_blocks, last_runs, first_requests } = changes;
+        for (_, entry) in &entries {
+            match entry {
+                Entry::Approval(event) => {
+                    let new = Approval { last_run: None, ..event.approval.clone() };
+                    match self.approvals.iter_mut().find(|row| row.id() == new.id()) {
+                        Some(row) => *row = new,
+                        None => self.approvals.push(new),
+                    }
+                }
+                Entry::Allowed(event) => self.uses.push(event.clone()),
+                Entry::Workspace(_) | Entry::Stop(_) => unreachable!("not written by a batch"),
             }
         }
+        self.blocks.retain(|block, _| !ended_blocks.contains(block));
+        for (block, start) in started_blocks {
+            let stored = self.blocks.entry(block).or_insert(start);
+            *stored = start.max(*stored);
+        }
+        for (key, run) in last_runs {
+            self.series.entry(key).or_default().last_run = Some(run);
+        }
+        for (key, operation, first) in first_requests {
+            let stored = &mut self.series.entry(key).or_default().first_requests;
+            match first {
+                Some(first) => stored.insert(operation, first),
+                None => stored.remove(&operation),
+            };
+        }
+        entries.into_iter().map(|(_, entry)| entry).collect()
     }
 
     fn inputs(&self, call: &Require) -> RequireInputs {
@@ -111,7 +156,10 @@ impl World {
                 is_same_operation: event.used.request_hash == operation.request_hash.to_string()
                     && event.on_behalf_of == operation.on_behalf_of,
             }),
-            replace_time: None,
+            block_start: self
+                .blocks
+                .get(&(Namespace::default_namespace(), operation.denial_hash))
+                .copied(),
             consumed_with_key: self.approvals.iter().find(used_in_this_attempt).cloned(),
             denial: denials()
                 .filter(|a| of(a).denial_hash == operation.denial_hash)
@@ -130,11 +178,12 @@ impl World {
                 .filter(|a| here(a) && of(a).action == operation.action)
                 .filter(|a| a.standing.decide_time > Some(since))
                 .count() as u32,
+            ..RequireInputs::default()
         }
     }
 
     /// Pending approvals in a workspace that have not expired.
-    pub(super) fn pending_in(&self, workspace: &WorkspaceId) -> u32 {
+    fn pending_in(&self, workspace: &WorkspaceId) -> u32 {
         let pending = self.approvals.iter().filter(|approval| {
             approval.request.operation.workspace_id == *workspace
                 && approval.state() == State::Pending

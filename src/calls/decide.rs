@@ -29,22 +29,22 @@ impl ApprovalService {
             Some(Decision::Approve) | None => fields.check("reason", Text::parse(&request.reason)),
         };
         let request_hash = fields.request_hash(&request.request_hash);
-        let (Some(namespace), Some(id), Some(decision), Some(reason), Some(request_hash)) =
-            (namespace, id, decision, reason, request_hash)
+        let last_run = fields.last_run_id(&request.last_run_id);
+        let (
+            Some(namespace),
+            Some(id),
+            Some(decision),
+            Some(reason),
+            Some(request_hash),
+            Some(last_run),
+        ) = (namespace, id, decision, reason, request_hash, last_run)
         else {
             return Err(fields.into_error());
         };
         let approver = caller.actor();
         let (path, groups) = (Vec::new(), caller.groups.clone());
-        let command = Command::Decide {
-            approver,
-            decision,
-            reason,
-            request_hash,
-            unless_replaced: request.unless_replaced,
-            path,
-            groups,
-        };
+        let command =
+            Command::Decide { approver, decision, reason, request_hash, last_run, path, groups };
         let approval = self.command(caller, &namespace, id, command).await?;
         Ok(proto::DecideResponse { approval: Some(approval) })
     }

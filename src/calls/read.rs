@@ -54,9 +54,9 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         let approval = self.visible(&caller, &namespace, id).await?;
-        Ok(proto::GetApprovalResponse {
-            approval: Some(convert::approval(&approval, &caller.policy)?),
-        })
+        let mut approval = convert::approval(&approval, &caller.policy)?;
+        convert::hide_last_run(&mut approval, &caller.principal);
+        Ok(proto::GetApprovalResponse { approval: Some(approval) })
     }
 
     /// At most `size` approvals older than `before` that the caller may list, newest first.

@@ -218,7 +218,8 @@ fn options(rule: &Rule) -> String {
     let replaces = rule.replaces.as_ref().map(|paths| {
         format!("replaces: [{}]", paths.iter().map(name).collect::<Vec<_>>().join(" "))
     });
-    list([severity, context, replaces, reason, known, own, confirm].into_iter().flatten())
+    let series = rule.series.as_ref().map(|series| format!("series: {series}"));
+    list([severity, context, replaces, series, reason, known, own, confirm].into_iter().flatten())
 }
 
 fn binding_row(binding: &Binding) -> [String; 6] {

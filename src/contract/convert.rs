@@ -1,14 +1,18 @@
 //! Converts domain values to messages of the contract.
 
-use approval_client::{names::Action, proto};
+use approval_client::{
+    names::{Action, Principal},
+    proto,
+};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
 use crate::{
     approval::{
-        Approval, Decision, Event, EventKind, OperationResult, State, Verdict,
+        Approval, Decision, Event, EventKind, Operation, OperationResult, State, Verdict,
         budget::{AllowedEvent, Excess, Limit},
         gate::{Allowance, Permission},
+        series::Run,
         stop::{Stop, StopEvent, is_everywhere},
         workspace::WorkspaceEvent,
     },
@@ -67,11 +71,32 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
         condition: name(request.condition.as_ref()),
         high_severity: policy.severity(request) == Severity::High,
         replace_time: standing.replace_time.map(timestamp),
-        replaces: standing
-            .replace_time
+        replaces: request
+            .series
             .and_then(|_| policy.actions().get(&operation.action)?.replaces.clone())
             .unwrap_or_default(),
+        first_request_time: request.first_request_time.map(timestamp),
+        last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
         budget_excess: request.excess.as_deref().map(excess),
+    }
+}
+
+fn run(run: &Run, shown_with: &Operation) -> proto::Run {
+    proto::Run {
+        id: run.time.as_microsecond().to_string(),
+        title: run.title.clone().unwrap_or_default(),
+        time: Some(timestamp(run.time)),
+        approval_id: name(run.approval_id.as_ref()),
+        result: run.result.map_or(proto::Result::Unspecified, result).into(),
+        same_operation: run.operation == shown_with.denial_hash,
+    }
+}
+
+/// Removes the last run from an approval that its requester reads. The title may name the
+/// parameters of another requester's operation.
+pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
+    if approval.requested_by == reader.as_str() {
+        approval.last_run = None;
     }
 }
 
@@ -190,6 +215,9 @@ pub fn excess(excess: &Excess) -> proto::BudgetExcess {
         Limit::Sum => proto::BudgetLimit::Sum,
         Limit::Calls => proto::BudgetLimit::Calls,
         Limit::Restore => proto::BudgetLimit::Restore,
+        Limit::Blocked => proto::BudgetLimit::Blocked,
+        Limit::OpenRequest => proto::BudgetLimit::OpenRequest,
+        Limit::Stale => proto::BudgetLimit::Stale,
     };
     proto::BudgetExcess {
         budget: excess.budget.clone(),
@@ -298,6 +326,7 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         required_context: rule.required_context.clone(),
         require_reason: rule.require_reason,
         replaces: rule.replaces.clone().unwrap_or_default(),
+        series: self::name(rule.series.as_ref()),
         require_known_person: rule.require_known_person,
         self_approval: rule.self_approval,
         confirm: confirm.into(),

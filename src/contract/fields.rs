@@ -120,6 +120,14 @@ impl Fields {
         self.optional("request_hash", text, RequestHash::parse)
     }
 
+    /// The time of the run that an approver was shown, if the request names one.
+    pub fn last_run_id(&mut self, id: &str) -> Option<Option<jiff::Timestamp>> {
+        self.optional("last_run_id", id, |id| {
+            let time = id.parse().ok().and_then(|id| jiff::Timestamp::from_microsecond(id).ok());
+            time.ok_or_else(|| "must be the id of an approval's last_run".to_owned())
+        })
+    }
+
     /// States to list.
     pub fn states(&mut self, states: &[i32]) -> Option<Vec<State>> {
         self.few("states", states)?;

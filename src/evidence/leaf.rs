@@ -56,7 +56,7 @@ pub struct Leaf<'a> {
     /// The operation's result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<OperationResult>,
-    /// When a newer request was used.
+    /// Since when the request is stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace_time: Option<i64>,
     /// The transaction that wrote it.
@@ -107,6 +107,8 @@ pub struct Terms<'a> {
     pub approvers_from: Vec<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_request_time: Option<i64>,
 }
 
 /// The private part of an event.
@@ -409,6 +411,7 @@ impl<'a> From<&'a Request> for Terms<'a> {
             create_time: request.create_time.as_microsecond(),
             approvers_from: request.approvers_from.iter().map(|one| one.as_str().into()).collect(),
             condition: request.condition.as_deref().map(Cow::Borrowed),
+            first_request_time: request.first_request_time.map(Timestamp::as_microsecond),
         }
     }
 }

@@ -73,6 +73,7 @@ fn events() -> Vec<Event> {
         policy_digest: "00ff".into(),
         recent_denials: 0,
         series: None,
+        first_request_time: None,
         excess: None,
         create_time: at(0),
     };
@@ -81,7 +82,7 @@ fn events() -> Vec<Event> {
     let event = |kind, actor: &str, seconds, standing: &Standing| Event {
         kind,
         workspace_id: workspace_id.clone(),
-        approval: Approval { request: request.clone(), standing: standing.clone() },
+        approval: Approval { request: request.clone(), standing: standing.clone(), last_run: None },
         actor: Some(principal(actor)),
         note: None,
         time: at(seconds),

@@ -1,7 +1,8 @@
-//! One batch of commands: a transaction that locks, reads, decides, writes and commits.
+//! One batch of commands: a transaction that locks, reads, calls [the rules](decide), writes and
+//! commits.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
@@ -18,10 +19,10 @@ use super::{
 };
 use crate::{
     approval::{
-        Approval, ApprovalKey, Entry, Event, EventKind, deadlines,
-        gate::{self, Require, RequireInputs},
-        series,
-        transition::{self, Command, revoke_denied},
+        ApprovalKey, Event, EventKind,
+        batch::{Changes, Step, decide},
+        gate::RequireInputs,
+        transition::Command,
     },
     error::Error,
     store::{
@@ -100,7 +101,7 @@ fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
         match job.effect {
             Effect::LookUpAgain => again.push(job),
             Effect::Blocked => shared.commit_in(Lane::Of(job.namespace.clone()), vec![job]),
-            Effect::Events(_) => job.reply(),
+            Effect::Decided => job.reply(),
         }
     }
     shared.look_up_again(again);
@@ -118,7 +119,8 @@ async fn attempt(
     let heads = found.heads.clone();
     shared.lengths.check(&heads);
     // Held until the outcome of COMMIT is known.
-    let (_commits, events) = apply_commands(jobs, found);
+    let (_commits, changes) = decide_jobs(jobs, found);
+    let events = &changes.entries;
     let kept: Vec<ApprovalKey> = jobs
         .iter()
         .filter(|job| job.is_deadline() && job.needs_commit())
@@ -128,8 +130,8 @@ async fn attempt(
         tx.rollback().await?;
         return Ok(BTreeSet::new());
     }
-    let new = NewEvents::new(&tx, &events, heads.clone())?;
-    match batch::write_and_commit(tx, &new, &kept).await {
+    let new = NewEvents::new(&tx, events, heads.clone())?;
+    match batch::write_and_commit(tx, &new, &changes, &kept).await {
         Err(Failure::Unknown) => {
             let outcome = find_outcome(store, &new).await;
             let found = match &outcome {
@@ -152,7 +154,7 @@ async fn attempt(
             seen.approve(&event.approval);
         }
     }
-    Ok(events.into_iter().map(|(namespace, _)| namespace).collect())
+    Ok(changes.entries.into_iter().map(|(namespace, _)| namespace).collect())
 }
 
 /// Counts an event after its commit.
@@ -184,189 +186,106 @@ async fn begin(store: &Store, jobs: &[Job], locks: Locks) -> Result<(Transaction
             .map(|(place, _)| place)
             .collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
-        replacing: jobs
-            .iter()
-            .filter(|job| job.replaces())
-            .flat_map(|job| job.found.clone())
-            .collect(),
     };
     loop {
         match store.lock_and_read(&subjects, locks).await {
             // The first command of a namespace.
             Err(Failure::NoLog) => store.create_logs(&subjects.namespaces).await?,
-            Err(Failure::RowsChanged) => {}
             begun => return begun,
         }
     }
 }
 
-/// Decides each command and prepares its reply. Returns the events in the order of the log.
-///
-/// Calls to the gate come first: a denial of the same batch must come after them in the log.
-fn apply_commands(jobs: &mut [Job], found: Found) -> (Vec<Commit>, Vec<(Namespace, Entry)>) {
-    let Found { heads, mut approvals, blocked, inputs, paths, now } = found;
-    let mut inputs = inputs.into_iter();
-    let mut requested: HashMap<(Namespace, WorkspaceId), u32> = HashMap::new();
-    let (mut commits, mut events) = (Vec::new(), Vec::new());
-    let (calls, commands): (Vec<_>, Vec<_>) = jobs.iter_mut().partition(|job| job.call().is_some());
-    for job in calls.into_iter().chain(commands) {
-        let inputs = job.call().is_some().then(|| inputs.next()).flatten();
-        if is_blocked(job, &heads, &blocked) {
-            // A lookup may answer a call without a lock.
-            let is_new = job.call().is_some() && job.lookups == 0;
-            job.effect = if is_new { Effect::LookUpAgain } else { Effect::Blocked };
+/// Lets the rules decide the jobs that are ready, and prepares the replies.
+fn decide_jobs(jobs: &mut [Job], mut found: Found) -> (Vec<Commit>, Changes) {
+    let mut all_inputs = std::mem::take(&mut found.inputs).into_iter();
+    let (mut commits, mut ready, mut ready_inputs) = (Vec::new(), Vec::new(), Vec::new());
+    for job in jobs {
+        let inputs = job.call().and_then(|_| all_inputs.next());
+        if let Some(effect) = postponement(job, inputs.as_ref(), &found) {
+            job.effect = effect;
             continue;
         }
-        match job.begin_commit() {
-            Ok(commit) => commits.push(commit),
-            Err(error) => {
-                job.refuse(error);
-                continue;
+        match job.begin_commit().and_then(|commit| check_scope(job, &found).map(|()| commit)) {
+            // Without inputs, nobody knows whether a denial is in force.
+            Ok(_) if job.call().is_some() && inputs.is_none() => {
+                job.refuse(Error::internal("a call without its inputs"));
             }
+            Ok(commit) => {
+                commits.push(commit);
+                ready.push(job);
+                ready_inputs.push(inputs);
+            }
+            Err(error) => job.refuse(error),
         }
+    }
+    let Found { snapshot, paths, .. } = found;
+    let steps = ready.iter().zip(ready_inputs).map(|(job, inputs)| {
+        let (key, people) = (|id: &Uuid| (job.namespace.clone(), *id), &*job.rights.people);
         match &job.task {
-            Task::Require(..) => match inputs {
-                Some(inputs) => require(job, inputs, &approvals, &mut requested, &events, now),
-                // Without inputs nobody knows whether a denial stands.
-                None => job.refuse(Error::internal("a call without its inputs")),
-            },
-            Task::Command(..) => command(job, &approvals, &paths, now),
-            Task::Deadlines(..) => apply_deadlines(job, &approvals, &paths, now),
-        }
-        // The next command finds what this one leaves.
-        for event in job.events() {
-            approvals.insert(event.approval.key(), event.approval.clone());
-            events.push((job.namespace.clone(), Entry::Approval(event.clone())));
-        }
-        events.extend(
-            job.allowed().map(|event| (job.namespace.clone(), Entry::Allowed(event.clone()))),
-        );
-    }
-    (commits, events)
-}
-
-/// Whether somebody else has locked the command's log, its approval, or another one that it may
-/// change.
-fn is_blocked(
-    job: &Job,
-    heads: &BTreeMap<Namespace, i64>,
-    blocked: &BTreeSet<ApprovalKey>,
-) -> bool {
-    let named = job.named();
-    let needs = |key: &ApprovalKey| {
-        named.as_ref() == Some(key) || (job.denies() || job.replaces()) && key.0 == job.namespace
-    };
-    !heads.contains_key(&job.namespace) || blocked.iter().any(needs)
-}
-
-fn require(
-    job: &mut Job,
-    mut inputs: RequireInputs,
-    locked: &BTreeMap<ApprovalKey, Approval>,
-    requested: &mut HashMap<(Namespace, WorkspaceId), u32>,
-    earlier: &[(Namespace, Entry)],
-    now: Timestamp,
-) {
-    let may_be_new = job.may_be_new();
-    let Task::Require(call, reply) = &mut job.task else { return };
-    let found = [&inputs.open, &inputs.consumed_with_key].into_iter().flatten();
-    let unlocked: Vec<ApprovalKey> =
-        found.map(Approval::key).filter(|key| !locked.contains_key(key)).collect();
-    // Older approvals of a series are only locked for one that the lookup has found.
-    let is_unexpected =
-        |open: &Approval| call.terms.series.is_some() && !job.found.contains(&open.key());
-    if inputs.open.as_ref().is_some_and(is_unexpected) {
-        job.effect = Effect::LookUpAgain;
-        return;
-    }
-    if !unlocked.is_empty() {
-        let was_found = unlocked.iter().all(|key| job.found.contains(key));
-        job.effect = if was_found { Effect::Blocked } else { Effect::LookUpAgain };
-        return;
-    }
-    // Requests of the same batch count towards the workspace's limit.
-    let workspace = (call.namespace.clone(), call.operation.workspace_id.clone());
-    let requested_here = requested.entry(workspace).or_default();
-    inputs.pending += *requested_here;
-    count_uses(call, &mut inputs, earlier);
-    let mut outcome = gate::require(call, &inputs, &job.rights.people, new_id(now), now);
-    let is_new = outcome.events.iter().any(Event::is_request)
-        || matches!(outcome.answer, Err(Error::TooManyPending { .. }));
-    if is_new && !may_be_new {
-        // The approval from its lookup cannot be used any more.
-        job.needs_facts = true;
-        job.effect = Effect::LookUpAgain;
-        return;
-    }
-    if outcome.events.iter().any(Event::is_request) {
-        *requested_here += 1;
-    }
-    let consumed = outcome.events.last().filter(|event| event.kind == EventKind::Consumed);
-    if let Some(consumed) = consumed.filter(|_| call.terms.series.is_some()).cloned() {
-        let others = locked.values().filter(|other| other.request.namespace == call.namespace);
-        outcome.events.extend(others.filter_map(|other| series::replace(other, &consumed)));
-    }
-    reply.prepare(outcome.answer);
-    job.effect = Effect::Events(outcome.events);
-}
-
-/// Adds the uses of earlier calls in the same batch to the budgets of a call.
-fn count_uses(call: &Require, inputs: &mut RequireInputs, earlier: &[(Namespace, Entry)]) {
-    for (charge, usage) in call.terms.charges.iter().zip(&mut inputs.usages) {
-        for (namespace, entry) in earlier {
-            if let Entry::Allowed(event) = entry
-                && *namespace == call.namespace
-                && event.actor == call.operation.requested_by
-                && event.used.budget == charge.budget.name
-            {
-                usage.add(event);
+            Task::Require(call, _) => {
+                let inputs = Box::new(inputs.unwrap_or_default());
+                Step::Require { call, inputs, people, new_id: new_id(snapshot.now) }
+            }
+            Task::Command(id, command, _) => Step::Command { key: key(id), command, people },
+            Task::Deadlines(id, _) => {
+                Step::Deadlines { key: key(id), path: path(&paths, &key(id)) }
             }
         }
-    }
+    });
+    let steps = steps.collect();
+    let (answers, changes) = decide(snapshot, steps);
+    ready.into_iter().zip(answers).for_each(|(job, answer)| job.accept(answer));
+    (commits, changes)
 }
 
-/// A denial also revokes the unused approvals for the same workspace, action and context.
-fn command(
-    job: &mut Job,
-    approvals: &BTreeMap<ApprovalKey, Approval>,
-    paths: &BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
-    now: Timestamp,
-) {
-    let Task::Command(id, command, reply) = &mut job.task else { return };
-    let key = (job.namespace.clone(), *id);
-    let Some(approval) = approvals.get(&key) else { return job.refuse(Error::ApprovalNotFound) };
-    if let Some(scope_check) = &job.rights.scope_check {
-        let path = paths.get(&key).map_or(&[][..], Vec::as_slice);
-        match (scope_check.check(approval, path), &mut *command) {
-            (Ok(permitted), Command::Decide { path, .. }) => *path = permitted,
-            (Ok(_), _) => {}
-            (Err(error), _) => return job.refuse(error),
-        }
+/// What becomes of a job whose log or approvals the batch has not locked. `None`: it has them all.
+fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &Found) -> Option<Effect> {
+    let named = job.named();
+    let is_needed = |key: &ApprovalKey| {
+        named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
+    };
+    if !found.heads.contains_key(&job.namespace) || found.blocked.iter().any(is_needed) {
+        // A lookup may answer a call without a lock.
+        let is_new = job.call().is_some() && !job.was_looked_up;
+        return Some(if is_new { Effect::LookUpAgain } else { Effect::Blocked });
     }
-    let outcome = transition::apply(approval, command, &job.rights.people, now);
-    let denials = outcome.events.iter().filter(|event| event.kind == EventKind::Denied);
-    let others = approvals.iter().filter(|((namespace, _), _)| *namespace == job.namespace);
-    let revoked: Vec<Event> = denials
-        .flat_map(|denial| {
-            others.clone().filter_map(|(_, other)| revoke_denied(other, denial, now))
-        })
+    let inputs = inputs?;
+    let own = [&inputs.open, &inputs.consumed_with_key].into_iter().flatten();
+    let unlocked: Vec<ApprovalKey> = own
+        .map(|approval| approval.key())
+        .filter(|key| !found.snapshot.approvals.contains_key(key))
         .collect();
-    reply.prepare(outcome.answer);
-    job.effect = Effect::Events([outcome.events, revoked].concat());
+    if unlocked.is_empty() {
+        None
+    } else if unlocked.iter().all(|key| job.found.contains(key)) {
+        Some(Effect::Blocked)
+    } else {
+        Some(Effect::LookUpAgain)
+    }
 }
 
-fn apply_deadlines(
-    job: &mut Job,
-    approvals: &BTreeMap<ApprovalKey, Approval>,
-    paths: &BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
-    now: Timestamp,
-) {
-    let Task::Deadlines(id, reply) = &mut job.task else { return };
+/// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
+/// A verdict records the path that gave the right.
+fn check_scope(job: &mut Job, found: &Found) -> Result<(), Error> {
+    let (Task::Command(id, command, _), Some(check)) = (&mut job.task, &job.rights.scope_check)
+    else {
+        return Ok(());
+    };
     let key = (job.namespace.clone(), *id);
-    let Some(approval) = approvals.get(&key) else { return job.refuse(Error::ApprovalNotFound) };
-    let path = paths.get(&key).map_or(&[][..], Vec::as_slice);
-    reply.prepare(Ok(()));
-    job.effect = Effect::Events(deadlines::apply(approval, path, now));
+    let approval = found.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
+    let permitted = check.check(approval, path(&found.paths, &key))?;
+    if let Command::Decide { path, .. } = command {
+        *path = permitted;
+    }
+    Ok(())
+}
+
+fn path<'a>(
+    paths: &'a BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
+    key: &ApprovalKey,
+) -> &'a [WorkspaceId] {
+    paths.get(key).map_or(&[], Vec::as_slice)
 }
 
 /// A UUIDv7 (RFC 9562 section 5.7) of the database's time, so that ids are in the order of time on

@@ -1,9 +1,6 @@
 //! A command on its way through the executor, and the reply to its caller.
 
-use approval_client::{
-    digest::RequestHash,
-    names::{IdempotencyKey, Namespace, Principal},
-};
+use approval_client::names::{IdempotencyKey, Namespace, Principal};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -11,9 +8,9 @@ use uuid::Uuid;
 use super::{Commit, Permit};
 use crate::{
     approval::{
-        Approval, ApprovalKey, Decision, Event, OperationKey,
-        budget::AllowedEvent,
-        gate::{Allowance, Permission, Require},
+        Approval, ApprovalKey, Decision, OperationKey,
+        batch::Answer,
+        gate::{Permission, Require},
         transition::Command,
     },
     error::Error,
@@ -30,8 +27,9 @@ pub(super) struct Job {
     /// Whether the batch must read what bears on a new request, although the call has found
     /// something.
     pub(super) needs_facts: bool,
-    /// How often the call was looked up.
-    pub(super) lookups: u32,
+    pub(super) was_looked_up: bool,
+    /// How often a batch has sent the call back to a lookup.
+    pub(super) retries: u32,
     /// The trace of the call that gives the command.
     pub(super) trace: Trace,
     /// Cancelled when the caller has gone.
@@ -52,8 +50,8 @@ pub(super) enum Task {
 
 /// The effect of a decided command.
 pub(super) enum Effect {
-    /// These events happen, if any. The reply is sent once they are durable.
-    Events(Vec<Event>),
+    /// The reply is prepared, and is sent once the batch is durable.
+    Decided,
     /// Other approvals are there than at the lookup: the call is looked up again.
     LookUpAgain,
     /// Somebody else has locked the log or the approval. The command goes into a batch that waits.
@@ -65,7 +63,6 @@ pub(super) enum Effect {
 pub(super) enum Claim {
     Operation(Namespace, OperationKey),
     Approval(ApprovalKey),
-    Series(Namespace, RequestHash),
     Attempt(Namespace, Principal, IdempotencyKey),
 }
 
@@ -129,9 +126,9 @@ impl Job {
         matches!(&self.task, Task::Command(_, Command::Decide { decision: Decision::Deny, .. }, _))
     }
 
-    /// Whether it may use an approval that replaces older ones.
-    pub(super) fn replaces(&self) -> bool {
-        !self.found.is_empty() && self.call().is_some_and(|call| call.terms.series.is_some())
+    /// Whether it reads or changes other approvals than its own.
+    pub(super) fn needs_related(&self) -> bool {
+        self.denies() || self.call().is_some_and(Require::reads_other_approvals)
     }
 
     /// Whether it depends on the ancestors of the approval's workspace.
@@ -147,13 +144,12 @@ impl Job {
     pub(super) fn claims(&self) -> Vec<Claim> {
         let approvals = self.found.iter().cloned().chain(self.named());
         let mut claims: Vec<Claim> = approvals.map(Claim::Approval).collect();
-        if let Some(Require { namespace, operation, key, terms, .. }) = self.call() {
+        if let Some(Require { namespace, operation, key, .. }) = self.call() {
             let attempt = key
                 .clone()
                 .map(|key| Claim::Attempt(namespace.clone(), operation.requested_by.clone(), key));
             claims.push(Claim::Operation(namespace.clone(), operation.key()));
             claims.extend(attempt);
-            claims.extend(terms.series.map(|series| Claim::Series(namespace.clone(), series)));
         }
         claims
     }
@@ -177,7 +173,7 @@ impl Job {
 
     /// Prepares an error as the reply; nothing happens.
     pub(super) fn refuse(&mut self, error: Error) {
-        self.effect = Effect::Events(Vec::new());
+        self.effect = Effect::Decided;
         match &mut self.task {
             Task::Require(_, reply) => reply.prepare(Err(error)),
             Task::Command(.., reply) => reply.prepare(Err(error)),
@@ -185,23 +181,23 @@ impl Job {
         }
     }
 
-    /// The events of the command.
-    pub(super) fn events(&self) -> &[Event] {
-        match &self.effect {
-            Effect::Events(events) => events,
-            Effect::LookUpAgain | Effect::Blocked => &[],
+    /// Prepares the reply that the rules have decided on.
+    pub(super) fn accept(&mut self, answer: Answer) {
+        self.effect = Effect::Decided;
+        match (&mut self.task, answer) {
+            (Task::Require(_, reply), Answer::Gate(result)) => reply.prepare(result),
+            (Task::Require(..), Answer::NeedsCounts) => {
+                // The approval from its lookup cannot be used any more.
+                self.needs_facts = true;
+                self.effect = Effect::LookUpAgain;
+            }
+            (Task::Command(.., reply), Answer::Command(result)) => reply.prepare(result),
+            (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),
+            (Task::Require(..), Answer::Command(_))
+            | (Task::Command(..) | Task::Deadlines(..), Answer::Gate(_) | Answer::NeedsCounts) => {
+                self.refuse(Error::internal("a command got the answer of another"));
+            }
         }
-    }
-
-    /// The use of a budget that the prepared reply tells of.
-    pub(super) fn allowed(&self) -> Option<&AllowedEvent> {
-        let (Task::Require(_, reply), Effect::Events(_)) = (&self.task, &self.effect) else {
-            return None;
-        };
-        let Some(Ok(Permission::Allowed(Allowance::Used(event)))) = &reply.result else {
-            return None;
-        };
-        Some(event)
     }
 
     /// Whether the reply says that something is so. Then it must be durable, also if it was read

@@ -57,8 +57,8 @@ const SLOW: Duration = Duration::from_millis(200);
 const AT_ONCE: usize = 4;
 
 /// How often a call to the gate is looked up again because its approvals changed meanwhile, before
-/// the caller has to come back.
-const LOOKUPS: u32 = 50;
+/// the caller has to come back. Waiting for its turn behind equal calls does not count.
+const MAX_RETRIES: u32 = 50;
 
 /// Applies commands to approvals. Cheap to clone.
 #[derive(Clone)]
@@ -145,7 +145,8 @@ fn job(namespace: Namespace, task: Task, rights: Permit, gone: CancellationToken
         rights,
         found: Vec::new(),
         needs_facts: false,
-        lookups: 0,
+        was_looked_up: false,
+        retries: 0,
         trace,
         gone,
         effect,
@@ -231,7 +232,7 @@ impl Shared {
             Err(failure) => return batch::fail(jobs, failure),
         };
         for (mut job, (inputs, now)) in jobs.into_iter().zip(found) {
-            job.lookups += 1;
+            job.was_looked_up = true;
             let people = &job.rights.people;
             let call = job.call().filter(|call| !gate::meets_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
@@ -255,8 +256,9 @@ impl Shared {
     /// Looks up calls again whose approvals have changed since the lookup.
     fn look_up_again(self: &Arc<Self>, jobs: Vec<Job>) {
         let mut again = Vec::new();
-        for job in jobs {
-            if job.lookups >= LOOKUPS {
+        for mut job in jobs {
+            job.retries += 1;
+            if job.retries > MAX_RETRIES {
                 job.fail(Error::Overloaded);
             } else {
                 again.push(job);

@@ -47,8 +47,9 @@ pub(super) struct Card {
     pub(super) request_time: ProtoTimestamp,
     pub(super) denials: String,
     pub(super) notices: Vec<Notice>,
-    /// Whether a newer request was used.
-    pub(super) is_replaced: bool,
+    pub(super) is_stale: bool,
+    /// The id of the run that the notices show. Empty: none.
+    pub(super) last_run_id: String,
     pub(super) identifiers: Vec<(&'static str, String)>,
     pub(super) approvals: Vec<Line>,
     pub(super) state: Line,
@@ -92,7 +93,8 @@ impl Card {
             request_time: summary.create_time.unwrap_or_default(),
             denials: words::denials(&summary),
             notices: notices(&summary),
-            is_replaced: summary.replace_time.is_some(),
+            is_stale: summary.replace_time.is_some(),
+            last_run_id: summary.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers: words::identifiers(&summary),
             approvals: words::approvals(&summary).collect(),
             state: words::state(&summary, now),

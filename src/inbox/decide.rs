@@ -31,8 +31,8 @@ use crate::{
 struct Chosen {
     id: Uuid,
     hash: String,
-    /// Whether the page warned of a newer request.
-    is_replaced: bool,
+    /// The run that the page showed. Empty: none.
+    last_run_id: String,
 }
 
 /// The result of one of several decisions.
@@ -71,14 +71,14 @@ pub(super) async fn decide(
     let page = page_of(&visitor.namespace, &ids);
     let caller = visitor.deciding_on(&ids).calling(DECIDE);
     let mut refusals = Vec::new();
-    for Chosen { id, hash, is_replaced } in chosen {
+    for Chosen { id, hash, last_run_id } in chosen {
         let request = DecideRequest {
             namespace: visitor.namespace.to_string(),
             approval_id: id.to_string(),
             decision: decision.into(),
             reason: reason.to_owned(),
             request_hash: hash,
-            unless_replaced: !is_replaced,
+            last_run_id,
         };
         let decided = inbox.service.clone().decide(caller.clone(), request).await;
         refusals.push(decided.err().map(|error| refusal(&error)).unwrap_or_default());
@@ -128,11 +128,10 @@ pub(super) async fn change(
 fn chosen(form: &Fields) -> Option<Vec<Chosen>> {
     let chosen = form.all("approval").map(|one| {
         let (id, hash) = one.split_once(' ')?;
-        let (hash, is_replaced) =
-            hash.strip_suffix(" replaced").map_or((hash, false), |hash| (hash, true));
+        let (hash, last_run_id) = hash.split_once(' ').unwrap_or((hash, ""));
         // Decide accepts a call without a hash. The page always knows what it has shown.
         let hash = Some(hash.to_owned()).filter(|hash| !hash.is_empty())?;
-        Some(Chosen { id: Uuid::try_parse(id).ok()?, hash, is_replaced })
+        Some(Chosen { id: Uuid::try_parse(id).ok()?, hash, last_run_id: last_run_id.to_owned() })
     });
     let chosen: Vec<Chosen> = chosen.collect::<Option<_>>()?;
     (1..=MOST).contains(&chosen.len()).then_some(chosen)
@@ -165,6 +164,10 @@ fn refusal(error: &Error) -> String {
         }
         Error::SelfApproval => {
             "You asked for this yourself, so somebody else must approve it.".to_owned()
+        }
+        Error::Stale => {
+            "Another operation of this series ran after you opened the page. Your decision was not recorded. Review the request again."
+                .to_owned()
         }
         Error::LoginRequired => {
             "This needs a fresh login for each decision. Sign in again.".to_owned()

@@ -92,7 +92,7 @@ impl Buttons {
             decision: Decision::Approve,
             reason: Text::empty(),
             request_hash: None,
-            unless_replaced: false,
+            last_run: approval.last_run.as_ref().map(|run| run.time),
             path: Vec::new(),
             groups: caller.groups.clone(),
         };

@@ -103,10 +103,14 @@ impl Notice {
             ApprovalState::Pending => policy.obstacle(&event.approval).unwrap_or_default(),
             _ => String::new(),
         };
-        let notices: Vec<String> =
-            words::notices::notices(&approval).iter().map(|one| one.text(TimeZone::UTC)).collect();
+        let notices = words::notices::notices(&approval);
+        let notices = |is_warning| {
+            let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
+            harmless(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))
+        };
         let details = [
-            ("Warning", harmless(&notices.join(" "))),
+            ("Warning", notices(true)),
+            ("Note", notices(false)),
             ("Requested by", harmless(&words::requester(&approval))),
             ("Where", harmless(&place.join(" / "))),
             ("Organisation", harmless(words::namespace(&approval))),

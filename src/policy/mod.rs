@@ -10,7 +10,7 @@ use jiff::SignedDuration;
 use serde::Serialize;
 
 use crate::{
-    approval::{Operation, Terms, people::People},
+    approval::{Operation, Terms, people::People, series::Membership},
     error::Error,
 };
 
@@ -61,10 +61,13 @@ pub struct Rule {
     /// Members that the context of a request must have, or paths such as `plan.summary`. Null and
     /// blank text count as missing.
     pub required_context: Vec<String>,
-    /// Of the requests with the same workspace and the same values here, only the newest matters.
-    /// All are in `required_context`, too.
+    /// Operations with the same workspace and the same values here form a series. All these fields
+    /// are in `required_context`, too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Vec<String>>,
+    /// The name under which several actions share their series. `None`: the action's own name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub series: Option<Action>,
     /// Whether the requester must give a reason.
     pub require_reason: bool,
     /// Whether `on_behalf_of` must mention a person of the policy.
@@ -101,6 +104,7 @@ impl Default for Rule {
             max_pending: 100,
             required_context: Vec::new(),
             replaces: None,
+            series: None,
             require_reason: false,
             require_known_person: false,
             self_approval: false,
@@ -423,7 +427,9 @@ impl Policy {
             max_pending: rule.max_pending,
             self_approval: rule.self_approval,
             charges: Vec::new(),
-            series: rule.series(operation),
+            series: rule
+                .series_hash(operation)
+                .map(|series| Arc::new(Membership { series, title: self.title(operation) })),
             policy_digest: self.digest.clone(),
         }
     }

@@ -99,6 +99,8 @@ enum Step {
     Ask {
         asked: Box<ParsedRequire>,
         idempotent: bool,
+        /// Whether the key is the proxy's id of the request, and not the sender's.
+        has_proxy_key: bool,
         format: Format,
         removed: Vec<String>,
     },
@@ -144,7 +146,7 @@ impl AuthorizationService {
         drop(check);
         let response = match step {
             Step::Respond(response) => response,
-            Step::Ask { asked, idempotent, format, removed } => {
+            Step::Ask { asked, idempotent, has_proxy_key, format, removed } => {
                 let (namespace, held) = (asked.namespace.clone(), asked.operation.clone());
                 // Boxed, so that other requests need no memory for it.
                 match Box::pin(self.approvals.answer(deadline, &slot, caller, *asked)).await {
@@ -153,7 +155,11 @@ impl AuthorizationService {
                             Outcome::Pending => self.other_headers(&namespace, &held).await,
                             _ => Vec::new(),
                         };
-                        response::of(&answer, idempotent, removed, others, &format)
+                        response::of(&answer, idempotent || has_proxy_key, removed, others, &format)
+                    }
+                    // The proxy checks one request twice, so the backend has not received it yet.
+                    Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
+                        Answer::from(Error::Stopped { by, reason }).response(&format)
                     }
                     Err(error) => Answer::from(error).response(&format),
                 }
@@ -208,17 +214,17 @@ impl AuthorizationService {
             Treatment::Refused(refusal) => Step::Respond(Answer::from(refusal).response(&format)),
             Treatment::Gated(gated) => {
                 guard::check_namespace(metadata, gated.namespace.as_str())?;
-                let mut idempotent = gated.idempotent;
+                let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
                 match self.asked(*gated, &request, attributes, caller) {
                     Ok(mut asked) => {
                         // An approval stores one key. The client's also protects its own retries.
                         if let (None, Some(id)) = (&asked.key, request_id) {
                             // No key of a client has a space.
                             asked.key = Some(gate_key("", &format!("request {id}"))?);
-                            idempotent = true;
+                            has_proxy_key = true;
                         }
                         let asked = Box::new(ParsedRequire { consumes, ..asked });
-                        Step::Ask { asked, idempotent, format, removed: removed() }
+                        Step::Ask { asked, idempotent, has_proxy_key, format, removed: removed() }
                     }
                     Err(refused) => Step::Respond(refused.response(&format)),
                 }

@@ -43,6 +43,8 @@ const PENDING_RETRY: u64 = 10;
 /// When to try again after a failure that passes, in seconds.
 const FAILURE_RETRY: u64 = 1;
 
+const REPEATED: &str = "a request with this Idempotency-Key has passed before";
+
 /// How a sender understands a response.
 pub(super) enum Format {
     /// A status and JSON. A pending request has this status.
@@ -139,13 +141,12 @@ pub(super) fn of(
     format: &Format,
 ) -> CheckResponse {
     let outcome = answer.outcome();
-    let repeated = "a request with this Idempotency-Key has passed before";
     let Some(approval) = &answer.approval else {
         // A case of the policy allows the operation.
         if outcome == Outcome::NotRequired {
             // A budget has counted this key once.
             if answer.replayed && !idempotent {
-                return Answer::plain(End::Repeated, repeated).response(format);
+                return Answer::plain(End::Repeated, REPEATED).response(format);
             }
             return allow(None, removed);
         }
@@ -168,7 +169,7 @@ pub(super) fn of(
         Outcome::Approved if !answer.replayed || idempotent => {
             return allow(Some(&approval.id), removed);
         }
-        Outcome::Approved => about(End::Repeated, repeated, None),
+        Outcome::Approved => about(End::Repeated, REPEATED, None),
         Outcome::Pending => about(End::Pending, &approval.reason, Some(PENDING_RETRY)),
         Outcome::Denied => {
             let denial =
@@ -335,6 +336,8 @@ impl From<Error> for Answer {
             Error::RoleMissing | Error::ActionUnknown | Error::Stopped { .. } => {
                 Self::plain(End::Refused, why)
             }
+            // Its sender must not conclude that the first request never ran.
+            Error::StoppedAfterUse { .. } => Self::plain(End::Repeated, REPEATED),
             // The last three concern a call that is repeated after its approval's page was shown.
             Error::IdempotencyKeyReused
             | Error::IdempotencyKeySpent

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     Connection, Failure, Lease, Store,
-    columns::{approval, request, standing},
+    columns::{approval_with_last_run, last_run_column, request, standing},
     rows::{Columns, parts},
 };
 use crate::approval::{Approval, ApprovalKey, Decision, Event};
@@ -18,7 +18,7 @@ use crate::approval::{Approval, ApprovalKey, Decision, Event};
 const CHUNK: i64 = 1_000;
 
 /// Both parts of each approval, whose row this locks. It is the newest row, also after waiting for
-/// somebody else.
+/// somebody else. The last run is not read, because it can change until the log is locked.
 macro_rules! lock {
     ($label:literal, $how:literal) => {
         concat!(
@@ -28,7 +28,7 @@ SELECT ",
             request!("a."),
             ", ",
             standing!("a."),
-            "
+            ", NULL::jsonb AS last_run
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
     SELECT ",
@@ -58,27 +58,12 @@ SELECT ",
     request!("a."),
     ", ",
     standing!("a."),
+    ", ",
+    last_run_column!("a.state", ""),
     "
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id"
 );
-
-pub(super) const UNUSED_FOR_THE_SAME: &str =
-    "-- unused_for_the_same(): approvals that a denial takes back, whoever asked for them
-SELECT a.namespace, a.id FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
-JOIN approval_authority.approvals AS d ON d.namespace = q.namespace AND d.id = q.id
-CROSS JOIN LATERAL (
-    SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = d.namespace AND o.workspace_id = d.workspace_id AND o.request_hash = d.request_hash
-        AND o.denial_hash IS NULL AND d.denial_hash IS NULL
-    UNION ALL
-    SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = d.namespace AND o.denial_hash = d.denial_hash
-) AS o
-CROSS JOIN LATERAL (
-    SELECT a.namespace, a.id FROM approval_authority.approvals AS a
-    WHERE a.namespace = d.namespace AND a.id = o.approval_id AND a.state = 'APPROVED' OFFSET 0
-) AS a";
 
 const APPROVED_BY: &str =
     "-- approved_by(): a chunk of the open approvals, and which of them rest on some principals
@@ -132,18 +117,6 @@ impl Store {
     }
 }
 
-/// Runs `UNUSED_FOR_THE_SAME`.
-pub(super) async fn unused_for_the_same(
-    tx: &Lease,
-    denied: &[ApprovalKey],
-) -> Result<Vec<ApprovalKey>, Failure> {
-    if denied.is_empty() {
-        return Ok(Vec::new());
-    }
-    let (namespaces, ids) = parts(denied);
-    tx.rows(UNUSED_FOR_THE_SAME, &[&namespaces, &ids]).await?.iter().map(key).collect()
-}
-
 /// Reads a namespace and an id.
 pub(super) fn key(row: &Row) -> Result<ApprovalKey, Failure> {
     let mut columns = Columns::of(row);
@@ -171,7 +144,7 @@ pub(super) async fn read(
     let rows = connection.query(statement, &[&namespaces, &ids]).await?;
     rows.iter()
         .map(|row| {
-            let approval = approval(&mut Columns::of(row))?;
+            let approval = approval_with_last_run(&mut Columns::of(row))?;
             Ok((approval.key(), approval))
         })
         .collect()

@@ -2,19 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use approval_client::names::{Namespace, WorkspaceId};
-use jiff::Timestamp;
+use approval_client::{
+    digest::RequestHash,
+    names::{Namespace, WorkspaceId},
+};
 use tokio_postgres::Statement;
 
 use super::{
     Failure, Lease, Store,
     append::{APPEND, NewEvents},
-    approvals, budgets, columns, due, log, requests, series, stops,
+    approvals, budgets, columns, due, log,
+    related::{self, Relation},
+    requests, series, stops,
     transaction::Transaction,
 };
 use crate::approval::{
     Approval, ApprovalKey,
+    batch::{Changes, Snapshot},
     gate::{Require, RequireInputs},
+    series::SeriesKey,
 };
 
 /// Whether to wait for rows that somebody else has locked.
@@ -44,15 +50,44 @@ pub struct Subjects<'a> {
     pub using: BTreeSet<usize>,
     /// The approvals that their lookups have found.
     pub found: BTreeSet<ApprovalKey>,
-    /// Those among them that replace older ones when they are used.
-    pub replacing: Vec<ApprovalKey>,
 }
 
 impl Subjects<'_> {
-    /// The approvals that a denial revokes, or a consumption replaces.
-    async fn others(&self, tx: &Lease) -> Result<Vec<ApprovalKey>, Failure> {
-        let unused = approvals::unused_for_the_same(tx, &self.denied).await?;
-        Ok([unused, series::older(tx, &self.replacing).await?].concat())
+    /// The open approvals that the commands depend on besides their own, in the namespaces whose
+    /// logs are locked.
+    async fn related(&self, tx: &Lease, found: &Found) -> Result<BTreeSet<ApprovalKey>, Failure> {
+        let is_locked = |namespace: &Namespace| found.heads.contains_key(namespace);
+        let mut relations = BTreeSet::new();
+        let denied = self.denied.iter().filter(|(namespace, _)| is_locked(namespace));
+        for Approval { request, .. } in denied.filter_map(|key| found.snapshot.approvals.get(key)) {
+            relations.insert(Relation::same_operation(&request.namespace, &request.operation));
+        }
+        for call in self.calls.iter().filter(|call| call.reads_other_approvals()) {
+            if is_locked(&call.namespace) {
+                relations.insert(Relation::same_operation(&call.namespace, &call.operation));
+                let series = call.terms.series.as_ref().map(|membership| membership.series);
+                relations.extend(series.map(|hash| Relation::in_series(&call.namespace, hash)));
+            }
+        }
+        related::find(tx, relations).await
+    }
+
+    /// The series of the calls and of some approvals, each with the operation's denial hash.
+    fn series(
+        &self,
+        approvals: &BTreeMap<ApprovalKey, Approval>,
+    ) -> BTreeSet<(SeriesKey, RequestHash)> {
+        let of_calls = self.calls.iter().filter_map(|call| {
+            Some((&call.namespace, call.terms.series.as_ref()?.series, &call.operation))
+        });
+        let of_approvals = approvals.values().filter_map(|Approval { request, .. }| {
+            Some((&request.namespace, request.series?, &request.operation))
+        });
+        let all = of_calls.chain(of_approvals);
+        all.map(|(namespace, series, operation)| {
+            ((namespace.clone(), series), operation.denial_hash)
+        })
+        .collect()
     }
 }
 
@@ -61,17 +96,15 @@ impl Subjects<'_> {
 pub struct Found {
     /// The last revision of each log that is locked.
     pub heads: BTreeMap<Namespace, i64>,
-    /// The locked approvals: those of commands and calls, and the others that these change.
-    pub approvals: BTreeMap<ApprovalKey, Approval>,
-    /// The others of these. Somebody else has locked them, or they do not exist. Empty if the batch
-    /// has waited for its locks.
+    /// The locked approvals, their series, and the time, which was read under the locks.
+    pub snapshot: Snapshot,
+    /// The approvals that are needed and not in the snapshot. Somebody else has locked them, or
+    /// they do not exist. Empty if the batch has waited for its locks.
     pub blocked: BTreeSet<ApprovalKey>,
     /// The inputs of each call, in order.
     pub inputs: Vec<RequireInputs>,
     /// For each approval in `with_path`, its workspace and ancestors, nearest first.
     pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
-    /// The time, read under the locks.
-    pub now: Timestamp,
 }
 
 impl Store {
@@ -81,20 +114,55 @@ impl Store {
     /// Every change to an approval appends to the log. So nothing that was read here can change
     /// before the transaction ends, and limits, cooldowns and keys are exact.
     ///
-    /// A denial, or a consumption in a series, also changes other approvals. They are looked up
-    /// first, locked with the others, and looked up again once the logs are locked.
-    /// [`Failure::RowsChanged`] if there is a new one by then. [`Failure::NoLog`] if a namespace
-    /// has no log yet.
+    /// [`Failure::NoLog`] if a namespace has no log yet.
     pub async fn lock_and_read(
         &self,
         subjects: &Subjects<'_>,
         locks: Locks,
     ) -> Result<(Transaction, Found), Failure> {
+        let mut to_lock: BTreeSet<ApprovalKey> =
+            subjects.named.union(&subjects.found).cloned().collect();
+        loop {
+            let (tx, mut found) = self.lock(subjects, &to_lock, locks).await?;
+            let mut related = subjects.related(&tx, &found).await?;
+            related.retain(|key| !to_lock.contains(key));
+            let approvals = &mut found.snapshot.approvals;
+            if !related.is_empty() {
+                // Waiting now could deadlock: whoever has locked one of these waits for the log.
+                let [lock_free] = prepare(&tx, [approvals::LOCK_FREE]).await?;
+                approvals.extend(tx.patiently(approvals::read(&tx, &lock_free, &related)).await?);
+            }
+            let has_related = related.iter().all(|key| approvals.contains_key(key));
+            to_lock.extend(related);
+            match locks {
+                Locks::Free => {
+                    to_lock.retain(|key| !approvals.contains_key(key));
+                    found.blocked = to_lock;
+                }
+                Locks::Awaited if has_related => {}
+                Locks::Awaited => {
+                    tx.rollback().await?;
+                    continue;
+                }
+            }
+            let Found { snapshot, inputs, paths, .. } = &mut found;
+            *paths = due::paths(&tx, &subjects.with_path).await?;
+            snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
+            budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
+            stops::add_those_of_attempts(&tx, &subjects.calls, inputs).await?;
+            return Ok((tx, found));
+        }
+    }
+
+    /// Locks some approvals and the logs, and looks up the calls, in one round trip.
+    async fn lock(
+        &self,
+        subjects: &Subjects<'_>,
+        to_lock: &BTreeSet<ApprovalKey>,
+        locks: Locks,
+    ) -> Result<(Transaction, Found), Failure> {
         // BEGIN is sent together with the locks.
         let tx = self.new_transaction().await?;
-        let others = subjects.others(&tx).await?;
-        let read: BTreeSet<ApprovalKey> = subjects.named.iter().cloned().chain(others).collect();
-        let to_lock: BTreeSet<ApprovalKey> = read.union(&subjects.found).cloned().collect();
         let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
         let (lock_approvals, lock_logs) = match locks {
             Locks::Awaited => (approvals::LOCK, log::LOCK),
@@ -111,7 +179,7 @@ impl Store {
             tokio::try_join!(
                 biased;
                 tx.send_begin(),
-                approvals::read(&tx, &lock_approvals, &to_lock),
+                approvals::read(&tx, &lock_approvals, to_lock),
                 log::lock_for_batch(&tx, &lock_logs, &namespaces),
                 requests::look_up(&tx, &lookup, &subjects.calls),
                 requests::facts(&tx, &facts, &new),
@@ -126,38 +194,31 @@ impl Store {
             return Err(Failure::NoLog);
         }
         heads.retain(|namespace, _| locked_logs.contains(namespace));
-        let others = subjects.others(&tx).await?;
-        if others.iter().any(|key| !read.contains(key)) {
-            tx.rollback().await?;
-            return Err(Failure::RowsChanged);
-        }
-        let blocked = match locks {
-            Locks::Free => to_lock.into_iter().filter(|key| !approvals.contains_key(key)).collect(),
-            Locks::Awaited => BTreeSet::new(),
-        };
-        let paths = due::paths(&tx, &subjects.with_path).await?;
         let stops = match is_stopped {
             true => stops::of_calls(&tx, &subjects.calls).await?,
             false => Vec::new(),
         };
         let (calls, using) = (subjects.calls.len(), &subjects.using);
-        let mut inputs = requests::inputs(&looked_up, &stops, facts, calls, using)?;
-        series::add_inputs(&tx, &subjects.calls, &mut inputs).await?;
-        budgets::add_inputs(&tx, &subjects.calls, &mut inputs, now).await?;
-        stops::add_those_of_attempts(&tx, &subjects.calls, &mut inputs).await?;
-        Ok((tx, Found { heads, approvals, blocked, inputs, paths, now }))
+        let inputs = requests::inputs(&looked_up, &stops, facts, calls, using)?;
+        let snapshot = Snapshot { approvals, series: BTreeMap::new(), now };
+        let (blocked, paths) = Default::default();
+        Ok((tx, Found { heads, snapshot, blocked, inputs, paths }))
     }
 }
 
-/// Writes events, with the rows they leave, and commits, also without events. [`Failure::Unknown`]
-/// if the server did not confirm it. `kept` are the approvals that the keeper has looked at.
+/// Writes the changes of a batch and commits, even if there are none. [`Failure::Unknown`] if the
+/// server did not confirm it. `events` are the entries of `changes`. `kept` are the approvals that
+/// the keeper has looked at.
 pub async fn write_and_commit(
     tx: Transaction,
     events: &NewEvents<'_>,
+    changes: &Changes,
     kept: &[ApprovalKey],
 ) -> Result<(), Failure> {
     let [append, update, insert, put_off] =
         prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::PUT_OFF]).await?;
+    let [end_blocks, start_blocks, write_series] =
+        prepare(&tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
     let (new, changed) =
         approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
     // The events come first: the database compares the approvals with them. An expired approval has
@@ -169,6 +230,9 @@ pub async fn write_and_commit(
             columns::update(&tx, &update, &changed),
             columns::insert(&tx, &insert, &new),
             due::put_off(&tx, &put_off, kept),
+            budgets::end_blocks(&tx, &end_blocks, &changes.ended_blocks),
+            budgets::start_blocks(&tx, &start_blocks, &changes.started_blocks),
+            series::write(&tx, &write_series, changes),
         )
         .map(drop)
     };

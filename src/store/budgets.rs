@@ -1,15 +1,18 @@
-//! The uses of budgets. Only a trigger writes them.
+//! The uses of budgets, which a trigger writes, and the operations that are blocked from them.
 
-use approval_client::names::{Namespace, OnBehalfOf, Principal};
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_client::names::{Namespace, Principal};
 use jiff::Timestamp;
-use tokio_postgres::types::ToSql;
+use tokio_postgres::{Statement, types::ToSql};
 
 use super::{
-    Failure, Lease, Store,
+    Connection, Failure, Lease, Store,
     rows::{Columns, column, milliseconds},
 };
 use crate::approval::{
-    budget::{Budget, EarlierUse, Usage},
+    batch::BlockKey,
+    budget::{Budget, Usage},
     gate::{Require, RequireInputs},
 };
 
@@ -25,15 +28,14 @@ CROSS JOIN LATERAL (
 ) AS u
 ORDER BY q.ordinal";
 
-const BY_KEY: &str = "-- uses_by_key(): a row for each call
-SELECT u.use_time, u.request_hash = q.request_hash AND u.on_behalf_of IS NOT DISTINCT FROM q.on_behalf_of
-FROM unnest($1::text[], $2::text[], $3::text[], $4::bytea[], $5::text[]) WITH ORDINALITY
-    AS q (namespace, principal, key, request_hash, on_behalf_of, ordinal)
-LEFT JOIN LATERAL (
-    SELECT u.use_time, u.request_hash, u.on_behalf_of FROM approval_authority.budget_uses AS u
-    WHERE u.namespace = q.namespace AND u.principal = q.principal AND u.key = q.key OFFSET 0
-) AS u ON true
-ORDER BY q.ordinal";
+pub(super) const END_BLOCKS: &str = "-- end_budget_blocks(): of operations that have consumed an approval
+DELETE FROM approval_authority.budget_blocks AS b USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
+WHERE b.namespace = n.namespace AND b.denial_hash = n.denial_hash";
+
+pub(super) const START_BLOCKS: &str = "-- start_budget_blocks(): a block is never shortened
+INSERT INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start_time)
+SELECT n.namespace, n.denial_hash, n.start_time FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
+ON CONFLICT (namespace, denial_hash) DO UPDATE SET start_time = greatest(b.start_time, excluded.start_time)";
 
 /// One total.
 type Account<'a> = (&'a Namespace, &'a Principal, &'a Budget);
@@ -53,7 +55,7 @@ impl Store {
     }
 }
 
-/// Adds the usages and earlier uses to the inputs of the calls that have budgets. They are exact
+/// Adds the usages to the inputs of the calls that have budgets. They are exact
 /// while the logs are locked.
 pub(super) async fn add_inputs(
     tx: &Lease,
@@ -74,23 +76,42 @@ pub(super) async fn add_inputs(
         }
     }
     let usages = usages(tx, &distinct, now).await?;
-    let parameters: [&(dyn ToSql + Sync); 5] = [
-        &column(&calls, |call| call.namespace.as_str()),
-        &column(&calls, |call| call.operation.requested_by.as_str()),
-        &column(&calls, |call| call.key.as_ref().map(|key| key.as_str())),
-        &column(&calls, |call| call.operation.request_hash.as_bytes().as_slice()),
-        &column(&calls, |call| call.operation.on_behalf_of.as_ref().map(OnBehalfOf::as_str)),
-    ];
-    let rows = tx.rows(BY_KEY, &parameters).await?;
-    for ((call, inputs), row) in calls.iter().zip(inputs).zip(&rows) {
+    for (call, inputs) in calls.iter().zip(inputs) {
         let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
         inputs.usages = accounts(call).map_while(usage).copied().collect();
-        let mut columns = Columns::of(row);
-        if let Some(time) = columns.next()? {
-            inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation: columns.next()? });
-        }
     }
     Ok(())
+}
+
+/// Runs `END_BLOCKS`.
+pub(super) async fn end_blocks(
+    connection: &Connection,
+    statement: &Statement,
+    blocks: &BTreeSet<BlockKey>,
+) -> Result<(), tokio_postgres::Error> {
+    if !blocks.is_empty() {
+        let (namespaces, hashes) = block_keys(blocks.iter());
+        connection.execute(statement, &[&namespaces, &hashes]).await?;
+    }
+    Ok(())
+}
+
+/// Runs `START_BLOCKS`.
+pub(super) async fn start_blocks(
+    connection: &Connection,
+    statement: &Statement,
+    blocks: &BTreeMap<BlockKey, Timestamp>,
+) -> Result<(), tokio_postgres::Error> {
+    if !blocks.is_empty() {
+        let (namespaces, hashes) = block_keys(blocks.keys());
+        let times: Vec<&Timestamp> = blocks.values().collect();
+        connection.execute(statement, &[&namespaces, &hashes, &times]).await?;
+    }
+    Ok(())
+}
+
+fn block_keys<'a>(keys: impl Iterator<Item = &'a BlockKey>) -> (Vec<&'a str>, Vec<&'a [u8]>) {
+    keys.map(|(namespace, hash)| (namespace.as_str(), hash.as_bytes().as_slice())).unzip()
 }
 
 fn accounts(call: &Require) -> impl Iterator<Item = Account<'_>> {

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::approval::{
     Approval, Closing, Consumption, Operation, OperationResult, Request, Standing, State, Verdict,
+    series::Run,
 };
 
 /// Columns as SQL.
@@ -36,7 +37,7 @@ macro_rules! request {
             id namespace workspace_id action context request_hash denial_hash requested_by
             on_behalf_of requester_alias reason approvals_required approved_ttl_ms deny_cooldown_ms
             escalate_after_ms self_approval policy_digest recent_denials create_time approvers_from
-            condition series_hash budget_excess)
+            condition series_hash budget_excess first_request_time)
     };
 }
 
@@ -52,14 +53,33 @@ macro_rules! standing {
 
 /// The same after an event, from the columns of `events AS e`. Events hold neither the idempotency
 /// key nor the escalations. The further reasons are those of today, from `approvals AS a`.
+///
+/// The last run follows. It is that of today, too, but a later run is left out if the event does
+/// not show the request as stale: an approver who saw both would not have been warned.
 macro_rules! standing_after_event {
     () => {
-        "e.state, e.version, e.verdicts, a.further_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
+        concat!("e.state, e.version, e.verdicts, a.further_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
     NULL::text AS consumed_key, e.cooldown_end, e.result,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.event_time END AS close_time,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.actor END AS closed_by,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.note END AS close_reason,
-    NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.replace_time"
+    NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.replace_time, ",
+            $crate::store::columns::last_run_column!(
+                "e.state",
+                " AND (e.replace_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz <= e.event_time)"
+            ))
+    };
+}
+
+/// The last run in the series of `approvals AS a`, if the approval is open. It is read in the same
+/// statement as the approval, so that the two agree on whether it is stale.
+macro_rules! last_run_column {
+    ($state:literal, $condition:literal) => {
+        concat!(
+            "CASE WHEN a.series_hash IS NOT NULL AND ", $state, " IN ('PENDING', 'APPROVED') THEN (
+        SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash",
+            $condition, ") END AS last_run"
+        )
     };
 }
 
@@ -87,7 +107,10 @@ macro_rules! erased {
     };
 }
 
-pub(super) use {beside_event, erased, list, request, standing, standing_after_event, text_bytes};
+pub(super) use {
+    beside_event, erased, last_run_column, list, request, standing, standing_after_event,
+    text_bytes,
+};
 
 /// The columns of a new approval. The others have their defaults, and the service may not write
 /// them here.
@@ -110,8 +133,8 @@ SELECT ",
     "
 FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[], $8::text[], $9::text[],
     $10::text[], $11::text[], $12::integer[], $13::bigint[], $14::bigint[], $15::jsonb[], $16::boolean[], $17::text[],
-    $18::integer[], $19::timestamptz[], $20::jsonb[], $21::text[], $22::bytea[], $23::jsonb[], $24::text[],
-    $25::integer[], $26::timestamptz[], $27::text[], $28::timestamptz[], $29::timestamptz[]
+    $18::integer[], $19::timestamptz[], $20::jsonb[], $21::text[], $22::bytea[], $23::jsonb[], $24::timestamptz[],
+    $25::text[], $26::integer[], $27::timestamptz[], $28::text[], $29::timestamptz[], $30::timestamptz[]
 ) AS n (",
     new!(),
     ")"
@@ -160,6 +183,7 @@ fn read_request(columns: &mut Columns<'_>) -> Result<Request, Failure> {
         condition: columns.next::<Option<&str>>()?.map(Arc::from),
         series: columns.next::<Option<&[u8]>>()?.map(hash).transpose()?,
         excess: columns.next::<Option<Json<_>>>()?.map(|Json(excess)| excess),
+        first_request_time: columns.next()?,
     })
 }
 
@@ -234,7 +258,18 @@ fn read_standing(columns: &mut Columns<'_>) -> Result<Standing, Failure> {
 
 /// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
 pub(super) fn approval(columns: &mut Columns<'_>) -> Result<Approval, Failure> {
-    Ok(Approval { request: Arc::new(read_request(columns)?), standing: read_standing(columns)? })
+    let request = Arc::new(read_request(columns)?);
+    Ok(Approval { request, standing: read_standing(columns)?, last_run: None })
+}
+
+/// Reads both parts of an approval, and then the last run of its series.
+pub(super) fn approval_with_last_run(columns: &mut Columns<'_>) -> Result<Approval, Failure> {
+    let approval = approval(columns)?;
+    Ok(Approval { last_run: last_run(columns)?, ..approval })
+}
+
+pub(super) fn last_run(columns: &mut Columns<'_>) -> Result<Option<Arc<Run>>, Failure> {
+    Ok(columns.next::<Option<Json<Run>>>()?.map(|Json(run)| Arc::new(run)))
 }
 
 /// Runs `INSERT`.
@@ -248,7 +283,7 @@ pub(super) async fn insert(
     }
     let requests: Vec<&Request> = new.iter().map(|approval| &*approval.request).collect();
     let standings: Vec<&Standing> = new.iter().map(|approval| &approval.standing).collect();
-    let parameters: [&(dyn ToSql + Sync); 29] = [
+    let parameters: [&(dyn ToSql + Sync); 30] = [
         &column(&requests, |r| r.id),
         &column(&requests, |r| r.namespace.as_str()),
         &column(&requests, |r| r.operation.workspace_id.as_str()),
@@ -276,6 +311,7 @@ pub(super) async fn insert(
         &column(&requests, |r| r.condition.as_deref()),
         &column(&requests, |r| r.series.as_ref().map(|hash| hash.as_bytes().as_slice())),
         &column(&requests, |r| r.excess.as_ref().map(Json)),
+        &column(&requests, |r| r.first_request_time),
         &column(&standings, |s| s.state.as_str()),
         &column(&standings, |s| s.version.cast_signed()),
         &column(&standings, |s| s.expire_time),

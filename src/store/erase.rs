@@ -64,6 +64,11 @@ SET erase_time = approval_authority.clock(), ",
 WHERE a.namespace = $1 AND a.id = $2"
 );
 
+const ERASE_RUN: &str =
+    "-- erase_run(): the title names parts of the context; the time and the result stay
+UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
+WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
+
 impl Store {
     /// Erases the names, the reasons and the context of a closed approval. For the schema's owner:
     /// the service may not do this.
@@ -102,6 +107,7 @@ impl Store {
         let events: [&(dyn ToSql + Sync); 3] = [&name, &revisions, &hashes];
         tx.patiently(tx.execute(ERASE_EVENTS, &events)).await?;
         tx.patiently(tx.execute(ERASE_APPROVAL, &[&name, &id])).await?;
+        tx.patiently(tx.execute(ERASE_RUN, &[&name, &id])).await?;
         tx.commit().await?;
         Ok(Ok(()))
     }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{
     Failure, Lease, Store,
-    columns::{self, approval},
+    columns::{self, approval_with_last_run},
     log::{self, Log, Position},
     rows::Columns,
     workspaces::paths,
@@ -288,7 +288,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, Failure> {
         }
         (None, None) => {
             let kind = EventKind::parse(word).map_err(Failure::corrupt)?;
-            let approval = approval(&mut columns)?;
+            let approval = approval_with_last_run(&mut columns)?;
             Entry::Approval(Event { kind, workspace_id, approval, actor, note, time })
         }
     };

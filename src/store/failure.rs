@@ -35,8 +35,6 @@ pub enum Failure {
     Unknown,
     /// The namespace has no log yet.
     NoLog,
-    /// Another approval has to be locked as well. Nothing was changed.
-    RowsChanged,
 }
 
 impl Failure {
@@ -69,7 +67,7 @@ impl Failure {
             Self::Fault(why) => Self::Fault(words(&why)),
             Self::Denied(why) => Self::Denied(words(&why)),
             Self::Busy(why) => Self::Busy(words(&why)),
-            Self::Unknown | Self::NoLog | Self::RowsChanged => self,
+            Self::Unknown | Self::NoLog => self,
         }
     }
 
@@ -80,7 +78,7 @@ impl Failure {
             | Self::Fault(why)
             | Self::Denied(why)
             | Self::Busy(why) => Some(why),
-            Self::Unknown | Self::NoLog | Self::RowsChanged => None,
+            Self::Unknown | Self::NoLog => None,
         }
     }
 
@@ -100,7 +98,6 @@ impl std::fmt::Display for Failure {
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NoLog => f.write_str("the namespace has no log"),
-            Self::RowsChanged => f.write_str("rows changed before they were locked"),
         }
     }
 }
@@ -135,9 +132,7 @@ impl From<Failure> for Error {
                 Self::StoreFull
             }
             Failure::Unknown => Self::OutcomeUnknown,
-            Failure::Fault(_) | Failure::Denied(_) | Failure::NoLog | Failure::RowsChanged => {
-                Self::internal(failure)
-            }
+            Failure::Fault(_) | Failure::Denied(_) | Failure::NoLog => Self::internal(failure),
         }
     }
 }

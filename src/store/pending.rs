@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     Failure, Lease, Store,
-    columns::{approval, beside_event, request, standing, standing_after_event},
+    columns::{approval_with_last_run, beside_event, request, standing, standing_after_event},
     listing::Selection,
     log::{self, Log},
     rows::Columns,
@@ -45,7 +45,7 @@ SELECT ",
     request!("a."),
     ", ",
     standing!("e."),
-    "
+    ", e.last_run
 FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
 CROSS JOIN LATERAL (
     SELECT ",
@@ -114,7 +114,7 @@ impl Store {
     ) -> Result<Vec<Approval>, Failure> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(AS_OF, &[&namespace.as_str(), &ids, &revision]).await?;
-        rows.iter().map(|row| approval(&mut Columns::of(row))).collect()
+        rows.iter().map(|row| approval_with_last_run(&mut Columns::of(row))).collect()
     }
 }
 

@@ -16,15 +16,20 @@ use super::{
 };
 use crate::approval::{
     Operation,
+    budget::EarlierUse,
     gate::{self, Require, RequireInputs},
 };
 
-/// Three or four index lookups for each call. Each part names all columns of its index, so that the
-/// plan suits every namespace.
+/// Up to six index lookups for each call. Each part names all columns of its index, so that the
+/// plan suits every namespace. The parts `use` and `block` have a time instead of an approval.
+///
+/// The key's use of a budget is looked up even if the operation has no budget, because a reload may
+/// have removed it since.
 pub(super) const LOOKUP: &str = concat!(
     "-- look_up(): the approvals that bear on each of some calls to the gate
 SELECT q.ordinal, f.part, approval_authority.clock(), current_setting('synchronous_standby_names') <> '',
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over), ",
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over),
+    f.time, f.is_same_operation, ",
     request!("a."),
     ", ",
     standing!("a."),
@@ -32,27 +37,35 @@ SELECT q.ordinal, f.part, approval_authority.clock(), current_setting('synchrono
 FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
     WITH ORDINALITY AS q (namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, ordinal)
 CROSS JOIN LATERAL (
-    SELECT 'open' AS part, o.approval_id AS id FROM approval_authority.open_approvals AS o
+    SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time, NULL::boolean AS is_same_operation
+    FROM approval_authority.open_approvals AS o
     WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id AND o.request_hash = q.request_hash
         AND o.requested_by = q.requested_by AND o.on_behalf_of = q.on_behalf_of
     UNION ALL
     SELECT 'denial', (
         SELECT d.approval_id FROM approval_authority.denials AS d
         WHERE d.namespace = q.namespace AND d.denial_hash = q.denial_hash
-        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1)
+        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1), NULL, NULL
     UNION ALL
-    SELECT 'key', k.id FROM approval_authority.approvals AS k
+    SELECT 'key', k.id, NULL, NULL FROM approval_authority.approvals AS k
     WHERE k.namespace = q.namespace AND k.requested_by = q.requested_by AND k.consumed_key = q.key
     UNION ALL
-    SELECT 'named', q.named WHERE q.named IS NOT NULL
+    SELECT 'named', q.named, NULL, NULL WHERE q.named IS NOT NULL
+    UNION ALL
+    SELECT 'use', NULL, u.use_time, u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
+    FROM approval_authority.budget_uses AS u WHERE u.namespace = q.namespace AND u.principal = q.requested_by AND u.key = q.key
+    UNION ALL
+    SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
+    WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
 ) AS f
-CROSS JOIN LATERAL (
+LEFT JOIN LATERAL (
     SELECT ",
     request!("a."),
     ", ",
     standing!("a."),
     " FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
-) AS a"
+) AS a ON true
+WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 );
 
 /// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
@@ -86,8 +99,9 @@ FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[]) WITH ORDINALITY
     AS q (namespace, workspace_id, action, max_pending, few, ordinal)";
 
-/// The columns before those of the approval.
-const LOOKUP_HEAD: usize = 5;
+/// The number of columns before `f.time`, and before those of the approval.
+const BEFORE_TIME: usize = 5;
+const BEFORE_APPROVAL: usize = 7;
 
 impl Store {
     /// Looks up the inputs of some calls, without locks. Also returns the time of the lookup, if
@@ -238,7 +252,7 @@ pub(super) fn inputs(
             recent_denials,
             ..RequireInputs::default()
         });
-        found.push(facts.unwrap_or_default());
+        found.push(facts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
     }
     for row in looked_up {
         let place = place(row, found.len())?;
@@ -253,12 +267,18 @@ pub(super) fn inputs(
 
 fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), Failure> {
     let part: &str = Columns::after(row, 1).next()?;
-    let found = Some(approval(&mut Columns::after(row, LOOKUP_HEAD))?);
+    let found = || approval(&mut Columns::after(row, BEFORE_APPROVAL)).map(Some);
+    let mut columns = Columns::after(row, BEFORE_TIME);
     match part {
-        "open" => inputs.open = found,
-        "denial" => inputs.denial = found,
-        "key" => inputs.consumed_with_key = found,
-        "named" => inputs.named = found,
+        "open" => inputs.open = found()?,
+        "denial" => inputs.denial = found()?,
+        "key" => inputs.consumed_with_key = found()?,
+        "named" => inputs.named = found()?,
+        "use" => {
+            let (time, is_same_operation) = (columns.next()?, columns.next()?);
+            inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
+        }
+        "block" => inputs.block_start = Some(columns.next()?),
         other => return Err(Failure::corrupt(format!("part {other}"))),
     }
     Ok(())

@@ -1,74 +1,102 @@
-//! The requests of a [series](crate::approval::series).
+//! The stored state of each [series](crate::approval::series).
 
-use tokio_postgres::types::ToSql;
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_client::digest::RequestHash;
+use tokio_postgres::{
+    Statement,
+    types::{Json, ToSql},
+};
 
 use super::{
-    Failure, Lease, approvals,
-    rows::{Columns, column, parts},
+    Connection, Failure, Lease,
+    rows::{Columns, column},
 };
 use crate::approval::{
-    ApprovalKey,
-    gate::{Require, RequireInputs},
+    batch::Changes,
+    series::{FirstRequest, Series, SeriesKey},
 };
 
-const OLDER: &str =
-    "-- older_in_series(): the open approvals that some others replace when they are used
-SELECT a.namespace, a.id FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
-CROSS JOIN LATERAL (
-    SELECT n.workspace_id, n.series_hash, n.create_time FROM approval_authority.approvals AS n
-    WHERE n.namespace = q.namespace AND n.id = q.id AND n.state = 'APPROVED' OFFSET 0
-) AS n
-CROSS JOIN LATERAL (
-    SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = q.namespace AND o.workspace_id = n.workspace_id OFFSET 0
-) AS o
-CROSS JOIN LATERAL (
-    SELECT a.namespace, a.id, a.series_hash, a.create_time FROM approval_authority.approvals AS a
-    WHERE a.namespace = q.namespace AND a.id = o.approval_id OFFSET 0
-) AS a
-WHERE a.series_hash = n.series_hash AND a.create_time <= n.create_time";
-
-const REPLACE_TIMES: &str = "-- replace_times(): when another operation was used that is newer than the first request for each
-SELECT (
-    SELECT n.consume_time FROM approval_authority.approvals AS n
-    WHERE n.namespace = q.namespace AND n.series_hash = q.series_hash AND n.state = 'CONSUMED' AND n.request_hash <> q.request_hash
-        AND n.create_time >= (
-            SELECT min(f.create_time) FROM approval_authority.approvals AS f
-            WHERE f.namespace = q.namespace AND f.request_hash = q.request_hash AND f.series_hash IS NOT NULL)
-    ORDER BY n.namespace DESC, n.series_hash DESC, n.create_time DESC LIMIT 1)
-FROM unnest($1::text[], $2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (namespace, series_hash, request_hash, ordinal)
+const READ: &str = "-- read_series(): a row for each operation
+SELECT (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash),
+    f.request_time, f.preceding_run, f.update_time
+FROM unnest($1::text[], $2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
+LEFT JOIN LATERAL (
+    SELECT f.request_time, f.preceding_run, f.update_time FROM approval_authority.first_requests AS f
+    WHERE f.namespace = q.namespace AND f.series_hash = q.series_hash AND f.denial_hash = q.denial_hash OFFSET 0
+) AS f ON true
 ORDER BY q.ordinal";
 
-/// Runs `OLDER`.
-pub(super) async fn older(tx: &Lease, newer: &[ApprovalKey]) -> Result<Vec<ApprovalKey>, Failure> {
-    if newer.is_empty() {
-        return Ok(Vec::new());
+/// An entry without a time is deleted. No entry occurs twice, so the parts do not conflict.
+pub(super) const WRITE: &str = "-- write_series(): last runs and first requests
+WITH runs AS (
+    INSERT INTO approval_authority.series (namespace, series_hash, last_run)
+    SELECT n.namespace, n.series_hash, n.last_run FROM unnest($1::text[], $2::bytea[], $3::jsonb[]) AS n (namespace, series_hash, last_run)
+    ON CONFLICT (namespace, series_hash) DO UPDATE SET last_run = excluded.last_run
+), changed AS (
+    SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.preceding_run, n.update_time
+    FROM unnest($4::text[], $5::bytea[], $6::bytea[], $7::timestamptz[], $8::timestamptz[], $9::timestamptz[])
+        AS n (namespace, series_hash, denial_hash, request_time, preceding_run, update_time)
+), deleted AS (
+    DELETE FROM approval_authority.first_requests AS f USING changed AS n
+    WHERE n.request_time IS NULL AND f.namespace = n.namespace AND f.series_hash = n.series_hash AND f.denial_hash = n.denial_hash
+)
+INSERT INTO approval_authority.first_requests (namespace, series_hash, denial_hash, request_time, preceding_run, update_time)
+SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.preceding_run, n.update_time FROM changed AS n
+WHERE n.request_time IS NOT NULL
+ON CONFLICT (namespace, series_hash, denial_hash) DO UPDATE
+SET request_time = excluded.request_time, preceding_run = excluded.preceding_run, update_time = excluded.update_time";
+
+/// Reads series with the first requests for some operations, which are named by their denial hash.
+/// The result is exact while the logs are locked.
+pub(super) async fn read(
+    tx: &Lease,
+    operations: BTreeSet<(SeriesKey, RequestHash)>,
+) -> Result<BTreeMap<SeriesKey, Series>, Failure> {
+    let mut all: BTreeMap<SeriesKey, Series> = BTreeMap::new();
+    if operations.is_empty() {
+        return Ok(all);
     }
-    let (namespaces, ids) = parts(newer);
-    tx.rows(OLDER, &[&namespaces, &ids]).await?.iter().map(approvals::key).collect()
+    let operations = Vec::from_iter(operations);
+    let parameters: [&(dyn ToSql + Sync); 3] = [
+        &column(&operations, |((namespace, _), _)| namespace.as_str()),
+        &column(&operations, |((_, series), _)| series.as_bytes().as_slice()),
+        &column(&operations, |(_, operation)| operation.as_bytes().as_slice()),
+    ];
+    for ((key, operation), row) in operations.iter().zip(&tx.rows(READ, &parameters).await?) {
+        let (series, mut columns) = (all.entry(key.clone()).or_default(), Columns::of(row));
+        series.last_run = super::columns::last_run(&mut columns)?;
+        if let Some(time) = columns.next()? {
+            let (preceding_run, update_time) = (columns.next()?, columns.next()?);
+            series
+                .first_requests
+                .insert(*operation, FirstRequest { time, preceding_run, update_time });
+        }
+    }
+    Ok(all)
 }
 
-/// Adds to the inputs of the calls in a series whether their operations were replaced before.
-pub(super) async fn add_inputs(
-    tx: &Lease,
-    calls: &[&Require],
-    inputs: &mut [RequireInputs],
-) -> Result<(), Failure> {
-    let in_series = calls
-        .iter()
-        .zip(inputs)
-        .filter_map(|(call, inputs)| Some(((*call, call.terms.series?), inputs)));
-    let (calls, inputs): (Vec<_>, Vec<_>) = in_series.unzip();
-    if calls.is_empty() {
+/// Runs `WRITE`.
+pub(super) async fn write(
+    connection: &Connection,
+    statement: &Statement,
+    changes: &Changes,
+) -> Result<(), tokio_postgres::Error> {
+    let Changes { last_runs, first_requests, .. } = changes;
+    if last_runs.is_empty() && first_requests.is_empty() {
         return Ok(());
     }
-    let parameters: [&(dyn ToSql + Sync); 3] = [
-        &column(&calls, |(call, _)| call.namespace.as_str()),
-        &column(&calls, |(_, series)| series.as_bytes().as_slice()),
-        &column(&calls, |(call, _)| call.operation.request_hash.as_bytes().as_slice()),
+    let parameters: [&(dyn ToSql + Sync); 9] = [
+        &column(last_runs, |((namespace, _), _)| namespace.as_str()),
+        &column(last_runs, |((_, series), _)| series.as_bytes().as_slice()),
+        &column(last_runs, |(_, run)| Json(&**run)),
+        &column(first_requests, |((namespace, _), ..)| namespace.as_str()),
+        &column(first_requests, |((_, series), ..)| series.as_bytes().as_slice()),
+        &column(first_requests, |(_, operation, _)| operation.as_bytes().as_slice()),
+        &column(first_requests, |(.., first)| first.map(|first| first.time)),
+        &column(first_requests, |(.., first)| first.and_then(|first| first.preceding_run)),
+        &column(first_requests, |(.., first)| first.map(|first| first.update_time)),
     ];
-    for (inputs, row) in inputs.into_iter().zip(&tx.rows(REPLACE_TIMES, &parameters).await?) {
-        inputs.replace_time = Columns::of(row).next()?;
-    }
+    connection.execute(statement, &parameters).await?;
     Ok(())
 }

@@ -117,12 +117,13 @@ async fn give(
     each(&approvals, async |index, which| {
         let found = verdict.authority.find(which, &[ApprovalState::Pending]).await?;
         let hash = match hashes.get(index) {
-            // The hash may be from before the warning.
-Some(_) if decision == Decision::Approve && found.replace_time.is_some() => {
- let why = "a newer request was used: approve this one on the page, or without --request-hash";
- return Err(CommandFailure::new(Exit::MovedOn, why));
-}
-Some(hash) => hash.to_string(),
+            // The hash does not show that the caller has seen what ran.
+            Some(_) if decision == Decision::Approve && found.replace_time.is_some() => {
+                let why = "this request is stale, because another operation of its series ran: \
+                           approve it on the page, or without --request-hash";
+                return Err(CommandFailure::new(Exit::MovedOn, why));
+            }
+            Some(hash) => hash.to_string(),
             None => verdict.confirmed(&found).await?,
         };
         let reason = verdict.reason.or_ask("Reason, for the requester: ")?;
@@ -173,7 +174,7 @@ impl Verdict {
         let request = DecideRequest {
             namespace: self.authority.namespace.clone(),
             approval_id: shown.id.clone(),
-            unless_replaced: shown.replace_time.is_none(),
+            last_run_id: shown.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
             decision: self.decision.into(),
             reason,
             request_hash,

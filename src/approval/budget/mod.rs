@@ -5,8 +5,12 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use self::amount::Amount;
+use super::{Event, EventKind, transition::after};
 
 mod amount;
+
+/// A [block](block_start) lasts at least this long, however short the budget's window is.
+const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
 
 /// The limits of one principal, over all workspaces of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -43,7 +47,7 @@ pub struct Usage {
     pub restore_time: Option<Timestamp>,
 }
 
-/// The limit that an operation exceeds.
+/// The reason why a budget does not allow an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
@@ -53,6 +57,12 @@ pub enum Limit {
     Calls,
     /// The budget counts as used up after a restore.
     Restore,
+    /// The operation was denied, revoked or ended by a stop: see [`block_start`].
+    Blocked,
+    /// The principal has another over-budget request for the operation.
+    OpenRequest,
+    /// The operation is [stale](super::series).
+    Stale,
 }
 
 /// Why an operation does not fit its budget, for approvers to read.
@@ -143,5 +153,40 @@ impl Charge {
             limits.into_iter().flatten().find(|&(_, used, amount, up_to)| used + amount > up_to)?;
         let since = usage.restore_time.or(usage.since);
         Some(Excess { budget: name.clone(), limit, used, up_to, amount, since })
+    }
+
+    /// Describes a reason that does not depend on the usage.
+    pub(super) fn refusal(&self, limit: Limit) -> Excess {
+        let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
+        Excess { budget, limit, used: zero(), up_to: zero(), amount: zero(), since: None }
+    }
+
+    /// Whether a block that counts from `start` is still in force.
+    pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
+        now < after(start, self.budget.within.max(MIN_BLOCK_DURATION))
+    }
+}
+
+/// Whether an event blocks its operation from all budgets, and from when the block counts.
+///
+/// Once somebody has refused an operation, only a person may allow it. The block ends when the
+/// operation consumes an approval, or one budget window after the returned time. That time is the
+/// end of the cooldown as it was set, so lifting a denial does not shorten the block.
+pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
+    match event.kind {
+        EventKind::Denied => event.approval.standing.cooldown_end,
+        EventKind::Revoked => Some(event.time),
+        // A pending request that a stop ends is expired by the person who stopped it.
+        EventKind::Expired => event.actor.as_ref().map(|_| event.time),
+        EventKind::Requested
+        | EventKind::Escalated
+        | EventKind::Reviewed
+        | EventKind::Approved
+        | EventKind::Consumed
+        | EventKind::Withdrawn
+        | EventKind::ResultReported
+        | EventKind::ReasonAdded
+        | EventKind::DenialLifted
+        | EventKind::Replaced => None,
     }
 }

@@ -80,7 +80,7 @@ impl Seen {
                     decision,
                     reason: Text::empty(),
                     request_hash: None,
-                    unless_replaced: false,
+                    last_run: None,
                     path: Vec::new(),
                     groups: Vec::new(),
                 };
@@ -108,6 +108,9 @@ impl Seen {
             approval.request.operation == call.operation
                 && (approval.state().is_open() || approval.standing.cooldown_end > Some(now))
         });
+        // The model in `interactions` checks how long this matters.
+        let was_refused =
+            self.world.blocks.keys().any(|(_, hash)| *hash == call.operation.denial_hash);
         let promises = match answer {
             Ok(Permission::Allowed(Allowance::Replayed)) => vec![
                 (
@@ -134,7 +137,7 @@ impl Seen {
             }
             _ => vec![(
                 "nobody is asked within the budget",
-                !has_room || !events.iter().any(|event| event.is_request()),
+                !has_room || was_refused || !events.iter().any(|event| event.is_request()),
             )],
         };
         self.broken =

@@ -17,7 +17,7 @@ use super::{
     people::Actor,
     stop::{Stop, everywhere},
     transition::{Command, Outcome},
-    world::World,
+    world::{Input, World},
 };
 use crate::{
     approval::{
@@ -29,6 +29,8 @@ use crate::{
 
 mod budgets;
 mod examples;
+mod interactions;
+mod observer;
 
 use examples::{StepsLeft, call, group, stop_of_everything};
 
@@ -243,7 +245,7 @@ impl Model for Approvals {
                     decision,
                     reason,
                     request_hash,
-                    unless_replaced: false,
+                    last_run: None,
                     path,
                     groups,
                 };
@@ -262,7 +264,7 @@ impl Model for Approvals {
                 after.world.apply(on, &Command::Revoke { approver, reason });
             }
             Step::Keep { on } => {
-                after.world.keep(on);
+                after.world.commit(&[Input::Deadlines(on)]);
             }
             Step::Tick => after.world.now += TICK,
             Step::Stop => {
@@ -334,7 +336,7 @@ impl Model for Approvals {
             always("an attempt reads its answer again, for a while", |model, moment| {
                 moment.let_through.iter().all(|(attempt, id)| {
                     match model.would_be_told(moment, *attempt) {
-                        Err(Error::Stopped { .. }) => {
+                        Err(Error::StoppedAfterUse { .. }) => {
                             moment.is_stopped() || moment.was_stopped(*id)
                         }
                         Ok(Permission::Approved { approval, replayed }) => {

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, concerns};
 use crate::{
     approval::{
-        budget::{AllowedEvent, Charge, EarlierUse, Excess, Use},
+        Event,
+        budget::{AllowedEvent, Charge, EarlierUse, Excess, Limit, Use, block_start},
         people::People,
         transition::after,
     },
@@ -23,10 +24,33 @@ pub enum Allowance {
     Unused,
 }
 
+/// Why no budget may allow an operation, even one that has room. `events` are those that the call
+/// has caused so far.
+fn obstacle(
+    command: &Require,
+    found: &RequireInputs,
+    events: &[Event],
+    now: Timestamp,
+) -> Option<Limit> {
+    let block = events.iter().filter_map(block_start).chain(found.block_start).max();
+    let mut charges = command.terms.charges.iter();
+    if block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now))) {
+        Some(Limit::Blocked)
+    } else if found.replace_time().is_some() {
+        Some(Limit::Stale)
+    } else {
+        found.has_other_request_over_budget.then_some(Limit::OpenRequest)
+    }
+}
+
 /// Uses the first budget that has room.
-pub(super) fn allow(command: &Require, found: &RequireInputs, now: Timestamp) -> Option<Allowance> {
-    // Only a person may bring back what a newer request has replaced.
-    if found.replace_time.is_some() {
+pub(super) fn allow(
+    command: &Require,
+    found: &RequireInputs,
+    events: &[Event],
+    now: Timestamp,
+) -> Option<Allowance> {
+    if obstacle(command, found, events, now).is_some() {
         return None;
     }
     let mut budgets = command.terms.charges.iter().zip(&found.usages);
@@ -53,9 +77,18 @@ pub(super) fn allow(command: &Require, found: &RequireInputs, now: Timestamp) ->
     }
 }
 
-/// Why the first budget of a call has no room.
-pub(super) fn excess(command: &Require, found: &RequireInputs) -> Option<Excess> {
-    command.terms.charges.first()?.excess(found.usages.first()?)
+/// Why the first budget of a call does not allow it. An earlier refusal matters most to approvers,
+/// and then the figures.
+pub(super) fn excess(
+    command: &Require,
+    found: &RequireInputs,
+    events: &[Event],
+    now: Timestamp,
+) -> Option<Excess> {
+    let charge = command.terms.charges.first()?;
+    let obstacle = obstacle(command, found, events, now);
+    let usage = found.usages.first().filter(|_| obstacle != Some(Limit::Blocked));
+    usage.and_then(|usage| charge.excess(usage)).or_else(|| Some(charge.refusal(obstacle?)))
 }
 
 /// Answers an attempt that has used a budget already, by the rules for a consumed approval.
@@ -70,9 +103,10 @@ pub(super) fn replay(
         return Err(Error::IdempotencyKeyReused);
     }
     let alias = command.requester_alias.as_ref();
-    let mut since = found.stops.iter().filter(|stop| earlier.time <= stop.stop_time);
+    let mut since =
+        found.stops.iter().filter(|stop| !stop.is_lifted || earlier.time <= stop.stop_time);
     if let Some(stop) = since.find(|stop| concerns(stop, command, alias, people)) {
-        return Err(Error::stopped(stop));
+        return Err(Error::stopped_after_use(stop));
     }
     if after(earlier.time, REPLAY_WINDOW) <= now {
         return Err(Error::IdempotencyKeySpent);

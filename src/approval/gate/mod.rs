@@ -1,18 +1,21 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or makes a new request. The order of the checks is: stop, key, denial, open request, budget.
+//! or makes a new request. The order of the checks is: key, closed named approval, stop, denial,
+//! open request, budget.
 
 use std::sync::Arc;
 
-use approval_client::names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId};
+use approval_client::names::Alias;
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-pub use self::allowance::Allowance;
+pub use self::{
+    allowance::Allowance,
+    call::{Consumes, Permission, Require, RequireInputs},
+};
 use super::{
-    Approval, Consumption, Event, EventKind, Operation, Request, Standing, State, Terms,
-    budget::{EarlierUse, Usage},
+    Approval, Consumption, Event, EventKind, Operation, Request, Standing, State,
     people::{Actor, People},
-    series::revoke_unwarned,
+    series::revoke_stale,
     stop::Stop,
     transition::{Outcome, after, change, end, expire, revoke_uncounted},
 };
@@ -22,6 +25,7 @@ use crate::{
 };
 
 mod allowance;
+mod call;
 
 /// How long the attempt that consumed an approval can repeat its call. A key that is reused by
 /// mistake must not become a standing permission.
@@ -29,102 +33,6 @@ pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
 /// Most reasons that are recorded for one request. Models write a new one with each attempt.
 const REASONS: usize = 5;
-
-/// The approval that a call may consume.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Consumes {
-    /// None. The call only asks approvers.
-    Nothing,
-    /// Any for the operation. Without one, it asks approvers.
-    #[default]
-    Any,
-    /// This one. If it has ended, nobody is asked again: the operation may have run already.
-    Only(Uuid),
-}
-
-impl Consumes {
-    /// The approval that the call names.
-    pub fn named(self) -> Option<Uuid> {
-        match self {
-            Self::Only(id) => Some(id),
-            Self::Nothing | Self::Any => None,
-        }
-    }
-}
-
-/// A call that asks for permission.
-#[derive(Clone, Debug)]
-pub struct Require {
-    /// The namespace.
-    pub namespace: Namespace,
-    /// The operation and its requester.
-    pub operation: Operation,
-    /// The name that the requester's issuer vouches for.
-    pub requester_alias: Option<Alias>,
-    /// The reason, for approvers to read.
-    pub reason: Text,
-    /// The attempt.
-    pub key: Option<IdempotencyKey>,
-    /// The approval to consume.
-    pub consumes: Consumes,
-    /// The terms of the policy, for a new request.
-    pub terms: Terms,
-}
-
-/// Everything in the database that bears on a call. [`gate`] needs a copy that was read under
-/// locks; [`join`] does not.
-#[derive(Clone, Debug, Default)]
-pub struct RequireInputs {
-    /// The approval that this caller consumed with the same idempotency key.
-    pub consumed_with_key: Option<Approval>,
-    /// The latest denial of the same, whoever asked.
-    pub denial: Option<Approval>,
-    /// The open approval for the same operation.
-    pub open: Option<Approval>,
-    /// The approval that the call names.
-    pub named: Option<Approval>,
-    /// The stops that are about the workspace. Also those that are over, if `consumed_with_key` is
-    /// older.
-    pub stops: Vec<Stop>,
-    /// The workspace's parent.
-    pub parent: Option<WorkspaceId>,
-    /// Pending approvals in the workspace that have not expired. If that is far from the limit,
-    /// approved ones count, too.
-    pub pending: u32,
-    /// Denials of the same workspace and action in the last 24 hours.
-    pub recent_denials: u32,
-    /// When a newer request replaced an earlier one for this operation.
-    pub replace_time: Option<Timestamp>,
-    /// The usage of each budget in [`Terms::charges`]. A budget without one allows nothing.
-    pub usages: Vec<Usage>,
-    /// The use of a budget by this caller with the same idempotency key.
-    pub allowed_with_key: Option<EarlierUse>,
-}
-
-/// The answer to a call. A caller may execute on `Approved` and `Allowed` only.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Permission {
-    /// The approval was consumed for this attempt.
-    Approved {
-        /// The approval.
-        approval: Approval,
-        /// Whether this repeats a lost response.
-        replayed: bool,
-    },
-    /// A budget allows the operation.
-    Allowed(Allowance),
-    /// The request waits for a decision.
-    Pending(Approval),
-    /// There is an approval, and the call consumes nothing.
-    Unused(Approval),
-    /// The operation was denied. The cooldown is not over, or the call names the denied approval.
-    Denied {
-        /// The approval that was denied.
-        approval: Approval,
-        /// How long the cooldown lasts.
-        retry_after: SignedDuration,
-    },
-}
 
 /// Consumes, joins or creates. `new_id` is the id of the approval that is created, if one is.
 ///
@@ -138,24 +46,22 @@ pub fn require(
     now: Timestamp,
 ) -> Outcome<Permission> {
     let alias = command.requester_alias.as_ref();
-    let is_stopped = |stop: &&Stop| !stop.is_lifted && concerns(stop, command, alias, people);
-    if let Some(stop) = found.stops.iter().find(is_stopped) {
+    let is_in_force = |stop: &&Stop| !stop.is_lifted && concerns(stop, command, alias, people);
+    let stop = found.stops.iter().find(is_in_force);
+    if let Some(answer) = answer_for_key(command, found, people, now) {
+        return Outcome::unchanged(match (answer, stop) {
+            (Err(Error::IdempotencyKeyReused), Some(stop)) => Err(Error::stopped(stop)),
+            (answer, _) => answer,
+        });
+    }
+    if let Some(outcome) = answer_for_closed(command, found, now) {
+        return outcome;
+    }
+    if let Some(stop) = stop {
         return Outcome::unchanged(Err(Error::stopped(stop)));
-    }
-    if let Some(consumed) = &found.consumed_with_key {
-        return Outcome::unchanged(replay(command, consumed, found, people, now));
-    }
-    if let Some(earlier) = found.allowed_with_key {
-        let replayed = allowance::replay(command, earlier, found, people, now);
-        return Outcome::unchanged(replayed.map(Permission::Allowed));
     }
     if let Some(refusal) = refusal(found, now) {
         return Outcome::unchanged(Ok(refusal));
-    }
-    if let Some(id) = command.consumes.named()
-        && found.open.as_ref().is_none_or(|open| open.id() != id)
-    {
-        return Outcome::unchanged(answer_for_closed(command, found));
     }
     let mut events = Vec::new();
     if let Some(open) = &found.open {
@@ -164,8 +70,8 @@ pub fn require(
         } else if let Some(stop) = found.stops.iter().find(|stop| ends(stop, open, command, people))
         {
             events.extend(end(open, Some(&stop.stopped_by), Some(&stop.reason), now));
-        } else if let Some(revoked) = revoke_unwarned(open, found.replace_time, now) {
-            events.push(revoked);
+        } else if missed_a_run(command, open, found) {
+            events.push(revoke_stale(open, now));
         } else {
             match open.state() {
                 State::Pending => return join_pending(command, open, now),
@@ -192,7 +98,7 @@ pub fn require(
         let ended = events.last().map_or(State::Expired, |event| event.approval.state());
         return Outcome { events, answer: Err(Error::NotApproved(ended)) };
     }
-    if let Some(allowance) = allowance::allow(command, found, now) {
+    if let Some(allowance) = allowance::allow(command, found, &events, now) {
         return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
     }
     if found.pending >= command.terms.max_pending {
@@ -214,18 +120,16 @@ pub fn meets_stop(command: &Require, found: &RequireInputs, people: &People) -> 
 /// The answer to a call that changes nothing and meets no stop: the pending request it joins, or
 /// the denial it finds. None: the call needs [`require`], with locks held.
 pub fn join(command: &Require, found: &RequireInputs, now: Timestamp) -> Option<Permission> {
-    // Only a batch reads whether a key has used a budget.
-    let may_be_allowed = command.key.is_some() && !command.terms.charges.is_empty();
-    if found.consumed_with_key.is_some() || may_be_allowed {
+    if found.consumed_with_key.is_some() || found.allowed_with_key.is_some() {
         return None;
+    }
+    if let Some(outcome) = answer_for_closed(command, found, now) {
+        return outcome.answer.ok();
     }
     if let Some(refusal) = refusal(found, now) {
         return Some(refusal);
     }
     let open = found.open.as_ref()?;
-    if command.consumes.named().is_some_and(|id| id != open.id()) {
-        return None;
-    }
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
     (is_pending && !adds_reason(command, open)).then(|| Permission::Pending(open.clone()))
 }
@@ -270,22 +174,62 @@ fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People
     aliases.into_iter().any(|alias| concerns(stop, command, alias.as_ref(), people))
 }
 
-/// Answers a call whose named approval is not open. A paused run can go on long after a denial, and
-/// must still get the approver's reason.
-fn answer_for_closed(command: &Require, found: &RequireInputs) -> Result<Permission, Error> {
-    let own = |approval: &&Approval| {
-        approval.request.operation.requested_by == command.operation.requested_by
+/// Whether an approval is stale without its approvers having been warned. Runs only mark the
+/// approvals of their series, and a reload may have changed the action's series since the request.
+fn missed_a_run(command: &Require, open: &Approval, found: &RequireInputs) -> bool {
+    let series = command.terms.series.as_ref().map(|membership| membership.series);
+    open.state() == State::Approved
+        && open.request.series != series
+        && found.replace_time().is_some()
+}
+
+/// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
+/// change the answer: a caller must be able to learn that its operation has run already.
+///
+/// `None`: the call names no approval, or the open one for its operation.
+fn answer_for_closed(
+    command: &Require,
+    found: &RequireInputs,
+    now: Timestamp,
+) -> Option<Outcome<Permission>> {
+    let id = command.consumes.named()?;
+    if let Some(open) = found.open.as_ref().filter(|open| open.id() == id) {
+        let answer = Err(Error::NotApproved(State::Expired));
+        return open.has_expired(now).then(|| Outcome { events: vec![expire(open, now)], answer });
+    }
+    let Some(named) = &found.named else {
+        return Some(Outcome::unchanged(Err(Error::ApprovalNotFound)));
     };
-    match found.named.as_ref().filter(own) {
-        None => Err(Error::ApprovalNotFound),
-        Some(named) if !named.request.operation.is_same_as(&command.operation) => {
-            Err(Error::OtherOperation)
+    let operation = &named.request.operation;
+    // During its cooldown a denial is shown to everybody who asks for the same, so they may name it.
+    let denial = in_cooldown(named, now);
+    let answer = match denial.filter(|_| operation.denial_hash == command.operation.denial_hash) {
+        Some(denial) => Ok(denial),
+        None if operation.requested_by != command.operation.requested_by => {
+            Err(Error::ApprovalNotFound)
         }
-        Some(named) if named.state() == State::Denied => {
+        None if !operation.is_same_as(&command.operation) => Err(Error::OtherOperation),
+        // A paused run can resume long after the cooldown, and must still get the reason.
+        None if named.state() == State::Denied => {
             Ok(Permission::Denied { approval: named.clone(), retry_after: SignedDuration::ZERO })
         }
-        Some(named) => Err(Error::NotApproved(named.state())),
+        None => Err(Error::NotApproved(named.state())),
+    };
+    Some(Outcome::unchanged(answer))
+}
+
+/// Answers a call whose idempotency key has consumed an approval or used a budget before.
+fn answer_for_key(
+    command: &Require,
+    found: &RequireInputs,
+    people: &People,
+    now: Timestamp,
+) -> Option<Result<Permission, Error>> {
+    if let Some(consumed) = &found.consumed_with_key {
+        return Some(replay(command, consumed, found, people, now));
     }
+    let replayed = allowance::replay(command, found.allowed_with_key?, found, people, now);
+    Some(replayed.map(Permission::Allowed))
 }
 
 /// Answers an attempt that has consumed an approval already. A stop has ended all attempts before
@@ -301,10 +245,12 @@ fn replay(
     if names_another || !consumed.request.operation.is_same_as(&command.operation) {
         return Err(Error::IdempotencyKeyReused);
     }
-    let has_ended_it =
-        |stop: &&Stop| stop.is_newer_than(consumed) && bears_on(stop, consumed, command, people);
+    let has_ended_it = |stop: &&Stop| {
+        (!stop.is_lifted || stop.is_newer_than(consumed))
+            && bears_on(stop, consumed, command, people)
+    };
     if let Some(stop) = found.stops.iter().find(has_ended_it) {
-        return Err(Error::stopped(stop));
+        return Err(Error::stopped_after_use(stop));
     }
     let Some(consumption) = &consumed.standing.consumption else {
         return Err(Error::IdempotencyKeySpent);
@@ -330,6 +276,10 @@ fn refusal(found: &RequireInputs, now: Timestamp) -> Option<Permission> {
     if found.open.as_ref().is_some_and(is_exception) {
         return None;
     }
+    in_cooldown(denial, now)
+}
+
+fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Permission> {
     let retry_after = denial.standing.cooldown_end?.duration_since(now);
     retry_after.is_positive().then(|| Permission::Denied { approval: denial.clone(), retry_after })
 }
@@ -368,17 +318,19 @@ fn ask(
         self_approval: terms.self_approval,
         policy_digest: terms.policy_digest.clone(),
         recent_denials: found.recent_denials,
-        series: terms.series,
-        excess: allowance::excess(command, found).map(Box::new),
+        series: terms.series.as_ref().map(|membership| membership.series),
+        first_request_time: found.continuation.map(|earlier| earlier.first_request_time),
+        excess: allowance::excess(command, found, &events, now).map(Box::new),
         create_time: now,
     };
     let escalate_time = first_step(&request);
     let unborn = Approval {
         request: Arc::new(request),
         standing: Standing {
-            replace_time: found.replace_time,
+            replace_time: found.replace_time(),
             ..Standing::new(after(now, terms.pending_ttl), escalate_time)
         },
+        last_run: None,
     };
     let requester = &command.operation.requested_by;
     let requested = change(&unborn, EventKind::Requested, Some(requester), now, |_| {});

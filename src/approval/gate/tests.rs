@@ -1,11 +1,14 @@
-use approval_client::{digest::RequestHash, names::OnBehalfOf};
+use approval_client::{
+    digest::RequestHash,
+    names::{IdempotencyKey, Namespace, OnBehalfOf, Text, WorkspaceId},
+};
 use jiff::ToSpan;
 
 use super::{
     State::{Approved, Consumed, Denied, Expired, Pending, Revoked, Withdrawn},
     *,
 };
-use crate::approval::{OperationResult, example_principal};
+use crate::approval::{OperationResult, Terms, example_principal};
 
 const NEW_ID: Uuid = Uuid::from_u128(2);
 
@@ -242,6 +245,7 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
         policy_digest: "ab".repeat(32).into(),
         recent_denials: 4,
         series: None,
+        first_request_time: None,
         excess: None,
         create_time: Approval::example().request.create_time,
     };

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{
     Approval, Closing, Decision, Event, EventKind, OperationResult, Standing, State, Verdict,
     people::{Actor, People},
-    quorum,
+    quorum, series,
 };
 use crate::error::Error;
 
@@ -28,8 +28,9 @@ pub enum Command {
         /// The hash of the request that the approver was shown. If given, it must be the
         /// approval's.
         request_hash: Option<RequestHash>,
-        /// Whether the approver was shown it without the warning of a newer request.
-        unless_replaced: bool,
+        /// The [time](series::Run::time) of the last run that the approver was shown. Needed to
+        /// approve a stale request.
+        last_run: Option<Timestamp>,
         /// Why the approver can decide, as in [`Verdict::path`].
         path: Vec<WorkspaceId>,
         /// The approver's groups.
@@ -134,12 +135,7 @@ pub fn apply(
         return Outcome { events, answer: after.answer };
     }
     let changed = match command {
-        Command::Decide { decision: Decision::Approve, unless_replaced: true, .. }
-            if approval.state() == State::Pending && approval.standing.replace_time.is_some() =>
-        {
-            Err(Error::Replaced)
-        }
-        Command::Decide { approver, decision, reason, request_hash, path, groups, .. } => {
+        Command::Decide { approver, decision, reason, request_hash, last_run, path, groups } => {
             let Actor { principal, alias } = approver.clone();
             // Somebody's credentials can name different groups. All that they have shown count.
             let earlier = approval.standing.verdicts.iter();
@@ -158,7 +154,7 @@ pub fn apply(
                 path: path.clone(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
             };
-            decide(approval, verdict, *request_hash, people)
+            decide(approval, verdict, *request_hash, *last_run, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
         Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
@@ -186,6 +182,7 @@ fn decide(
     approval: &Approval,
     verdict: Verdict,
     request_hash: Option<RequestHash>,
+    last_run: Option<Timestamp>,
     people: &People,
 ) -> Result<Option<Event>, Error> {
     let request = &approval.request;
@@ -201,6 +198,9 @@ fn decide(
     }
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
+    }
+    if decision == Decision::Approve {
+        series::check_seen(approval, last_run)?;
     }
     let earlier = approval.standing.verdicts.iter().filter(|v| v.approver != verdict.approver);
     let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
@@ -351,7 +351,7 @@ pub(super) fn end(
 
 /// Revokes an unused approval because somebody has denied the same. None: the denial does not
 /// concern this approval.
-pub fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
+pub(super) fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
     let hash = |approval: &Approval| approval.request.operation.denial_hash;
     let is_same = hash(approval) == hash(&denial.approval) && approval.id() != denial.approval.id();
     if !is_same || approval.state() != State::Approved {
@@ -419,6 +419,9 @@ pub(super) fn change(
     alter(&mut after.standing);
     if after.state() != State::Pending {
         after.standing.escalate_time = None;
+    }
+    if !after.state().is_open() {
+        after.last_run = None;
     }
     Event {
         kind,

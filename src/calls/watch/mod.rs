@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use approval_client::{
-    names::{Namespace, Text, WorkspaceId},
+    names::{Namespace, Principal, Text, WorkspaceId},
     proto::{
         self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse,
         watch_approvals_response::Message,
@@ -63,6 +63,7 @@ pub(crate) struct Update {
     cursor: String,
     /// Has the titles of approvals.
     policy: Arc<Policy>,
+    subscriber: Principal,
 }
 
 enum What {
@@ -72,6 +73,11 @@ enum What {
 }
 
 impl Update {
+    fn new(what: What, cursor: String, subscriber: &Caller) -> Self {
+        let (policy, subscriber) = (subscriber.policy.clone(), subscriber.principal.clone());
+        Self { what, cursor, policy, subscriber }
+    }
+
     /// About how much memory the message uses.
     pub(crate) fn bytes(&self) -> usize {
         match &self.what {
@@ -97,7 +103,11 @@ impl Update {
         let message = match self.what {
             What::Event(logged) => match &logged.entry {
                 Entry::Approval(event) => {
-                    Message::Event(convert::event(logged.revision, event, policy)?)
+                    let mut event = convert::event(logged.revision, event, policy)?;
+                    if let Some(approval) = &mut event.approval {
+                        convert::hide_last_run(approval, &self.subscriber);
+                    }
+                    Message::Event(event)
                 }
                 Entry::Workspace(event) => {
                     Message::WorkspaceEvent(convert::workspace_event(logged.revision, event))
@@ -110,7 +120,9 @@ impl Update {
                 }
             },
             What::Pending(approval) => {
-                Message::PendingApproval(convert::approval(&approval, policy)?)
+                let mut approval = convert::approval(&approval, policy)?;
+                convert::hide_last_run(&mut approval, &self.subscriber);
+                Message::PendingApproval(approval)
             }
             What::Bookmark(bookmark) => Message::Bookmark(bookmark),
         };
@@ -380,10 +392,10 @@ impl Watch {
             // Retention has deleted events that are needed to restore these approvals.
             return Err(Error::CursorExpired);
         }
-        let policy = &self.rights.caller().policy;
+        let caller = self.rights.caller();
         self.first.extend(approvals.into_iter().map(|approval| {
             let what = What::Pending(Box::new(approval));
-            Update { what, cursor: String::new(), policy: policy.clone() }
+            Update::new(what, String::new(), caller)
         }));
         self.first.extend(bookmark);
         Ok(())
@@ -399,6 +411,6 @@ impl Watch {
         let Self { namespace, epoch, revision, tag, .. } = self;
         let cursor =
             Cursor { namespace: namespace.clone(), epoch: *epoch, revision: *revision, tag: *tag };
-        Update { what, cursor: cursor.encode(), policy: self.rights.caller().policy.clone() }
+        Update::new(what, cursor.encode(), self.rights.caller())
     }
 }

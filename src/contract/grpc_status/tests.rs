@@ -49,7 +49,7 @@ table! {
         => Unauthenticated, "UNAUTHENTICATED", None, false;
     Error::RoleMissing, Error::RoleMissing
         => PermissionDenied, "ROLE_MISSING", None, false;
-    Error::Replaced, Error::Replaced
+    Error::Stale, Error::Stale
         => Aborted, "HASH_MISMATCH", None, false;
     Error::RightsChanged, Error::RightsChanged
         => Unavailable, "STORE_UNAVAILABLE", None, true;
@@ -80,6 +80,8 @@ table! {
     Error::OtherOperation, Error::OtherOperation
         => Aborted, "HASH_MISMATCH", None, false;
     Error::Stopped { .. }, Error::Stopped { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
+        => FailedPrecondition, "STOPPED", None, false;
+    Error::StoppedAfterUse { .. }, Error::StoppedAfterUse { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
         => FailedPrecondition, "STOPPED", None, false;
     Error::OwnStop, Error::OwnStop
         => PermissionDenied, "SELF_APPROVAL", None, false;

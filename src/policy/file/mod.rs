@@ -26,6 +26,7 @@ mod budgets;
 mod cases;
 mod remarks;
 mod routes;
+mod series;
 
 pub use self::remarks::remarks;
 
@@ -83,6 +84,7 @@ struct RuleTable {
     max_pending: Option<Spanned<i64>>,
     required_context: Option<Vec<String>>,
     replaces: Option<Vec<String>>,
+    series: Option<Action>,
     require_reason: Option<bool>,
     require_known_person: Option<bool>,
     self_approval: Option<bool>,
@@ -116,11 +118,12 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileFault>> {
     if !defaults.members.is_empty() || !defaults.cases.is_empty() {
         faults.add(&WHOLE, "members and cases belong to one action, not to [defaults]");
     }
-    if defaults.replaces.is_some() {
-        faults.add(&WHOLE, "replaces belongs to one action, not to [defaults]");
+    if defaults.replaces.is_some() || defaults.series.is_some() {
+        faults.add(&WHOLE, "replaces and series belong to one action, not to [defaults]");
     }
     let actions = rules(file.actions, &built_in, &defaults, &mut faults);
     budgets::check_shared(&actions, &mut faults);
+    series::check_shared(&actions, &mut faults);
     // A file that was cut off before this key must not allow everything.
     let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
 
@@ -288,6 +291,7 @@ impl RuleTable {
             max_pending,
             required_context: required_context.iter().chain(in_series).cloned().collect(),
             replaces: self.replaces.clone(),
+            series: self.series.clone(),
             require_reason: self.require_reason.unwrap_or(base.require_reason),
             require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
             self_approval: self.self_approval.unwrap_or(base.self_approval),

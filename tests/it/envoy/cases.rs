@@ -60,3 +60,28 @@ async fn a_repeated_key_does_not_stretch_a_budget() {
     }
     assert_eq!(backend.executed().len(), 2);
 }
+
+#[tokio::test]
+async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
+    let database = Database::new().await;
+    let budget = "allow = true\nbudget = { name = 'small', calls = 1, within = '5m' }";
+    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    let server = TestServer::with_policy(&database.url, &policy).await;
+    let backend = Backend::start().await;
+    let envoy = Envoy::start(server.address, backend.address).await;
+    let headers = [("content-type", "application/json")];
+    let refund = async |body| envoy.send("POST /refunds/w1", &headers, body).await;
+    let (plain, reordered) =
+        (r#"{"amount":10,"currency":"EUR"}"#, r#"{"currency": "EUR", "amount": 10.0}"#);
+    assert_eq!(refund(plain).await.status, 200);
+    let held = refund(plain).await.id();
+    database.move_clock("6 minutes").await;
+    let open = refund(reordered).await;
+    assert_eq!(open.status, 202, "a request is open");
+    let alice = server.caller("alice").await;
+    alice.deny(&held).await;
+    // The other request has expired, and the block has ten minutes left.
+    database.move_clock("24 hours 11 minutes").await;
+    assert_eq!(refund(reordered).await.status, 202);
+    assert_eq!(backend.executed().len(), 1);
+}

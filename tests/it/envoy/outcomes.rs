@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{Backend, Envoy, Scene, policy};
 use crate::{
+    guarantees::fail_closed::stops::{resume, stop},
     database::Database,
     harness::{TestServer, id},
 };
@@ -182,4 +183,27 @@ async fn no_sender_makes_envoy_repeat_a_request() {
     let retry = [("x-envoy-retry-on", "5xx"), ("x-envoy-max-retries", "3")];
     assert_eq!(scene.envoy.send("GET /x", &retry, "").await.status, 503);
     assert_eq!(scene.backend.lines(), ["GET /x"]);
+}
+
+#[tokio::test]
+async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again() {
+    let scene = Scene::new().await;
+    let requests = [("DELETE /workspaces/w1", "one"), ("POST /idempotent/w2", "two")];
+    let send = async |(line, key)| scene.envoy.send(line, &[("Idempotency-Key", key)], "").await;
+    for request in requests {
+        scene.alice.approve(&send(request).await.id()).await;
+        assert_eq!(send(request).await.status, 200);
+    }
+    let assert_repeated = async || {
+        for request in requests {
+            let answer = send(request).await;
+            assert_eq!((answer.status, &answer.json()["status"]), (409, &json!("repeated")));
+        }
+    };
+    let stop_id = stop(&scene.alice, "", "").await.expect("stopped");
+    assert_repeated().await;
+    assert_eq!(send(("DELETE /workspaces/w1", "new")).await.status, 403);
+    resume(&scene.alice, &stop_id).await.expect("resumed");
+    assert_repeated().await;
+    assert_eq!(scene.backend.lines().len(), 2);
 }

@@ -47,10 +47,10 @@ async fn the_page_says_first_that_a_request_is_replaced_or_beyond_its_budget() {
     assert!(message.find(WARNING).expect(&message) < message.find("Requested by").expect(&message));
     let approve = "await page.getByRole('button', { name: 'Approve once' }).press('Enter')";
     browser.run(approve).await;
-    browser.see("was used since this one was shown").await;
+    browser.see("ran after you opened the page").await;
     browser.picture("replaced").await;
     let text = browser.text().await;
-    assert!(text.find(WARNING).expect(&text) < text.find("Deploy in").expect(&text));
+    assert!(text.find(WARNING).expect(&text) < text.find("v41").expect(&text));
     browser.run(approve).await;
     browser.see("it can run once").await;
 
@@ -66,6 +66,7 @@ async fn somebody_alone_at_night_breaks_the_glass_and_everybody_sees_it() {
     let (site, mut chat, _endpoint) = with_chat(&recipe("Alone at night"), "APPROVED").await;
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
+        context: deploy("api", 42).context,
         ..because("prod", "emergency_deploy", reason)
     };
     assert_eq!(

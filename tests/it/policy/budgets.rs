@@ -31,6 +31,16 @@ pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
     request_with(workspace, "refund", json!({ "amount": amount, "currency": "EUR" }))
 }
 
+/// Erases a closed approval, and lets retention delete it at a later time.
+pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
+    let (store, namespace) = (database.owners_store(), Namespace::default_namespace());
+    database.move_clock(later).await;
+    let erased = store.erase(&namespace, approval.parse().expect("an id")).await;
+    assert_eq!(erased.expect("an answer"), Ok(()));
+    store.cut_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    assert_eq!(database.count("SELECT count(*) FROM approval_authority.approvals").await, 0);
+}
+
 async fn start(policy: &str) -> (Database, TestServer, Caller) {
     let database = Database::new().await;
     let server = TestServer::with_policy(&database.url, policy).await;

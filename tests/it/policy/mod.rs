@@ -1,5 +1,6 @@
 //! The policy does what it says: mistakes are reported, changes take effect, and terms are kept.
 
+mod budget_blocks;
 pub mod budgets;
 mod cases;
 mod check;

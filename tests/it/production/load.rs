@@ -58,7 +58,7 @@ fn terms() -> Terms {
         approved_ttl: SignedDuration::from_hours(1),
         deny_cooldown: SignedDuration::from_mins(15),
         max_pending: 100,
-        budget: Default::default(),
+        ..Terms::default()
     }
 }
 
@@ -188,7 +188,7 @@ impl Load {
             told.len(),
             self.book.faults.borrow().len(),
         );
-        let history = History { calls, events, rows, uses: Vec::new(), terms: terms() };
+        let history = History { calls, events, rows, terms: terms(), ..History::default() };
         let broken = check(&history);
         let first: Vec<_> = broken.iter().take(5).collect();
         assert!(broken.is_empty(), "{} violations, such as {first:#?}", broken.len());

@@ -91,7 +91,7 @@ impl Service {
             decision,
             reason: Text::empty(),
             request_hash: None,
-            unless_replaced: false,
+            last_run: None,
             path: Vec::new(),
             groups: Vec::new(),
         };

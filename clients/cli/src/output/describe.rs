@@ -29,8 +29,9 @@ pub(crate) fn whole(approval: &Approval, rule: &ActionPolicy) -> Result<String, 
     let context = context::whole(&canonical(approval)?, &rule.required_context);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    for notice in notices(approval) {
-        lines.add("warning", &notice);
+    for notice in words::notices::notices(approval) {
+        let label = if notice.is_warning { "warning" } else { "note" };
+        lines.add(label, &notice.text(TimeZone::system()));
     }
     if !is_open {
         lines.add_state(approval);

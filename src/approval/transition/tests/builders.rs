@@ -61,6 +61,7 @@ impl Approval {
                 policy_digest: "0f".repeat(32).into(),
                 recent_denials: 0,
                 series: None,
+                first_request_time: None,
                 excess: None,
                 create_time,
             }),
@@ -68,6 +69,7 @@ impl Approval {
                 version: 1,
                 ..Standing::new(create_time + 24.hours(), Some(create_time + 1.hour()))
             },
+            last_run: None,
         }
     }
 

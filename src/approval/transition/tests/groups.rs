@@ -10,7 +10,7 @@ fn approve_in(login: &str, groups: &[&str]) -> Command {
         decision: Decision::Approve,
         reason: Text::empty(),
         request_hash: None,
-        unless_replaced: false,
+        last_run: None,
         path: Vec::new(),
         groups: groups.iter().map(|group| principal(group)).collect(),
     }

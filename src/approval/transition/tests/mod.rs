@@ -22,7 +22,7 @@ fn decide(approver: &str, decision: Decision) -> Command {
         decision,
         reason: text("Looks right"),
         request_hash: None,
-        unless_replaced: false,
+        last_run: None,
         path: Vec::new(),
         groups: Vec::new(),
     }
@@ -197,7 +197,7 @@ fn nobody_approves_with_two_logins() {
         decision,
         reason: text("Looks right"),
         request_hash: None,
-        unless_replaced: false,
+        last_run: None,
         path: Vec::new(),
         groups: Vec::new(),
     };
@@ -232,7 +232,7 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         decision: Decision::Approve,
         reason: text(""),
         request_hash: None,
-        unless_replaced: false,
+        last_run: None,
         path: Vec::new(),
         groups: Vec::new(),
     };
@@ -291,7 +291,7 @@ fn a_verdict_on_another_request_is_refused() {
         decision: Decision::Approve,
         reason: text("Looks right"),
         request_hash: Some(request_hash),
-        unless_replaced: false,
+        last_run: None,
         path: Vec::new(),
         groups: Vec::new(),
     };

@@ -161,6 +161,7 @@ fn a_rule_says_what_it_says_itself() {
         max_pending: 5,
         required_context: vec!["name".to_owned(), "region".to_owned()],
         replaces: None,
+        series: None,
         require_reason: true,
         require_known_person: true,
         self_approval: true,

@@ -66,7 +66,7 @@ async fn an_approval_is_read_as_it_was_written() {
             decision: Decision::Approve,
             reason: call.reason.clone(),
             request_hash: None,
-            unless_replaced: false,
+            last_run: None,
             path: Vec::new(),
             groups: Vec::new(),
         };

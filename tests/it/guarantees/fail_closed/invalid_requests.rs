@@ -54,12 +54,12 @@ async fn all_violations_are_named_at_once() {
         decision: 9,
         reason: "\0".to_owned(),
         request_hash: "ABC".to_owned(),
-        unless_replaced: false,
+        last_run_id: "last".to_owned(),
     };
     let refused = alice.approvals.clone().decide(all_wrong).await.expect_err("wrong");
     assert_eq!(
         fields(&refused),
-        ["namespace", "approval_id", "decision", "reason", "request_hash"]
+        ["namespace", "approval_id", "decision", "reason", "request_hash", "last_run_id"]
     );
     let all_wrong = ListApprovalsRequest {
         namespace: "!".to_owned(),

@@ -9,8 +9,9 @@ use std::{
 
 use approval_authority::approval::{Decision, OperationResult, State};
 use approval_client::proto::{
-    self, DecideRequest, Outcome, ReportResultRequest, RequireApprovalRequest,
-    RevokeApprovalRequest, WithdrawApprovalRequest,
+    self, DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
+    ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
+    WithdrawApprovalRequest,
 };
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
@@ -34,8 +35,8 @@ const RETRIES: usize = 3;
 const RECENT: usize = 24;
 
 const WORKSPACES: &[&str] = &["w1", "w2", "w3"];
-const ACTIONS: &[&str] = &["delete_workspace", "org_token_mint", "refund"];
-const CONTEXTS: &[&str] = &["{}", "{\"n\":1}"];
+const ACTIONS: &[&str] = &["delete_workspace", "org_token_mint", "refund", "deploy"];
+pub const CONTEXTS: &[&str] = &["{}", "{\"n\":1}"];
 const REQUESTERS: &[&str] = &["backend", "backend-2"];
 const NAMES: &[&str] = &["", "alice", "tokens:bob"];
 const APPROVERS: &[&str] = &["alice", "bob", "carol"];
@@ -72,6 +73,9 @@ pub struct Client {
 impl Client {
     /// Makes one random call.
     pub async fn step(&mut self) {
+        if self.rng.one_in(25) {
+            return self.stop_or_resume().await;
+        }
         let chance = self.rng.within(0..100);
         let Some((seen, requester)) = self.board.any(&mut self.rng).filter(|_| chance >= 40) else {
             return self.require_approval().await;
@@ -94,6 +98,27 @@ impl Client {
         let answer = self.call(by, ask).await;
         if let Some(seen) = answer.seen() {
             self.board.post(seen, requester);
+        }
+    }
+
+    /// Lifts the stops that are in force, or now and then stops a workspace. The database shows
+    /// whether it worked.
+    async fn stop_or_resume(&mut self) {
+        let (mut approvals, reason) = (self.caller("carol").approvals, "a drill".to_owned());
+        let listed = patiently(ListStopsRequest::default(), |it| approvals.list_stops(it)).await;
+        let Ok(ListStopsResponse { stops, .. }) = listed else { return };
+        if stops.is_empty() && self.rng.one_in(8) {
+            let stop = StopRequest {
+                workspace_id: "w3".to_owned(),
+                reason: reason.clone(),
+                ..Default::default()
+            };
+            let _ = patiently(stop, |it| approvals.stop(it)).await;
+        }
+        for stop in stops {
+            let resume =
+                ResumeRequest { stop_id: stop.id, reason: reason.clone(), ..Default::default() };
+            let _ = patiently(resume, |it| approvals.resume(it)).await;
         }
     }
 
@@ -192,8 +217,13 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
                 Decision::Deny => proto::Decision::Deny.into(),
             };
             let approval_id = approval.to_string();
+            // As an approver does: read the request, then decide.
+            let get = GetApprovalRequest { approval_id: approval_id.clone(), ..Default::default() };
+            let shown = patiently(get, |request| approvals.get_approval(request)).await.ok();
+            let last_run = shown.and_then(|shown| shown.approval?.last_run);
+            let last_run_id = last_run.map(|run| run.id).unwrap_or_default();
             let request =
-                DecideRequest { namespace, approval_id, decision, reason, ..Default::default() };
+                DecideRequest { approval_id, decision, reason, last_run_id, ..Default::default() };
             patiently(request, |request| approvals.decide(request)).await?.approval
         }
         Ask::Withdraw { approval } => {

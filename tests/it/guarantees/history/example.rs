@@ -6,7 +6,7 @@ use approval_authority::approval::{Decision, EventKind, OperationResult, State};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::record::{Answer, Ask, Call, Event, History, Operation, Row, Seen, Terms, Use};
+use super::record::{Answer, Ask, Call, Event, History, Operation, Row, Seen, Stop, Terms, Use};
 
 /// Builds a history. Each step adds a call, its event and the change of the row.
 pub struct HistoryBuilder {
@@ -24,6 +24,7 @@ impl HistoryBuilder {
             deny_cooldown: SignedDuration::from_secs(5),
             max_pending: 2,
             budget: (1, SignedDuration::from_secs(5)),
+            series: vec!["two".to_owned()],
         };
         let history = History { terms, ..History::default() };
         Self { history, now: Timestamp::UNIX_EPOCH, clock: Duration::ZERO }
@@ -69,6 +70,7 @@ impl HistoryBuilder {
             EventKind::Approved => self.now + self.history.terms.approved_ttl,
             _ => before.expect("an event before").expire_time,
         };
+        let is_stale = kind == EventKind::Replaced || before.is_some_and(|before| before.is_stale);
         self.history.events.push(Event {
             revision: i64::try_from(self.history.events.len()).expect("few") + 1,
             kind,
@@ -79,6 +81,7 @@ impl HistoryBuilder {
             result: row.result,
             actor: actor.map(str::to_owned),
             time: self.now,
+            is_stale,
         });
     }
 
@@ -97,6 +100,7 @@ impl HistoryBuilder {
             version: 0,
             result: None,
             consumed_key: None,
+            is_over_budget: true,
         });
         self.event(id, EventKind::Requested, Some(&operation.requested_by));
         id
@@ -212,10 +216,30 @@ pub fn valid_history() -> History {
     let approve = Ask::Decide { approval: id, decision: Decision::Approve };
     builder.call(ALICE, approve, Answer::Refused("SELF_APPROVAL".to_owned()));
 
+    // A run voids the verdict of another request of its series, which a stop then ends.
+    let old = builder.request(&operation("deployed", "two", ""));
+    builder.decide(old, ALICE, EventKind::Reviewed);
+    let new = Operation { context: "{\"n\":1}".to_owned(), ..operation("deployed", "two", "") };
+    let id = builder.request(&new);
+    builder.decide(id, ALICE, EventKind::Reviewed);
+    builder.decide(id, BOB, EventKind::Approved);
+    builder.let_through(&new, id, None);
+    builder.event(old, EventKind::Replaced, None);
+    builder.wait(1);
+    let (workspace, by) = ("deployed".to_owned(), BOB.to_owned());
+    builder.history.stops.push(Stop { workspace, by, time: builder.now, resume_time: None });
+    builder.event(old, EventKind::Expired, Some(BOB));
+
     // The budget allows a call, its repetition, and another call in the next window.
     for (key, replayed, seconds) in [("r1", false, 0), ("r1", true, 5), ("r2", false, 0)] {
         builder.require(&operation("refunded", "one", ""), Some(key), Answer::Allowed { replayed });
-        let used = Use { by: BACKEND.to_owned(), key: Some(key.to_owned()), time: builder.now };
+        let used = Use {
+            by: BACKEND.to_owned(),
+            key: Some(key.to_owned()),
+            time: builder.now,
+            request: ["refunded", "one", "{}"].map(str::to_owned),
+            after: i64::try_from(builder.history.events.len()).expect("few"),
+        };
         builder.history.uses.extend((!replayed).then_some(used));
         builder.wait(seconds);
     }

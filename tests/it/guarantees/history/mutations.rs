@@ -304,6 +304,26 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("each_allowed_attempt_counts_once", "a repeated key counts again", |history| {
         history.uses.push(history.uses[0].clone());
     }),
+    ("no_budget_allows_a_refused_or_waiting_operation", "it was denied", |history| {
+        history.uses[0].request[0] = "denied".to_owned();
+    }),
+    ("no_budget_allows_a_refused_or_waiting_operation", "its request is open", |history| {
+        history.uses[0].request[0] = "own".to_owned();
+    }),
+    ("run_makes_other_requests_stale", "a verdict outlives a run", |history| {
+        history.remove("deployed", EventKind::Replaced);
+        history.mend();
+    }),
+    ("no_budget_allows_a_stale_operation", "a budget rolls back", |history| {
+        history.uses[0].request = ["deployed", "two", "{}"].map(str::to_owned);
+    }),
+    ("stop_ends_what_came_before_it", "a budget is used during a stop", |history| {
+        history.stops[0].workspace = "refunded".to_owned();
+    }),
+    ("stop_ends_what_came_before_it", "an older approval is consumed", |history| {
+        history.event("deployed", EventKind::Consumed).time += SignedDuration::from_secs(2);
+        history.stops[0].resume_time = Some(history.stops[0].time);
+    }),
 ];
 
 #[test]

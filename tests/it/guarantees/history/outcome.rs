@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 
 use approval_authority::approval::{EventKind, OperationResult, State};
+use approval_client::digest::sha256_hex;
 use tokio_postgres::{Client, Row};
 
-use super::record::{self, Answer, Ask, Event, History, Operation};
+use super::{
+    client::CONTEXTS,
+    record::{self, Answer, Ask, Event, History, Operation},
+};
 
 /// The events of approvals, numbered as if the log had no others.
-const EVENTS: &str = "SELECT revision - others, type, approval_id, version, state, expire_time, result, actor, event_time
+const EVENTS: &str = "SELECT revision - others, type, approval_id, version, state, expire_time, result, actor, event_time,
+        replace_time IS NOT NULL
     FROM (SELECT e.*, count(*) FILTER (WHERE approval_id IS NULL) OVER (ORDER BY revision) AS others
         FROM approval_authority.events AS e) AS e
     WHERE approval_id IS NOT NULL ORDER BY revision";
 
 const ROWS: &str =
     "SELECT id, workspace_id, action, context, requested_by, on_behalf_of, state, version, result,
-    consumed_key FROM approval_authority.approvals";
+    consumed_key, budget_excess IS NOT NULL FROM approval_authority.approvals";
 
 /// Reads the log and the approvals, once nobody else is connected to the database.
 pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
@@ -31,12 +36,38 @@ pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
 
 /// Reads the uses of budgets from the log.
 pub async fn uses(client: &Client) -> Vec<record::Use> {
-    let uses = "SELECT actor, budget_use ->> 'key', event_time FROM approval_authority.events
+    let uses = "SELECT actor, budget_use ->> 'key', event_time, workspace_id, budget_use ->> 'action',
+            budget_use ->> 'request_hash', before
+        FROM (SELECT e.*, count(approval_id) OVER (ORDER BY revision) AS before FROM approval_authority.events AS e) AS e
         WHERE type = 'ALLOWED' ORDER BY revision";
-    let rows = client.query(uses, &[]).await.expect("the log");
-    rows.iter()
-        .map(|row| record::Use { by: row.get(0), key: row.get(1), time: row.get(2) })
-        .collect()
+    let read = |row: &Row| {
+        let (workspace, action): (String, String) = (row.get(3), row.get(4));
+        let has_hash = |context: &&&str| {
+            sha256_hex(format!("{workspace}\0{action}\0{context}")) == row.get::<_, &str>(5)
+        };
+        let context = CONTEXTS.iter().find(has_hash).expect("a known context").to_string();
+        let request = [workspace, action, context];
+        record::Use {
+            by: row.get(0),
+            key: row.get(1),
+            time: row.get(2),
+            request,
+            after: row.get(6),
+        }
+    };
+    client.query(uses, &[]).await.expect("the log").iter().map(read).collect()
+}
+
+pub async fn stops(client: &Client) -> Vec<record::Stop> {
+    let stops =
+        "SELECT workspace_id, stopped_by, stop_time, resume_time FROM approval_authority.stops";
+    let read = |row: &Row| record::Stop {
+        workspace: row.get(0),
+        by: row.get(1),
+        time: row.get(2),
+        resume_time: row.get(3),
+    };
+    client.query(stops, &[]).await.expect("the stops").iter().map(read).collect()
 }
 
 fn event(row: &Row) -> Event {
@@ -50,6 +81,7 @@ fn event(row: &Row) -> Event {
         result: row.get::<_, Option<&str>>(6).map(result),
         actor: row.get(7),
         time: row.get(8),
+        is_stale: row.get(9),
     }
 }
 
@@ -67,6 +99,7 @@ fn row(row: &Row) -> record::Row {
         version: row.get::<_, i32>(7).try_into().expect("a count"),
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
+        is_over_budget: row.get(10),
     }
 }
 

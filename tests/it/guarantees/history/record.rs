@@ -17,6 +17,7 @@ pub struct History {
     pub rows: Vec<Row>,
     /// The events `ALLOWED`, by revision.
     pub uses: Vec<Use>,
+    pub stops: Vec<Stop>,
     pub terms: Terms,
 }
 
@@ -26,6 +27,19 @@ pub struct Use {
     pub by: String,
     pub key: Option<String>,
     pub time: Timestamp,
+    /// As [`Operation::request`].
+    pub request: [String; 3],
+    /// The revision of the last event of an approval before it.
+    pub after: i64,
+}
+
+/// A stop of a workspace without children.
+#[derive(Clone, Debug)]
+pub struct Stop {
+    pub workspace: String,
+    pub by: String,
+    pub time: Timestamp,
+    pub resume_time: Option<Timestamp>,
 }
 
 /// The policy of the run.
@@ -39,6 +53,8 @@ pub struct Terms {
     pub max_pending: usize,
     /// How many calls the budget allows within which time.
     pub budget: (usize, SignedDuration),
+    /// The actions whose operations in a workspace form a series.
+    pub series: Vec<String>,
 }
 
 /// A call, with the times just before it and just after its response, on one clock for all clients.
@@ -112,6 +128,7 @@ pub struct Event {
     pub result: Option<OperationResult>,
     pub actor: Option<String>,
     pub time: Timestamp,
+    pub is_stale: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -122,6 +139,7 @@ pub struct Row {
     pub version: u32,
     pub result: Option<OperationResult>,
     pub consumed_key: Option<String>,
+    pub is_over_budget: bool,
 }
 
 impl Operation {

@@ -36,6 +36,16 @@ approvals_required = 1
 [actions.org_token_mint]
 approvals_required = 2
 
+# Operations in a series, with a budget and a quorum.
+[actions.deploy]
+approvals_required = 2
+replaces = []
+[[actions.deploy.cases]]
+when = "true"
+allow = true
+others = ["n"]
+budget = { name = "refunds", calls = 3, within = "1s" }
+
 [[actions.refund.cases]]
 when = "true"
 allow = true
@@ -49,6 +59,7 @@ pub fn terms() -> Terms {
             ("delete_workspace".to_owned(), 1),
             ("org_token_mint".to_owned(), 2),
             ("refund".to_owned(), 1),
+            ("deploy".to_owned(), 2),
         ]
         .into(),
         pending_ttl: SignedDuration::from_secs(3),
@@ -56,6 +67,7 @@ pub fn terms() -> Terms {
         deny_cooldown: SignedDuration::from_secs(2),
         max_pending: 10,
         budget: (3, SignedDuration::from_secs(1)),
+        series: vec!["deploy".to_owned()],
     }
 }
 
@@ -74,6 +86,8 @@ const MUST_HAPPEN: &[&str] = &[
     "withdraw: done",
     "revoke: done",
     "report: done",
+    "require: STOPPED",
+    "REPLACED",
     "REVIEWED",
     "ESCALATED",
     "EXPIRED",

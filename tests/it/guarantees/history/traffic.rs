@@ -20,7 +20,7 @@ use tokio::{
 use super::{
     client::{Board, Client},
     faults::Address,
-    outcome::{read, uses},
+    outcome::{read, stops, uses},
     record::{Call, History, Terms},
     subscriber,
 };
@@ -91,6 +91,7 @@ impl Traffic {
 
         let (events, rows) = read(&connect(url).await).await;
         let uses = uses(&connect(url).await).await;
+        let stops = stops(&connect(url).await).await;
         let log = feed::log(url).await;
         for sent in subscribers {
             // The keeper went on after the subscriber had left.
@@ -100,7 +101,7 @@ impl Traffic {
             violations.extend(found.map(|violation| format!("a subscriber: {violation:?}")));
         }
         let calls = calls.into_iter().flatten().collect();
-        (History { calls, events, rows, uses, terms }, violations)
+        (History { calls, events, rows, uses, stops, terms }, violations)
     }
 }
 

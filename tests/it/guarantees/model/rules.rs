@@ -157,21 +157,24 @@ impl World {
             let outcome = Outcome::Approved;
             return Ok(Answer::Gate { outcome, about, retry_after: None, replayed: true });
         }
-        let denied = (0..self.approvals.len()).filter(|place| {
-            let denied = &self.approvals[*place];
-            denied.state == ApprovalState::Denied && denied.operation.is_denied_with(operation)
-        });
-        if let Some(place) = denied.max_by_key(|place| self.approvals[*place].decided) {
-            let end = self.approvals[place].decided.0 + rule.as_ref().expect("gated").cooldown;
-            if end > self.now {
-                let about = Some(self.about(place));
-                let retry_after = Some((end - self.now).into());
-                let outcome = Outcome::Denied;
-                return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
-            }
+        if let Some(place) = named.flatten().filter(|it| Some(*it) == self.open(operation)) {
+            self.lapse(place);
         }
         if let Some(named) = named.filter(|named| named.is_none() || *named != self.open(operation))
         {
+            let cooldown = rule.as_ref().map_or(0, |rule| rule.cooldown);
+            let denial = named.filter(|it| {
+                let named = &self.approvals[*it];
+                named.state == ApprovalState::Denied
+                    && named.operation.is_denied_with(operation)
+                    && named.decided.0 + cooldown > self.now
+            });
+            if let Some(place) = denial {
+                let (outcome, about) = (Outcome::Denied, Some(self.about(place)));
+                let retry_after =
+                    Some((self.approvals[place].decided.0 + cooldown - self.now).into());
+                return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
+            }
             let own =
                 named.filter(|it| self.approvals[*it].operation.requester == operation.requester);
             let own = own.ok_or_else(|| refused(Code::NotFound, "APPROVAL_NOT_FOUND", ""))?;
@@ -185,11 +188,21 @@ impl World {
             }
             self.must_be(own, ApprovalState::Approved, "NOT_APPROVED")?;
         }
+        let denied = (0..self.approvals.len()).filter(|place| {
+            let denied = &self.approvals[*place];
+            denied.state == ApprovalState::Denied && denied.operation.is_denied_with(operation)
+        });
+        if let Some(place) = denied.max_by_key(|place| self.approvals[*place].decided) {
+            let end = self.approvals[place].decided.0 + rule.as_ref().expect("gated").cooldown;
+            if end > self.now {
+                let about = Some(self.about(place));
+                let retry_after = Some((end - self.now).into());
+                let outcome = Outcome::Denied;
+                return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
+            }
+        }
         if let Some(place) = self.open(operation) {
             self.lapse(place);
-            if named.is_some() && self.approvals[place].state == ApprovalState::Expired {
-                self.must_be(place, ApprovalState::Approved, "NOT_APPROVED")?;
-            }
             match self.approvals[place].state {
                 ApprovalState::Pending => {
                     return Ok(gate(Outcome::Pending, Some(self.about(place))));

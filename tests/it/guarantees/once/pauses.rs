@@ -6,6 +6,7 @@ use approval_client::proto::{
 };
 use tonic::{Code, Status};
 
+use crate::guarantees::fail_closed::stops::stop;
 use crate::{
     harness::{Caller, TestServer, refusal, request, told},
     server::{policy_text, tokens_text},
@@ -156,4 +157,35 @@ async fn a_call_that_waits_for_a_named_approval_hears_that_it_was_withdrawn() {
     backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
     let ended = waiting.await.expect("no panic").expect_err("nothing to use");
     assert_eq!(refusal(&ended), (Code::FailedPrecondition, "NOT_APPROVED".to_owned()));
+}
+
+#[tokio::test]
+async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stops() {
+    let (_database, server) = TestServer::new().await;
+    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let other = server.caller("backend-2").await;
+    let ask = async |caller: &Caller| id(&caller.require("w1", "delete_workspace").await);
+    let naming = async |caller: &Caller, id: &str| {
+        let call = request("w1", "delete_workspace");
+        let answer =
+            caller.ask(RequireApprovalRequest { approval_id: id.to_owned(), ..call }).await;
+        answer.map(|it| (it.outcome(), id(&it))).map_err(|it| refusal(&it).1)
+    };
+    let consumed = ask(&backend).await;
+    alice.approve(&consumed).await;
+    ask(&backend).await;
+    let (open, denied) = (ask(&backend).await, ask(&other).await);
+    alice.deny(&denied).await;
+    let unknown = uuid::Uuid::now_v7().to_string();
+    let assert_closed_answers = async || {
+        assert_eq!(naming(&backend, &consumed).await, Err("NOT_APPROVED".to_owned()));
+        assert_eq!(naming(&backend, &unknown).await, Err("APPROVAL_NOT_FOUND".to_owned()));
+        for caller in [&backend, &other] {
+            assert_eq!(naming(caller, &denied).await, Ok((Outcome::Denied, denied.clone())));
+        }
+    };
+    assert_closed_answers().await;
+    assert_eq!(naming(&backend, &open).await, Ok((Outcome::Denied, denied.clone())));
+    stop(&alice, "w1", "").await.expect("stopped");
+    assert_closed_answers().await;
 }

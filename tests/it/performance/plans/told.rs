@@ -18,6 +18,7 @@ pub const NOT_SEEN: &[&str] = &[
     "ends",
     "erase_approval",
     "erase_events",
+    "erase_run",
     "has_schema",
     "has_unfinished_history",
     "hold_server_lock",

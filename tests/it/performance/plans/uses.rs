@@ -68,7 +68,10 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
 
     server.reload(&(policy_text() + &recipe("Budgets") + &recipe(HEADING)), &tokens_text()).await;
     backend.ask(refund("w1", 5.0)).await.expect("a response");
+    // The first run revokes the approval of the second, which starts a block.
+    alice.approve(&id(&backend.ask(deploy("api", 2)).await.expect("held"))).await;
     execute(&backend, &alice, deploy("api", 1)).await;
+    execute(&backend, &alice, deploy("api", 2)).await;
     lists(&viewer).await;
     streams(&viewer, of_subtree).await;
 

@@ -142,7 +142,7 @@ pub fn nothing_is_in_the_log_that_nobody_asked_for(facts: &Facts) -> Vec<String>
     }
     for event in facts.history.events.iter().filter(|event| event.actor.is_some()) {
         let of_the_gate = matches!(event.kind, EventKind::Requested | EventKind::Consumed);
-        if of_the_gate || facts.denial_behind(event).is_some() {
+        if of_the_gate || facts.denial_behind(event).is_some() || facts.is_caused_by_stop(event) {
             continue;
         }
         let commands = commanded.get_mut(&event.approval).into_iter().flatten();

@@ -39,7 +39,10 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
         (None, EventKind::Requested) => Some(State::Pending),
         (
             Some(State::Pending),
-            EventKind::Escalated | EventKind::Reviewed | EventKind::ReasonAdded,
+            EventKind::Escalated
+            | EventKind::Reviewed
+            | EventKind::ReasonAdded
+            | EventKind::Replaced,
         ) => Some(State::Pending),
         (Some(State::Denied), EventKind::DenialLifted) => Some(State::Denied),
         (Some(State::Pending), EventKind::Approved) => Some(State::Approved),
@@ -100,6 +103,8 @@ pub fn enough_others_have_approved(facts: &Facts) -> Vec<String> {
             let row = facts.row(event);
             if let EventKind::Reviewed | EventKind::Approved = event.kind {
                 approvers.extend(&event.actor);
+            } else if event.kind == EventKind::Replaced {
+                approvers.clear();
             }
             let enough = approvers.len() >= facts.history.terms.quorums[&row.operation.action];
             let settles = matches!(event.kind, EventKind::Approved | EventKind::Consumed);
@@ -191,7 +196,7 @@ pub fn deadlines_hold(facts: &Facts) -> Vec<String> {
     for events in facts.events.values() {
         for pair in events.windows(2).filter(|pair| pair[0].state.is_open()) {
             let late = pair[1].time >= pair[0].expire_time;
-            if late != (pair[1].kind == EventKind::Expired) {
+            if late != (pair[1].kind == EventKind::Expired && !facts.is_caused_by_stop(pair[1])) {
                 broken.push(format!(
                     "{:?} at the wrong side of the deadline of {:?}",
                     pair[1], pair[0]

@@ -10,6 +10,7 @@ use super::record::{Event, History, Row};
 
 mod answers;
 mod budgets;
+mod interactions;
 mod log;
 
 /// Returns the violations of one rule.
@@ -41,6 +42,10 @@ pub const RULES: &[(&str, Rule)] = rules![
     answers::nobody_is_shown_what_is_over,
     budgets::no_window_exceeds_the_budget,
     budgets::each_allowed_attempt_counts_once,
+    interactions::no_budget_allows_a_refused_or_waiting_operation,
+    interactions::run_makes_other_requests_stale,
+    interactions::no_budget_allows_a_stale_operation,
+    interactions::stop_ends_what_came_before_it,
 ];
 
 /// A history, indexed.
@@ -79,6 +84,17 @@ impl<'a> Facts<'a> {
                 && (event.time, &event.actor) == (revoked.time, &revoked.actor)
                 && self.row(event).operation.request() == request
         })
+    }
+
+    /// Whether a stop has ended an approval with this event.
+    fn is_caused_by_stop(&self, event: &Event) -> bool {
+        let requested = self.events_of(event.approval)[0].time;
+        matches!(event.kind, EventKind::Expired | EventKind::Revoked)
+            && self.history.stops.iter().any(|stop| {
+                event.actor.as_ref() == Some(&stop.by)
+                    && stop.workspace == self.row(event).operation.workspace
+                    && (requested..=event.time).contains(&stop.time)
+            })
     }
 
     /// The event that gave an approval this version.
