@@ -9,13 +9,14 @@ use std::{
 use approval_client::{
     Operation, User,
     answer::{self, Answer},
-    visible::Visible,
+    json,
+    visible::{Visible, is_blank},
 };
 use clap::Args;
 use nix::unistd;
 use regex::{Regex, RegexBuilder};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::{task::spawn_blocking, time::timeout};
 use uuid::Uuid;
 
@@ -28,6 +29,15 @@ use super::{
 
 /// The action for which the hook asks.
 const ACTION: &str = "run_command";
+
+/// The names that coding agents give their shell tools. In any other tool, `command`, `description`
+/// and `timeout` are ordinary arguments.
+const SHELL_TOOLS: [&str; 5] =
+    ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal"];
+
+/// Fields of a shell tool's input that an approval does not cover, because models rewrite them for
+/// each attempt.
+const UNCOVERED_SHELL_FIELDS: [&str; 2] = ["description", "timeout"];
 
 /// The only exit code with which a coding agent does not run the command.
 pub(super) const BLOCK: Exit = Exit::Usage;
@@ -45,7 +55,8 @@ pub struct Hook {
     /// The workspace on which the agent works.
     #[arg(long)]
     workspace: String,
-    /// Hold only commands in which this regular expression matches [default: every command]
+    /// Hold only shell commands that match this regular expression. Calls of other tools are
+    /// always held [default: every command]
     #[arg(long = "if", value_name = "REGEX", value_parser = condition)]
     condition: Option<Regex>,
     /// How long to wait for a decision, at most 60s. The agent's own timeout must be longer.
@@ -60,17 +71,48 @@ fn condition(text: &str) -> Result<Regex, regex::Error> {
     RegexBuilder::new(text).dot_matches_new_line(true).build()
 }
 
-/// The members of the agent's JSON that matter. Claude Code and Codex write the same.
+/// The fields of the agent's JSON that define the operation.
 #[derive(Deserialize)]
-struct Call {
-    tool_input: Input,
+struct Payload {
+    tool_name: String,
+    tool_input: Map<String, Value>,
     cwd: String,
-    tool_use_id: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Input {
-    command: String,
+/// A tool call, as approvers see it and an approval covers it.
+#[derive(Serialize)]
+struct Call {
+    tool: String,
+    cwd: String,
+    /// Set only for a shell tool. Otherwise a model could add a harmless `command` to any call, to
+    /// get past `--if` or to match a milder case of the policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
+    /// The rest of the input. It is omitted if empty, so that a case can allow a plain command
+    /// without also allowing options such as another directory.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    input: Map<String, Value>,
+}
+
+impl Call {
+    fn parse(text: &str) -> Result<Self, String> {
+        let payload = json::parse(text.as_bytes()).and_then(serde_json::from_value);
+        let Payload { tool_name: tool, tool_input: mut input, cwd } =
+            payload.map_err(|error| error.to_string())?;
+        for (field, value) in [("tool_name", &tool), ("cwd", &cwd)] {
+            if is_blank(value) {
+                return Err(format!("`{field}` is empty"));
+            }
+        }
+        if !SHELL_TOOLS.contains(&tool.as_str()) {
+            return Ok(Self { tool, cwd, command: None, input });
+        }
+        let Some(Value::String(command)) = input.remove("command") else {
+            return Err(format!("the input of {tool} needs a string in `command`"));
+        };
+        input.retain(|field, _| !UNCOVERED_SHELL_FIELDS.contains(&field.as_str()));
+        Ok(Self { tool, cwd, command: Some(command), input })
+    }
 }
 
 /// Makes a panic end the program with the code that blocks the command. Rust's own code lets it
@@ -95,27 +137,22 @@ impl Hook {
     /// Succeeds only if the command may run.
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let call = call().await?;
-        let command = call.tool_input.command;
-        if self.condition.is_some_and(|condition| !condition.is_match(&command)) {
+        if let (Some(condition), Some(command)) = (&self.condition, &call.command)
+            && !condition.is_match(command)
+        {
             return Ok(());
         }
         let wait = self.wait;
         let authority =
             self.connection.open_with(|gate| gate.deadline(wait + PATIENCE).wait(wait)).await?;
-        let mut asked = Operation::new(self.workspace, ACTION, User::named(user()?))
-            .context(json!({ "command": command, "cwd": call.cwd }));
+        let mut asked = Operation::new(self.workspace, ACTION, User::named(user()?)).context(call);
         if !authority.namespace.is_empty() {
             asked = asked.namespace(authority.namespace);
         }
         let asked = asked.ask()?;
-        // If several settings name this hook, the agent calls it several times for one command.
-        let key = call.tool_use_id.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let mut given = authority.gate.request(&asked, &key).await;
-        // Some models repeat their ids. A budget must count each command, even if it counts one
-        // twice.
-        if given.as_ref().is_ok_and(|given| given.replayed && given.approval.is_none()) {
-            given = authority.gate.request(&asked, &Uuid::new_v4().to_string()).await;
-        }
+        // Never use the tool call's id as the key. The model chooses it, and a repeated key would
+        // replay the approval and run the command again.
+        let given = authority.gate.request(&asked, &Uuid::new_v4().to_string()).await;
         let given = given.map_err(|fault| CommandFailure::from(fault).at(&authority.server))?;
         let then = match given.obstacle.as_str() {
             "" => given.url.clone(),
@@ -143,8 +180,7 @@ async fn call() -> Result<Call, CommandFailure> {
     let input = timeout(PATIENCE, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
     let input = input.map_err(|_| wrong("the agent's call did not end in time".to_owned()))?;
     let input = input.map_err(|error| wrong(error.to_string()))??;
-    serde_json::from_str(&input)
-        .map_err(|error| wrong(format!("the input is no call of a shell tool: {error}")))
+    Call::parse(&input).map_err(|why| wrong(format!("the input is not a valid tool call: {why}")))
 }
 
 /// The name of the system's user. An agent can set `$USER`.

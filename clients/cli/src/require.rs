@@ -29,7 +29,8 @@ The exit code is 0 only if the operation may be executed, now and once. It is 3 
 they said no. See the man page for the others. In scripts, write -- before the workspace: its name can begin with -.
 
 With --idempotency-key it is 0 again for the same attempt, for ten minutes, if its answer was lost. Repeat only what you \
-know was not executed. As JSON, such an answer is \"replayed\".
+know was not executed. As JSON, such an answer is \"replayed\". Never use a key that an agent chose, such as the id of \
+a tool call: by repeating it, the agent could run the operation again on one approval.
 
 Examples:
   approval-authority require w1 delete_workspace --reason \"unused\" --wait 30s

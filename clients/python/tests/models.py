@@ -152,10 +152,10 @@ def stream(respond: Callable[[dict], Iterable[dict]]) -> str:
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str]) -> dict[str, str]:
+def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str], call_id: str = "") -> dict[str, str]:
     """A model for Claude Code. In one message, it calls a tool with each of the inputs for the history. It adds the results to `results`.
 
-    Returns the variables that lead to it.
+    Every call has the id `call_id`, if it is set. Returns the variables that lead to the model.
     """
 
     def respond(asked):
@@ -166,7 +166,7 @@ def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[st
         if asked.get("tools") and not any(part["type"] == "tool_result" for part in parts):
             call = {"type": "tool_use", "name": tool, "input": {}}
             deltas = [{"type": "input_json_delta", "partial_json": json.dumps(one)} for one in inputs(str(asked["messages"]))]
-            blocks, reason = [(call | {"id": f"call-{uuid4()}"}, delta) for delta in deltas], "tool_use"
+            blocks, reason = [(call | {"id": call_id or f"call-{uuid4()}"}, delta) for delta in deltas], "tool_use"
         usage = {"input_tokens": 1, "output_tokens": 1}
         message = {"id": str(uuid4()), "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
         yield {"type": "message_start", "message": message}
@@ -181,7 +181,7 @@ def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[st
     return {"ANTHROPIC_BASE_URL": stream(respond), "ANTHROPIC_API_KEY": "none", **quiet}
 
 
-def codex(command: str, results: list[str]) -> str:
+def codex(command: str, results: list[str], call_id: str) -> str:
     """The same for Codex and a command. Returns the configuration that leads to it."""
 
     def respond(asked):
@@ -190,7 +190,7 @@ def codex(command: str, results: list[str]) -> str:
             said = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "done"}]}
         else:
             arguments = json.dumps({"cmd": command, "login": False})
-            said = {"type": "function_call", "call_id": f"call-{uuid4()}", "name": "exec_command", "arguments": arguments}
+            said = {"type": "function_call", "call_id": call_id, "name": "exec_command", "arguments": arguments}
         return [{"type": "response.output_item.done", "item": said}, {"type": "response.completed", "response": {"id": "r"}}]
 
     provider = f'model_providers.scripted = {{ name = "scripted", base_url = "{stream(respond)}" }}'

@@ -21,8 +21,8 @@ def test_each_call_goes_on_once_after_its_decision_in_another_process(framework,
     both = f"{first}+{second}"
     code = "".join(inspect.getsource(getattr(module, framework)) for module in (pausing_agents, models) if hasattr(module, framework))
 
-    def agent(step):
-        with forks(framework).start(code, tmp_path, pausing_agents.__file__, framework, step, both, denied, expired) as lines:
+    def agent(step, directory=tmp_path, messages=(both, denied, expired)):
+        with forks(framework).start(code, directory, pausing_agents.__file__, framework, step, *messages) as lines:
             *_, told, ended = lines
         assert ended == f"ended {signal.SIGKILL}"
         return json.loads(told.removeprefix("told "))
@@ -48,6 +48,13 @@ def test_each_call_goes_on_once_after_its_decision_in_another_process(framework,
         assert executed() == sorted([*beside, first, second]), "once"
     listed = approver.call(proto.ListApprovalsRequest(workspace_ids=[first, second, denied]))
     assert len(listed.approvals) == 3, "nobody was asked again"
+
+    # In a new conversation, the model repeats an executed call, and gives it the same id.
+    (again := tmp_path / "again").mkdir()
+    waits = agent("begin", again, [first])
+    newest, _ = approver.approvals(first)
+    assert waits[first] == [newest.id], "a repeated call id needs a new approval"
+    assert (again / "executed").read_text() == f"beside {first}\n"
 
 
 def test_the_example_survives_a_restart(run, approver, forks, tmp_path):

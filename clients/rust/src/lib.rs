@@ -229,6 +229,9 @@ impl Gate {
     }
 
     /// The authority's response to a request, before any check.
+    ///
+    /// Generate `idempotency_key` yourself, once per attempt. A repeated key replays the approval,
+    /// so it must never come from the gated party, as the id of a tool call does.
     pub async fn request(
         &self,
         operation: &ValidOperation,

@@ -3,12 +3,13 @@
 use std::io::{Seek, Write};
 
 use approval_client::proto::{Decision, context::context};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::{Person, Ran, bare, dev::Dev, run, run_with, short};
 use crate::{
     database::Database,
+    harness::Caller,
     server::{TestServer, policy_text},
 };
 
@@ -16,11 +17,13 @@ const HELD: &str = "Held. Do not repeat it now; go on with something else, or en
 
 /// A call as Claude Code and Codex write it.
 fn call(command: &str, id: &str) -> String {
-    let input = json!({ "command": command, "description": "as asked" });
-    let call = json!({ "hook_event_name": "PreToolUse", "tool_name": "Bash", "tool_use_id": id });
-    let mut call = call.as_object().expect("an object").clone();
-    call.extend([("cwd".to_owned(), "/srv".into()), ("tool_input".to_owned(), input)]);
-    json!(call).to_string()
+    let mut call = tool_call("Bash", json!({ "command": command, "description": "as asked" }));
+    call["tool_use_id"] = id.into();
+    call.to_string()
+}
+
+fn tool_call(tool: &str, input: Value) -> Value {
+    json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
 }
 
 async fn hook(command: Command, input: &str) -> Ran {
@@ -61,17 +64,11 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     let user = run(user).await;
     assert_eq!(approval.on_behalf_of, user.out.trim());
     let context = context(&approval.context.expect("a context")).expect("JSON");
-    assert_eq!(context.as_str(), r#"{"command":"terraform destroy","cwd":"/srv"}"#);
+    assert_eq!(context.as_str(), r#"{"command":"terraform destroy","cwd":"/srv","tool":"Bash"}"#);
 
     alice.approve(&approval.id).await;
-    for _ in 0..2 {
-        let allowed = ask("t2", "0s").await;
-        assert_eq!(
-            (allowed.code, allowed.out.as_str(), allowed.err.as_str()),
-            (Some(0), "", ""),
-            "also if two settings name the hook"
-        );
-    }
+    let allowed = ask("t2", "0s").await;
+    assert_eq!((allowed.code, allowed.out.as_str(), allowed.err.as_str()), (Some(0), "", ""));
     assert_eq!(ask("t3", "0s").await.code, Some(2), "once");
 
     let decide = async { alice.approve(&pending().await.id).await };
@@ -85,10 +82,126 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     assert!(denied.err.starts_with("Denied. Do not repeat it"), "{denied:?}");
 }
 
+/// A server, and an agent whose hook does not wait for decisions.
+struct Session {
+    agent: Person,
+    alice: Caller,
+    _server: (Database, TestServer),
+}
+
+impl Session {
+    async fn start() -> Self {
+        let (database, server) = server().await;
+        let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+        Self { agent, alice, _server: (database, server) }
+    }
+
+    /// Whether the hook allows the call. Panics unless it is either allowed or held.
+    async fn allows(&self, call: impl ToString) -> bool {
+        let command = self.agent.command(&["hook", "--workspace", "prod", "--wait", "0s"]);
+        let ran = hook(command, &call.to_string()).await;
+        assert!(ran.code == Some(0) || ran.code == Some(2) && ran.err.starts_with(HELD), "{ran:?}");
+        ran.code == Some(0)
+    }
+
+    /// Requests and approves the call. Returns the context that the approver saw.
+    async fn approve(&self, call: impl ToString) -> Value {
+        assert!(!self.allows(call).await);
+        let newest = self.alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+        self.alice.approve(&newest.id).await;
+        let context = context(&newest.context.expect("a context")).expect("a valid context");
+        serde_json::from_str(context.as_str()).expect("JSON")
+    }
+}
+
+#[tokio::test]
+async fn repeated_tool_call_id_does_not_reuse_an_approval() {
+    let session = Session::start().await;
+    let call = call("terraform destroy", "Bash:0");
+    session.approve(&call).await;
+    assert!(session.allows(&call).await);
+    assert!(!session.allows(&call).await, "the approval is used");
+}
+
+#[tokio::test]
+async fn tool_call_id_of_any_length_is_accepted() {
+    let session = Session::start().await;
+    let call = call("terraform destroy", &"x".repeat(5_000));
+    session.approve(&call).await;
+    assert!(session.allows(&call).await);
+}
+
+#[tokio::test]
+async fn approval_covers_the_tool_the_directory_and_the_whole_input() {
+    let session = Session::start().await;
+    let input = json!({ "command": "make clean", "dir_path": "staging", "description": "tidy up" });
+    let approved = tool_call("run_shell_command", input);
+    let expected = json!({
+        "tool": "run_shell_command",
+        "cwd": "/srv",
+        "command": "make clean",
+        "input": { "dir_path": "staging" },
+    });
+    assert_eq!(session.approve(&approved).await, expected);
+
+    let changed = |change: fn(&mut Value)| {
+        let mut call = approved.clone();
+        change(&mut call);
+        call
+    };
+    for other in [
+        changed(|call| call["tool_input"]["dir_path"] = "production".into()),
+        changed(|call| call["tool_input"]["is_background"] = true.into()),
+        changed(|call| call["tool_input"]["cwd"] = "/srv".into()),
+        changed(|call| call["tool_name"] = "Bash".into()),
+        changed(|call| call["cwd"] = "/srv/production".into()),
+    ] {
+        assert!(!session.allows(&other).await, "{other}");
+    }
+    let reworded = changed(|call| {
+        call["tool_input"]["description"] = "second attempt".into();
+        call["tool_input"]["timeout"] = 60_000.into();
+    });
+    assert!(session.allows(reworded).await);
+}
+
+#[tokio::test]
+async fn description_and_timeout_of_other_tools_are_covered() {
+    let session = Session::start().await;
+    let input = |description: &str, timeout: u32| json!({ "command": "create", "description": description, "timeout": timeout });
+    let note = |description, timeout| tool_call("mcp__shop__add_note", input(description, timeout));
+    let expected = json!({ "tool": "mcp__shop__add_note", "cwd": "/srv", "input": input("a", 1) });
+    assert_eq!(session.approve(note("a", 1)).await, expected);
+    assert!(!session.allows(note("b", 1)).await);
+    assert!(!session.allows(note("a", 2)).await);
+    assert!(session.allows(note("a", 1)).await);
+}
+
+#[tokio::test]
+async fn filter_skips_only_valid_calls_of_shell_tools() {
+    let session = Session::start().await;
+    let list = call("ls", "t");
+    let write = tool_call("Write", json!({ "file_path": "a", "command": "ls" })).to_string();
+    for (input, code, message) in [
+        (list.clone(), 0, ""),
+        (list.replace("/srv", ""), 2, "`cwd` is empty"),
+        (list.replace("/srv", " "), 2, "`cwd` is empty"),
+        (list.replace("Bash", ""), 2, "`tool_name` is empty"),
+        (list.replace(r#""command""#, r#""command":"terraform","command""#), 2, "twice"),
+        (write, 2, HELD),
+    ] {
+        let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
+        let ran = hook(session.agent.command(&arguments), &input).await;
+        assert_eq!(ran.code, Some(code), "{input}: {ran:?}");
+        assert!(ran.err.contains(message), "{input}: {ran:?}");
+    }
+}
+
 #[tokio::test]
 async fn without_a_valid_answer_the_command_is_blocked() {
     let gone = ["hook", "--server", "127.0.0.1:1", "--workspace", "prod"];
     let delete = call("kubectl\ndelete ns a", "t");
+    let no_command = tool_call("Bash", json!({ "path": "a" })).to_string();
     for (arguments, input, code, words) in [
         (&["--wait", "0s"][..], delete.as_str(), 2, "cannot be reached"),
         (&["--if", "terraform"], &delete, 0, ""),
@@ -98,8 +211,8 @@ async fn without_a_valid_answer_the_command_is_blocked() {
         (&["--what"], &delete, 2, "--what"),
         (&["--help"], &delete, 2, "help was asked for"),
         (&["--token-file", "/nowhere"], &delete, 2, "/nowhere"),
-        (&["--if", "terraform"], "", 2, "no call of a shell tool"),
-        (&["--if", "terraform"], r#"{"cwd": "/", "tool_input": {"path": "a"}}"#, 2, "`command`"),
+        (&["--if", "terraform"], "", 2, "not a valid tool call"),
+        (&["--if", "terraform"], &no_command, 2, "`command`"),
     ] {
         let mut command = bare(&[&gone[..], arguments].concat());
         command.env("APPROVAL_AUTHORITY_TOKEN", "a-token");

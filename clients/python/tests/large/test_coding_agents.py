@@ -12,6 +12,8 @@ import pytest
 
 PAGE = (Path(__file__).parents[4] / "docs/coding-agents.md").read_text()
 COMMAND = "terraform destroy"
+# Some models send the same id in every turn. That must not let them use an approval again.
+CALL_ID = "Bash:0"
 
 
 def write(file, text):
@@ -26,13 +28,13 @@ def setting(language):
 
 def claude(home, variables, results):
     write(home / ".claude/settings.json", setting("json"))
-    variables |= models.claude_code("Bash", lambda _: [{"command": COMMAND}], results)
+    variables |= models.claude_code("Bash", lambda _: [{"command": COMMAND}], results, CALL_ID)
     return [os.environ["CLAUDE"], "--print", "go", "--allowedTools", f"Bash({COMMAND})"]
 
 
 def codex(home, variables, results):
     config = home / ".codex/config.toml"
-    write(config, models.codex(COMMAND, results) + setting("text"))
+    write(config, models.codex(COMMAND, results, CALL_ID) + setting("text"))
     # The user trusts the hook. Codex stores that with the hash that it reports here.
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with subprocess.Popen([os.environ["CODEX"], "app-server"], cwd=home, env=variables, **pipes) as server:
