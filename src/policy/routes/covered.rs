@@ -3,7 +3,10 @@
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
-use super::form_fields::{is_field, pairs};
+use super::{
+    credentials::{self, SIGN_IN_HEADERS},
+    form_fields::{is_field, pairs},
+};
 use crate::parse::json;
 
 /// Headers that an approval does not cover: credentials, and headers that clients and proxies renew
@@ -81,6 +84,9 @@ const SECRET: [&str; 8] = ["token", "key", "secret", "auth", "pass", "cred", "si
 /// Bytes of the hash that stands for a hidden value. Nobody can try values without its key.
 const HIDDEN: usize = 16;
 
+/// The text before the hash of a hidden value.
+const HIDDEN_PREFIX: &str = "hidden ";
+
 /// The values that an approval leaves out of one part of a request, and those that it hides there.
 pub(super) struct Covered<'a> {
     /// The names that lead to values that it does not cover.
@@ -100,13 +106,32 @@ impl Covered<'_> {
     /// The text that stands for a hidden value.
     pub(super) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
         let key = self.key.ok_or("has a value to hide, but proxy.hiding_key_file is not set")?;
-        Ok(format!("hidden {}", hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN])))
+        let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN]);
+        Ok(format!("{HIDDEN_PREFIX}{hash}"))
+    }
+
+    /// Hides each JWT in a value. The rest stays visible, or a sender could conceal any value from
+    /// approvers by appending a JWT to it.
+    fn hide_jwts(&self, value: &str) -> Result<String, String> {
+        // Such a value would match the approval of a request with the real JWT in its place.
+        let starts_with_hash =
+            |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN;
+        if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
+            return Err("has a value that imitates a hidden one".to_owned());
+        }
+        let (mut shown, mut position) = (String::new(), 0);
+        for jwt in credentials::find_jwts(value) {
+            shown += &value[position..jwt.start];
+            position = jwt.end;
+            shown += &self.hide(&value[jwt])?;
+        }
+        Ok(shown + &value[position..])
     }
 
     /// The headers, by name.
     pub(super) fn headers(&self, headers: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
         let is_renewed = |name: &str| {
-            RENEWED.iter().any(|renewed| match renewed.strip_suffix('*') {
+            RENEWED.iter().chain(SIGN_IN_HEADERS).any(|renewed| match renewed.strip_suffix('*') {
                 Some(start) => name.starts_with(start),
                 None => name == *renewed,
             })
@@ -119,19 +144,50 @@ impl Covered<'_> {
         let shown = covered.map(|(name, value)| {
             let is_secret = SECRET.iter().any(|word| name.contains(word));
             let value = match is_secret || has(&self.hidden, name) {
-                true => self.hide(value).map_err(|why| format!("{why}: the header {name}"))?,
+                true => self.hide(value),
                 false if value.contains(char::REPLACEMENT_CHARACTER) => {
                     return Err(format!("has a header {name} that is not UTF-8"));
                 }
-                false => (*value).to_owned(),
+                false => self.hide_jwts(value),
             };
+            let value = value.map_err(|why| format!("{why}: the header {name}"))?;
             Ok(((*name).to_owned(), value.into()))
         });
         shown.collect()
     }
 
-    /// A query or a form. The rest of it stays as it was written.
+    /// A query. Credentials are hidden even if the route does not name them.
+    pub(super) fn query(&self, text: &str) -> Result<String, String> {
+        self.fields(text, |pair| {
+            let Some(field) = credentials::query_field(pair) else {
+                return self.hide_jwts(pair).map_err(|why| format!("{why}: the query"));
+            };
+            // The text beside a semicolon is either part of the secret or another field, depending
+            // on the backend. So it is safe neither to show nor to hide.
+            if pair.contains(';') {
+                return Err(format!(
+                    "has a semicolon beside the query field {field}: separate fields with &, and \
+                     write a semicolon as %3B"
+                ));
+            }
+            let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
+            let hidden =
+                self.hide(pair).map_err(|why| format!("{why}: the query field {field}"))?;
+            Ok(format!("{name}={hidden}"))
+        })
+    }
+
+    /// A form. Fields that the route neither hides nor ignores stay as they were written.
     pub(super) fn form(&self, text: &str) -> Result<String, String> {
+        self.fields(text, |pair| Ok(pair.to_owned()))
+    }
+
+    /// Applies the route's `hide` and `ignore` to a query or a form, and `show` to all other pairs.
+    fn fields(
+        &self,
+        text: &str,
+        show: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<String, String> {
         let mut shown = Vec::new();
         for pair in text.split('&') {
             // Some backends begin another field after a semicolon.
@@ -143,7 +199,7 @@ impl Covered<'_> {
             if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
                 shown.push(format!("{}={}", names[0], self.hide(pair)?));
             } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
-                shown.push(pair.to_owned());
+                shown.push(show(pair)?);
             }
         }
         Ok(shown.join("&"))

@@ -36,6 +36,7 @@ use crate::approval::Operation;
 
 mod body;
 mod covered;
+mod credentials;
 mod form_fields;
 #[cfg(test)]
 mod fuzz;

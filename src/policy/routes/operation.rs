@@ -103,11 +103,20 @@ impl GateRule {
         add("host", request.host.into());
         add("path", request.path().into());
         let covered = self.covered(Place::Query, key);
-        let query = request.query().map(|query| covered.form(query)).transpose()?;
-        if let Some(query) = query.filter(|query| covered.is_all() || !query.is_empty()) {
-            add("query", query.into());
+        let query = request.query().map(|query| covered.query(query)).transpose()?;
+        let mut headers = self.covered(Place::Header, key).headers(request.headers)?;
+        if let Some(query) = query {
+            // Some proxies copy the target into a header such as `X-Original-URI`, which would
+            // reveal the values that are hidden in the query.
+            for (name, _) in request.headers.iter().filter(|(_, value)| *value == request.target) {
+                if let Some(copy) = headers.get_mut(*name) {
+                    *copy = format!("{}?{query}", request.path()).into();
+                }
+            }
+            if covered.is_all() || !query.is_empty() {
+                add("query", query.into());
+            }
         }
-        let headers = self.covered(Place::Header, key).headers(request.headers)?;
         if !headers.is_empty() {
             add("headers", headers.into());
         }

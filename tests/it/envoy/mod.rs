@@ -28,6 +28,7 @@ use crate::{
 mod bodies;
 mod cases;
 mod cells;
+mod credentials;
 mod frameworks;
 mod hidden;
 mod outages;
