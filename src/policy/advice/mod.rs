@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use self::trial::{Trial, Variable, Variables, surprises, trials, variables};
+use self::trial::{Trial, Variable, Variables, surprises, trials, unlisted, variables};
 use super::{Case, CaseTerms, Rule, condition::MemberKind};
 
+mod budgets;
 mod trial;
 
 /// A rule whose cases are tried.
@@ -52,7 +53,7 @@ impl<'a> Tried<'a> {
 
     fn remarks(&self, place: usize, case: &Case) -> Vec<String> {
         let whole = unread(self.rule, case).or_else(|| self.always(place));
-        match whole.or_else(|| self.covered(place)) {
+        let mut remarks = match whole.or_else(|| self.covered(place)) {
             Some(remark) => vec![remark],
             None => [
                 self.open_limits(place, case),
@@ -60,7 +61,11 @@ impl<'a> Tried<'a> {
                 self.deleted(place, case).into_iter().collect(),
             ]
             .concat(),
-        }
+        };
+        remarks.extend(self.bypassed_budget(place));
+        remarks.extend(self.added_budget(place));
+        remarks.extend(unrecorded_in_series(self.rule, case));
+        remarks
     }
 
     /// The operations whose terms the case sets.
@@ -141,13 +146,13 @@ impl<'a> Tried<'a> {
         open.collect()
     }
 
-    /// `startsWith('/tmp/')` allows `/tmp/../etc`.
+    /// `startsWith('/tmp/')` allows `/tmp/../etc`, and `!contains('prod')` allows `PROD`.
     fn open_texts(&self, place: usize, case: &Case) -> Vec<String> {
         if case.terms != CaseTerms::Allow {
             return Vec::new();
         }
         let open = self.read[place].iter().filter_map(|(variable, constants)| {
-            let surprises = surprises(variable, constants);
+            let surprises = [surprises(variable, constants), unlisted(constants)].concat();
             let tested: BTreeSet<&str> = self
                 .trials
                 .iter()
@@ -196,6 +201,17 @@ fn fitting(rule: &Rule, trial: &Trial) -> Vec<usize> {
     let cases = rule.cases.iter().enumerate();
     let fitting = cases.filter(|(_, case)| unread(rule, case).is_none() && trial.fits(rule, case));
     fitting.map(|(place, _)| place).collect()
+}
+
+/// A series only knows about runs that are recorded, and an `allow` case records them only if it
+/// has a budget.
+fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
+    let is_unrecorded = case.terms == CaseTerms::Allow && case.budget.is_none();
+    (is_unrecorded && rule.replaces.is_some()).then(|| {
+        "the case allows operations without recording them, so they do not count as runs of the \
+         series and an earlier approval can still undo them: add a budget to the case"
+            .to_owned()
+    })
 }
 
 /// A case with `allow` that leaves out a member which each request has.

@@ -118,6 +118,16 @@ pub(super) fn surprises(variable: &Variable, constants: &Constants) -> Vec<Strin
     near.filter(|text| !constants.texts.contains(text)).collect()
 }
 
+/// Strings that get past a condition that only excludes its constants: each constant in another
+/// case, and an unrelated string.
+pub(super) fn unlisted(constants: &Constants) -> Vec<String> {
+    let variants = constants
+        .texts
+        .iter()
+        .flat_map(|text| [text.to_uppercase(), text.to_lowercase(), "anything".to_owned()]);
+    variants.filter(|text| !constants.texts.contains(text)).collect()
+}
+
 /// The values to try, the lowest number first.
 fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<Value> {
     let texts = || constants.texts.iter().cloned().map(Value::from);

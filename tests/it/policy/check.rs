@@ -174,6 +174,80 @@ allow = true
     }
 }
 
+/// The warnings about an action with these keys and `allow` cases. A case is a condition and the
+/// name of its budget, or "" for none.
+async fn warnings(keys: &str, cases: &[(&str, &str)]) -> Vec<String> {
+    let mut policy = format!("[actions.act]\n{keys}\n");
+    for (when, budget) in cases {
+        policy += &format!("[[actions.act.cases]]\nwhen = {when:?}\nallow = true\n");
+        if !budget.is_empty() {
+            policy += &format!("budget = {{ name = {budget:?}, calls = 40, within = \"1h\" }}\n");
+        }
+    }
+    let (code, printed, errors) = check_text(policy).await;
+    assert_eq!(code, Some(0), "{errors}");
+    printed.lines().filter_map(|line| line.strip_prefix("warning: ")).map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn assert_one_warning(warnings: &[String], expected: &str) {
+    assert!(matches!(warnings, [warning] if warning.contains(expected)), "{warnings:?}");
+}
+
+const AMOUNT: &str = r#"members = { amount = "number" }"#;
+const ENV: &str = r#"members = { env = "text" }"#;
+const SMALL: &str = "context.amount > 0 && context.amount <= 20";
+const MEDIUM: &str = "context.amount > 20 && context.amount <= 50";
+const UP_TO_MEDIUM: &str = "context.amount > 0 && context.amount <= 50";
+const NO_WARNINGS: [&str; 0] = [];
+
+#[tokio::test]
+async fn later_allow_case_that_voids_a_budget_is_reported() {
+    let expected = r#"line 4: act, case 1: the budget "hourly" does not limit {"amount":"#;
+    for later in [SMALL, UP_TO_MEDIUM, "workspace == 'sandbox'"] {
+        assert_one_warning(&warnings(AMOUNT, &[(SMALL, "hourly"), (later, "")]).await, expected);
+    }
+    for cases in [[(SMALL, "hourly"), (MEDIUM, "")], [(SMALL, ""), (UP_TO_MEDIUM, "hourly")]] {
+        assert_eq!(warnings(AMOUNT, &cases).await, NO_WARNINGS);
+    }
+}
+
+#[tokio::test]
+async fn budgets_that_add_up_are_reported() {
+    let expected = r#"line 8: act, case 2: the budgets "hourly" (case 1) and "daily" add up"#;
+    for later in [SMALL, UP_TO_MEDIUM] {
+        let cases = [(SMALL, "hourly"), (later, "daily")];
+        assert_one_warning(&warnings(AMOUNT, &cases).await, expected);
+    }
+    // No sampled operation matches this condition.
+    let narrow = "context.amount * 7.0 == 21.0";
+    assert_one_warning(&warnings(AMOUNT, &[(narrow, "hourly"), (narrow, "daily")]).await, expected);
+    for later in [(MEDIUM, "daily"), (UP_TO_MEDIUM, "hourly")] {
+        assert_eq!(warnings(AMOUNT, &[(SMALL, "hourly"), later]).await, NO_WARNINGS);
+    }
+}
+
+#[tokio::test]
+async fn allow_case_that_only_excludes_strings_is_reported() {
+    for (when, example) in [
+        ("!context.env.contains('prod')", r#"also allows {"env":"PROD"}"#),
+        ("context.env.contains('prod') == false", r#"also allows {"env":"PROD"}"#),
+        ("!context.env.contains('..')", r#"also allows {"env":"anything"}"#),
+    ] {
+        assert_one_warning(&warnings(ENV, &[(when, "")]).await, example);
+    }
+    assert_eq!(warnings(ENV, &[("context.env in ['dev', 'DEV']", "")]).await, NO_WARNINGS);
+}
+
+#[tokio::test]
+async fn unrecorded_allow_case_in_a_series_is_reported() {
+    let (series, dev) = (format!("{ENV}\nreplaces = []"), "context.env == 'dev'");
+    let expected = "line 5: act, case 1: the case allows operations without recording them";
+    assert_one_warning(&warnings(&series, &[(dev, "")]).await, expected);
+    assert_eq!(warnings(&series, &[(dev, "hourly")]).await, NO_WARNINGS);
+    assert_eq!(warnings(ENV, &[(dev, "")]).await, NO_WARNINGS);
+}
+
 #[tokio::test]
 async fn mistakes_are_reported_with_their_lines() {
     let bad = r#"[defaults]
