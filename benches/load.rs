@@ -1,5 +1,5 @@
-//! Compares calls to the authority with the simple gate that it replaces, and with the same changes
-//! in plain SQL, in the same database. `make bench` runs it. Compare only ratios of one run.
+//! Compares calls to the authority with the simple gate that it replaces, in the same database.
+//! `make bench` runs it. Compare only ratios of one run.
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //!
@@ -17,10 +17,8 @@ mod bench;
 use bench::{
     Bench, Caller, all_wanted, calls,
     measure::{Figures, head, measure},
-    place::{Operation, Place},
-    simple,
-    straight::Straight,
-    wanted,
+    place::Place,
+    simple, wanted,
 };
 
 const CALLERS: [usize; 4] = [1, 16, 64, 256];
@@ -28,15 +26,12 @@ const CALLERS: [usize; 4] = [1, 16, 64, 256];
 /// Where there is one figure only.
 const MANY: usize = 64;
 
-/// Connections of callers that write straight into the database: the best of these is taken.
+/// Connection counts to try for the simple gate. The fastest is used.
 const CONNECTIONS: [usize; 3] = [8, 16, 32];
 
 /// Callers on one connection to the server: fewer than may ask for health there at once (16), since
 /// the place of a call is free again only a little after its answer has come.
 const EACH: usize = 12;
-
-/// Operations in one transaction, where they are written straight and batched.
-const BATCH: usize = 128;
 
 /// The number of prepared approvals, which limits the number of calls.
 const PREPARED: usize = 24_000;
@@ -50,15 +45,10 @@ async fn main() {
         return compare(Path::new(&baseline)).await;
     }
     let mut bench = Bench::start().await;
-    bench.connect().await.batch_execute(include_str!("bench/straight.sql")).await.expect("written");
     let mut table = Table::default();
     bench.connect().await.batch_execute(include_str!("bench/simple.sql")).await.expect("written");
-    let connections =
-        best_connections("sql", async |what, on| sql_create(&bench, what, MANY, on).await).await;
-    let on =
-        best_connections("simple", async |what, on| simple::create(&bench, what, MANY, on).await)
-            .await;
-    println!("{connections} connections serve `sql` best, {on} serve `simple` best\n\n{}", head());
+    let on = best_connections(&bench).await;
+    println!("{on} connections serve `simple` best\n\n{}", head());
     for callers in CALLERS {
         if wanted("rpc") {
             table.add(rpc(&bench, callers).await);
@@ -69,11 +59,9 @@ async fn main() {
                 table.add(create(&bench, "create, 64 namespaces", callers, 64).await);
             }
             table.add(simple::create(&bench, "simple create", callers, on).await);
-            table.add(sql_create(&bench, "sql create", callers, connections).await);
         }
         if wanted("join") {
             table.add(join(&bench, "join", callers).await);
-            table.add(sql_join(&bench, callers, connections).await);
         }
         if wanted("cycle") {
             table.add(cycle(&bench, "cycle", callers, 1).await);
@@ -81,25 +69,22 @@ async fn main() {
                 table.add(cycle(&bench, "cycle, 64 namespaces", callers, 64).await);
             }
             table.add(simple::cycle(&bench, "simple cycle", callers, on).await);
-            table.add(sql_cycle(&bench, callers, connections).await);
         }
         if wanted("consume") {
             table.add(consume(&bench, callers).await);
-            table.add(sql_consume(&bench, callers, connections).await);
         }
     }
     if !all_wanted() {
         return;
     }
     let kib = bench.server_kib();
-    table.add(sql_batched(&bench).await);
     table.add(simple::insert(&bench, "simple insert").await);
     for servers in [2, 3] {
         bench.add_server().await;
         table.add(create(&bench, &format!("create, {servers} servers"), MANY, 1).await);
         table.add(cycle(&bench, &format!("cycle, {servers} servers"), MANY, 1).await);
     }
-    table.finish(kib, pgbench(&bench, connections).await);
+    table.finish(kib);
 }
 
 /// Measures this build and another one by turns, so that a busy machine slows both. Each has its
@@ -174,52 +159,9 @@ async fn create(bench: &Bench, what: &str, count: usize, namespaces: usize) -> F
     bench.with_costs(calls::create(what, place, callers)).await
 }
 
-async fn sql_create(bench: &Bench, what: &str, count: usize, connections: usize) -> Figures {
-    let place = Place::new(bench, what, count, 1).await;
-    let callers = Straight::callers(bench, place.namespace(), count, connections).await;
-    measure(what, callers, usize::MAX, move |caller, number| {
-        let operation = place.operation(number);
-        async move {
-            let asked = caller.ask(&[operation.workspace], &[operation.context]).await;
-            assert_eq!(asked.len(), 1);
-        }
-    })
-    .await
-}
-
-/// The same changes in batches, for the highest speed of the database.
-async fn sql_batched(bench: &Bench) -> Figures {
-    let place = Place::new(bench, "sql batched", 2, 1).await;
-    let callers = Straight::callers(bench, place.namespace(), 2, 2).await;
-    let mut batched = measure("sql create, batched", callers, usize::MAX, move |caller, number| {
-        let operations =
-            (number * BATCH..(number + 1) * BATCH).map(|number| place.operation(number));
-        let (workspaces, contexts): (Vec<String>, Vec<String>) =
-            operations.map(|operation| (operation.workspace, operation.context)).unzip();
-        async move { assert_eq!(caller.ask(&workspaces, &contexts).await.len(), BATCH) }
-    })
-    .await;
-    batched.per_second *= BATCH as f64;
-    batched
-}
-
 async fn join(bench: &Bench, what: &str, count: usize) -> Figures {
     let place = Place::new(bench, what, count, 1).await;
     calls::join(what, place, callers(bench, "backend", count).await).await
-}
-
-async fn sql_join(bench: &Bench, count: usize, connections: usize) -> Figures {
-    let place = Place::new(bench, "sql join", count, 1).await;
-    let callers = Straight::callers(bench, place.namespace(), count, connections).await;
-    for number in 0..MANY {
-        let operation = place.operation(number);
-        callers[0].ask(&[operation.workspace], &[operation.context]).await;
-    }
-    measure("sql join", callers, usize::MAX, move |caller, number| {
-        let operation = place.operation(number % MANY);
-        async move { caller.join(&operation.workspace, &operation.context).await }
-    })
-    .await
 }
 
 /// A new operation, approved and let through.
@@ -238,46 +180,10 @@ async fn cycle(bench: &Bench, what: &str, count: usize, namespaces: usize) -> Fi
     bench.with_costs(measuring).await
 }
 
-async fn sql_cycle(bench: &Bench, count: usize, connections: usize) -> Figures {
-    let place = Place::new(bench, "sql cycle", count, 1).await;
-    let callers = Straight::callers(bench, place.namespace(), count, connections).await;
-    measure("sql cycle", callers, usize::MAX, move |caller, number| {
-        let Operation { workspace, context, .. } = place.operation(number);
-        async move {
-            let asked =
-                caller.ask(std::slice::from_ref(&workspace), std::slice::from_ref(&context)).await;
-            caller.approve(asked[0]).await;
-            caller.consume(&workspace, &context).await;
-        }
-    })
-    .await
-}
-
 async fn consume(bench: &Bench, count: usize) -> Figures {
     let place = Place::new(bench, "consume", count, 1).await;
     let callers = callers(bench, "backend", count).await;
     calls::consume(bench, "consume", place, callers, prepared(count)).await
-}
-
-async fn sql_consume(bench: &Bench, count: usize, connections: usize) -> Figures {
-    let place = Place::new(bench, "sql consume", count, 1).await;
-    let callers = Straight::callers(bench, place.namespace(), count, connections).await;
-    let prepared = prepared(count);
-    for first in (0..prepared).step_by(BATCH) {
-        let operations = (first..first + BATCH).map(|number| place.operation(number));
-        let (workspaces, contexts): (Vec<String>, Vec<String>) =
-            operations.map(|operation| (operation.workspace, operation.context)).unzip();
-        callers[0].ask(&workspaces, &contexts).await;
-    }
-    let approve =
-        "SELECT count(straight.approve(a.namespace, a.id)) FROM approval_authority.approvals AS a
-        WHERE a.namespace = $1";
-    bench.connect().await.execute(approve, &[&place.namespace()]).await.expect("approved");
-    measure("sql consume", callers, prepared, move |caller, number| {
-        let operation = place.operation(number);
-        async move { caller.consume(&operation.workspace, &operation.context).await }
-    })
-    .await
 }
 
 /// How many a measurement will not use up: one caller makes fewer calls.
@@ -285,37 +191,17 @@ fn prepared(callers: usize) -> usize {
     if callers == 1 { PREPARED / 4 } else { PREPARED }
 }
 
-/// On how many connections something is fastest.
-async fn best_connections(what: &str, create: impl AsyncFn(&str, usize) -> Figures) -> usize {
+/// The number of connections on which the simple gate is fastest.
+async fn best_connections(bench: &Bench) -> usize {
     let mut best = (0.0, CONNECTIONS[0]);
     for connections in CONNECTIONS {
-        let figures = create(&format!("{what} on {connections}"), connections).await;
+        let figures =
+            simple::create(bench, &format!("simple on {connections}"), MANY, connections).await;
         if figures.per_second > best.0 {
             best = (figures.per_second, connections);
         }
     }
     best.1
-}
-
-/// `sql create` by another client, as a check on ours.
-async fn pgbench(bench: &Bench, connections: usize) -> f64 {
-    let place = Place::new(bench, "pgbench", connections, 1).await;
-    let namespace = place.namespace();
-    let script = format!(
-        "\\set n random(1, 2000000000)\n\\set w random(0, 3999)\n\
-         SELECT straight.ask('{namespace}', ARRAY['w' || :w], ARRAY['{{\"n\":' || :n || '}}']);\n"
-    );
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), script).expect("written");
-    let clients = connections.to_string();
-    let arguments = ["-n", "-M", "prepared", "-j", "2", "-T", "3", "-c", &clients, "-f"];
-    let mut pgbench = bench.program("pgbench");
-    let ran =
-        pgbench.args(arguments).arg(file.path()).arg(&bench.url).output().await.expect("pgbench");
-    let said = String::from_utf8_lossy(&ran.stdout);
-    let tps = said.lines().find_map(|line| line.strip_prefix("tps = "));
-    let tps = tps.and_then(|rest| rest.split(' ').next()).and_then(|tps| tps.parse().ok());
-    tps.unwrap_or_else(|| panic!("{said}{}", String::from_utf8_lossy(&ran.stderr)))
 }
 
 /// The results.
@@ -342,10 +228,9 @@ impl Table {
     }
 
     /// Prints the ratios that say how good it is, and all of it for programs.
-    fn finish(&self, kib: i64, pgbench: f64) {
+    fn finish(&self, kib: i64) {
         let seconds = |what, callers| self.of(what, callers).p50.as_secs_f64();
         let rate = |what, callers| self.of(what, callers).per_second;
-        let bound = 1.0 / (1.0 / self.best("rpc") + 1.0 / self.best("sql create, batched"));
         let many = self.of("create", MANY);
         let ratios = [
             ("create / simple, 64 callers", rate("create", MANY) / rate("simple create", MANY)),
@@ -359,17 +244,8 @@ impl Table {
                 "p50 of create / (rpc + simple insert), 1 caller",
                 seconds("create", 1) / (seconds("rpc", 1) + seconds("simple insert", 1)),
             ),
-            ("create / sql", self.best("create") / self.best("sql create")),
-            ("cycle / sql", self.best("cycle") / self.best("sql cycle")),
-            ("consume / sql", self.best("consume") / self.best("sql consume")),
             ("join / rpc", self.best("join") / self.best("rpc")),
-            ("create / bound of rpc and batched sql", self.best("create") / bound),
-            (
-                "p50 of create / (rpc + sql), 1 caller",
-                seconds("create", 1) / (seconds("rpc", 1) + seconds("sql create", 1)),
-            ),
             ("p99 / p50 of create, 64 callers", many.p99.as_secs_f64() / many.p50.as_secs_f64()),
-            ("pgbench / sql create", pgbench / self.best("sql create")),
             ("server at 256 callers, MiB", kib as f64 / 1024.0),
         ];
         println!();

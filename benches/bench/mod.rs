@@ -79,7 +79,6 @@ pub mod calls;
 pub mod measure;
 pub mod place;
 pub mod simple;
-pub mod straight;
 
 /// Whether a part was asked for: `make bench ARGS="-- catch-up"` runs that alone; without a name
 /// all are run.
@@ -100,7 +99,6 @@ fn named() -> impl Iterator<Item = String> {
 pub struct Bench {
     pub url: String,
     pub servers: Vec<Server>,
-    pg_bin: PathBuf,
     config: PathBuf,
     cluster: Cluster,
     program: PathBuf,
@@ -171,9 +169,8 @@ impl Bench {
             cluster.add_login("service", ROLE).await.expect("a login");
         }
         let server = Server::start(program, &config).await;
-        let pg_bin = installation.bin().to_owned();
         let program = program.to_owned();
-        Self { url, servers: vec![server], pg_bin, config, cluster, program, _folder: folder }
+        Self { url, servers: vec![server], config, cluster, program, _folder: folder }
     }
 
     /// Starts another server on the same database.
@@ -190,11 +187,6 @@ impl Bench {
         std::fs::write(&config, text + "[evidence]\nkey_file = \"evidence.key\"\n")
             .expect("written");
         self.servers.push(Server::start(&self.program, &config).await);
-    }
-
-    /// A program of PostgreSQL's.
-    pub fn program(&self, name: &str) -> Command {
-        Command::new(self.pg_bin.join(name))
     }
 
     /// One of those who have a token, on a connection of its own.
