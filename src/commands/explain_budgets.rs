@@ -65,7 +65,9 @@ impl Budgets {
 }
 
 fn left(Budget { name, up_to, calls, within }: &Budget, usage: &Usage) -> String {
-    let sum = up_to.map(|up_to| format!("{} of {up_to}, and ", up_to.saturating_sub(usage.sum)));
+    let sum = up_to
+        .as_ref()
+        .map(|up_to| format!("{} of {up_to}, and ", up_to.saturating_sub(&usage.sum)));
     let (sum, calls_left) = (sum.unwrap_or_default(), calls.saturating_sub(usage.calls));
     format!("left of the budget {name:?} for {within:#}: {sum}{calls_left} of {calls} calls")
 }

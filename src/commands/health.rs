@@ -1,44 +1,33 @@
 //! `health`: asks this machine's server whether it is ready, for containers and scripts.
 
 use std::{
-    io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use reqwest::{StatusCode, Url};
 
-use crate::config::Config;
+use crate::{auth::http_client, config::Config};
 
 pub(super) async fn run(config: PathBuf, seconds: u64) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     let listen = config.admin.listen.context("admin.listen is off, and `health` asks there")?;
     let address = reachable(listen)?;
-    let response = timeout(Duration::from_secs(seconds), ask(address)).await;
-    let response = response
-        .with_context(|| format!("no answer from {address} within {seconds} s"))?
-        .with_context(|| format!("no answer from {address}"))?;
-    if !response.starts_with("HTTP/1.1 200 ") {
-        let state = response.lines().last().unwrap_or_default();
-        bail!("the server on {address} is not ready: {state}");
+    let url = Url::parse(&format!("http://{address}/readyz"))?;
+    match get(url, Duration::from_secs(seconds)).await {
+        Ok((StatusCode::OK, _)) => Ok(()),
+        Ok((_, state)) => bail!("the server on {address} is not ready: {}", state.trim_end()),
+        Err(error) if error.is_timeout() => bail!("no answer from {address} within {seconds} s"),
+        Err(error) => Err(error.without_url()).context(format!("no answer from {address}")),
     }
-    Ok(())
 }
 
-async fn ask(address: SocketAddr) -> io::Result<String> {
-    let mut connection = TcpStream::connect(address).await?;
-    let request = format!("GET /readyz HTTP/1.1\r\nhost: {address}\r\n\r\n");
-    connection.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    // The admin listener closes each connection after its response.
-    connection.read_to_string(&mut response).await?;
-    Ok(response)
+async fn get(url: Url, timeout: Duration) -> reqwest::Result<(StatusCode, String)> {
+    // For an `http` URL, this client ignores proxy variables and needs no root certificates.
+    let response = http_client::new(&url)?.get(url).timeout(timeout).send().await?;
+    Ok((response.status(), response.text().await?))
 }
 
 /// The address for connecting from this machine to a server that listens there.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | [`visitor`] | the session's cookie, and the person behind it |
 //! | [`login`] | signing in and out, also for the terminal |
-//! | [`provider`] | OpenID Connect |
+//! | [`provider`], [`tokens`] | OpenID Connect |
 //! | [`pending_list`], [`approval`], [`review`], [`history`] | the pages |
 //! | [`receipt_download`] | the receipt of an approval, as a file |
 //! | [`decide`] | the forms that change something |
@@ -67,6 +67,7 @@ mod request_checks;
 mod review;
 mod stop;
 mod text;
+mod tokens;
 mod visitor;
 
 /// Most connections of browsers.

@@ -11,18 +11,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base64::{
-    Engine,
-    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
-};
-use hmac::{Hmac, KeyInit, Mac};
+use aws_lc_rs::hmac;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures_util::future::BoxFuture;
 use jiff::Timestamp;
-use reqwest::{Client, Response, Url, header};
+use oauth2::{
+    AsyncHttpClient, AuthorizationCode, ClientId, ClientSecret, HttpRequest, HttpResponse,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenUrl,
+};
+use reqwest::{Client, RequestBuilder, Response, Url};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
+use super::tokens::{OAuthClient, Tokens};
 use crate::{
     auth::{Access, Identity, http_client, jwt::Login},
     config::{InboxConfig, is_safe},
@@ -55,7 +58,7 @@ pub struct Provider {
     secret_file: Option<PathBuf>,
     scopes: String,
     /// The page's address to which the provider leads people back.
-    redirect_uri: String,
+    redirect_uri: RedirectUrl,
     client: Client,
     /// The last answer, or the failure. Everybody waits for the same one.
     endpoints: Mutex<Option<(Instant, Result<Endpoints, LoginError>)>>,
@@ -76,13 +79,6 @@ struct Endpoints {
     claims_parameter_supported: bool,
 }
 
-/// The response to a code.
-#[derive(Deserialize)]
-struct Tokens {
-    id_token: String,
-    access_token: Option<String>,
-}
-
 /// Somebody who has logged in.
 pub(super) struct LoggedIn {
     pub(super) identity: Identity,
@@ -92,7 +88,7 @@ pub(super) struct LoggedIn {
 
 /// Why a login failed. It holds no secrets.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum LoginError {
+pub enum LoginError {
     #[error("{0} cannot be reached: {1}")]
     Unreachable(String, String),
     #[error("{0} answered {1}")]
@@ -107,6 +103,9 @@ pub(super) enum LoginError {
 
 /// The challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login: both are
 /// for this login only.
+///
+/// `oauth2` has this function too, but it panics if the verifier has the wrong length, and here the
+/// verifier is untrusted input.
 pub(super) fn challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
 }
@@ -121,7 +120,7 @@ impl Provider {
             client_id: config.client_id.clone(),
             secret_file: config.client_secret_file.clone(),
             scopes: config.scopes.join(" "),
-            redirect_uri: config.public_url.join("/callback"),
+            redirect_uri: RedirectUrl::new(config.public_url.join("/callback"))?,
             client,
             endpoints: Mutex::default(),
             codes: Semaphore::new(CODES),
@@ -177,26 +176,7 @@ impl Provider {
         access: &Access,
     ) -> Result<LoggedIn, LoginError> {
         let Endpoints { token_endpoint: url, userinfo_endpoint, .. } = self.endpoints().await?;
-        let secret = self.secret().await?;
-        // Never closed.
-        let _place = self.codes.acquire().await;
-        let mut fields = vec![
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &self.redirect_uri),
-            ("code_verifier", verifier),
-        ];
-        let mut request = self.client.post(url).header(header::ACCEPT, "application/json");
-        match &secret {
-            Some(secret) => {
-                request = request.header(header::AUTHORIZATION, basic(&self.client_id, secret));
-            }
-            None => fields.push(("client_id", &self.client_id)),
-        }
-        let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let request =
-            request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form);
-        let tokens = self.fetch(request).await;
+        let tokens = self.exchange_code(url, code, verifier).await;
         match &tokens {
             Ok(_) => self.secret_outage.works(),
             Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
@@ -212,7 +192,7 @@ impl Provider {
         let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
         let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
-            match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
+            match self.fetch::<Value>(self.client.get(url).bearer_auth(token.secret())).await {
                 Ok(userinfo) => {
                     let userinfo = userinfo.to_string();
                     access.issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
@@ -223,10 +203,35 @@ impl Provider {
         Ok(LoggedIn { identity, token: id_token })
     }
 
+    async fn exchange_code(
+        &self,
+        url: String,
+        code: &str,
+        verifier: &str,
+    ) -> Result<Tokens, LoginError> {
+        let refused = |why| LoginError::Refused(self.name.clone(), why);
+        let mut client = OAuthClient::new(ClientId::new(self.client_id.clone()))
+            .set_token_uri(TokenUrl::new(url).map_err(|error| refused(error.to_string()))?)
+            .set_redirect_uri(self.redirect_uri.clone());
+        if let Some(secret) = self.secret().await? {
+            client = client.set_client_secret(ClientSecret::new(secret));
+        }
+        // The semaphore is never closed.
+        let _permit = self.codes.acquire().await;
+        let request = client
+            .exchange_code(AuthorizationCode::new(code.to_owned()))
+            .set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned()));
+        request.request_async(self).await.map_err(|error| match error {
+            RequestTokenError::Request(error) => error,
+            RequestTokenError::Parse(error, _) => self.invalid_json(error.inner()),
+            other => refused(other.to_string()),
+        })
+    }
+
     /// The code for a terminal, with proof that the person has pressed the link on our page. The
     /// code alone is also in the browser's address, and so in logs.
     pub(super) async fn sealed(&self, code: &str) -> Result<String, LoginError> {
-        let seal = self.seal(code).await?.finalize().into_bytes();
+        let seal = hmac::sign(&self.seal_key().await?, &seal_input(code));
         Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(seal)))
     }
 
@@ -234,17 +239,16 @@ impl Provider {
     pub(super) async fn unsealed<'a>(&self, sealed: &'a str) -> Result<&'a str, LoginError> {
         let (code, seal) = sealed.rsplit_once('.').ok_or(LoginError::Code)?;
         let seal = URL_SAFE_NO_PAD.decode(seal).map_err(|_| LoginError::Code)?;
-        self.seal(code).await?.verify_slice(&seal).map_err(|_| LoginError::Code)?;
+        hmac::verify(&self.seal_key().await?, &seal_input(code), &seal)
+            .map_err(|_| LoginError::Code)?;
         Ok(code)
     }
 
     /// Without a client secret, anybody can redeem a code at the provider, and the seal protects
     /// nothing.
-    async fn seal(&self, code: &str) -> Result<Hmac<Sha256>, LoginError> {
+    async fn seal_key(&self) -> Result<hmac::Key, LoginError> {
         let secret = self.secret().await?.unwrap_or_default();
-        let seal = Hmac::new_from_slice(secret.as_bytes());
-        let seal = seal.map_err(|error| LoginError::Secret(error.to_string()))?;
-        Ok(seal.chain_update("terminal ").chain_update(code))
+        Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
 
     /// The client's secret. Read each time, so that it can be replaced without a restart.
@@ -290,10 +294,13 @@ impl Provider {
     }
 
     /// Sends a request and reads the JSON of the response.
-    async fn fetch<T: DeserializeOwned>(
-        &self,
-        request: reqwest::RequestBuilder,
-    ) -> Result<T, LoginError> {
+    async fn fetch<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, LoginError> {
+        let json = self.send(request).await?;
+        serde_json::from_slice(&json).map_err(|error| self.invalid_json(&error))
+    }
+
+    /// Returns the body of a successful response.
+    async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, LoginError> {
         let unreachable = |error: reqwest::Error| {
             LoginError::Unreachable(self.name.clone(), error.without_url().to_string())
         };
@@ -306,11 +313,27 @@ impl Provider {
             let error = error.map_or_else(String::new, |refusal| format!(": {}", refusal.error));
             return Err(LoginError::Refused(self.name.clone(), format!("{status}{error}")));
         }
-        serde_json::from_slice(&json).map_err(|error| {
-            // The error of serde_json can quote the text, which may hold a token.
-            let why = format!("something unexpected at column {}", error.column());
-            LoginError::Refused(self.name.clone(), why)
-        })
+        Ok(json)
+    }
+
+    fn invalid_json(&self, error: &serde_json::Error) -> LoginError {
+        // The error of serde_json can quote the text, which may hold a token.
+        let why = format!("something unexpected at column {}", error.column());
+        LoginError::Refused(self.name.clone(), why)
+    }
+}
+
+/// Token requests get the same timeout, size limit and errors as the other requests.
+impl<'c> AsyncHttpClient<'c> for Provider {
+    type Error = LoginError;
+    type Future = BoxFuture<'c, Result<HttpResponse, LoginError>>;
+
+    fn call(&'c self, request: HttpRequest) -> Self::Future {
+        let (head, body) = request.into_parts();
+        let request = self.client.request(head.method, head.uri.to_string());
+        let request = request.headers(head.headers).body(body);
+        // Response headers are dropped because `oauth2` rejects JSON with the wrong content type.
+        Box::pin(async move { self.send(request).await.map(HttpResponse::new) })
     }
 }
 
@@ -332,10 +355,8 @@ async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The header for a client's id and secret, which are encoded first (RFC 6749, section 2.3.1).
-fn basic(id: &str, secret: &str) -> String {
-    let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-    format!("Basic {}", STANDARD.encode(format!("{}:{}", encoded(id), encoded(secret))))
+fn seal_input(code: &str) -> Vec<u8> {
+    format!("terminal {code}").into_bytes()
 }
 
 impl fmt::Debug for Provider {
@@ -356,5 +377,6 @@ mod tests {
             "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM",
             "RFC 7636, appendix B"
         );
+        assert_eq!(challenge("too short").len(), 43);
     }
 }

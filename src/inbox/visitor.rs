@@ -16,6 +16,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use cookie::{Cookie, SameSite, time::Duration};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -301,17 +302,24 @@ impl Inbox {
     ) -> Vec<(&'a str, &'a str)> {
         let prefix = self.cookie_name(prefix);
         let sent = headers.get_all(header::COOKIE).into_iter().filter_map(|one| one.to_str().ok());
-        let pairs =
-            sent.flat_map(|one| one.split(';')).filter_map(|one| one.trim().split_once('='));
-        pairs.filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value))).collect()
+        sent.flat_map(Cookie::split_parse)
+            .flatten()
+            .filter_map(|cookie| {
+                Some((cookie.name_raw()?.strip_prefix(&prefix)?, cookie.value_raw()?))
+            })
+            .collect()
     }
 
     /// The header that sets a cookie for some seconds; 0 deletes it. Scripts cannot read it. Other
     /// sites cannot use it, except to link here.
     pub(super) fn set_cookie(&self, name: &str, value: &str, seconds: u64) -> String {
-        let name = self.cookie_name(name);
-        let secure = if self.is_plaintext() { "" } else { "; Secure" };
-        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
+        Cookie::build((self.cookie_name(name), value))
+            .path("/")
+            .max_age(Duration::seconds(seconds.cast_signed()))
+            .http_only(true)
+            .same_site(SameSite::Lax)
+            .secure(!self.is_plaintext())
+            .to_string()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{fmt, time::Duration};
 
 use anyhow::{Context, Result, bail};
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
@@ -119,23 +120,34 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
     then.duration_since(now).try_into().ok()
 }
 
-/// Counts the failures in a row.
-#[derive(Debug, Default)]
-pub(super) struct Retries(u32);
+/// The backoff across consecutive failures.
+#[derive(Debug)]
+pub(super) struct Retries(ExponentialBackoff);
+
+impl Default for Retries {
+    fn default() -> Self {
+        // The limits are halved because jitter adds up to 100% after they are applied.
+        let builder = ExponentialBuilder::new()
+            .with_min_delay(FIRST_PAUSE / 2)
+            .with_max_delay(LONGEST_PAUSE / 2)
+            .with_jitter()
+            .without_max_times();
+        Self(builder.build())
+    }
+}
 
 impl Retries {
     /// The pause after another failure. It is random, so that endpoints that fail together do not
     /// return together.
     pub(super) fn pause(&mut self, failure: &SendError) -> Duration {
-        let usual = FIRST_PAUSE.saturating_mul(1 << self.0.min(16)).min(LONGEST_PAUSE);
-        self.0 += 1;
+        let usual = self.0.next().unwrap_or(LONGEST_PAUSE);
         let asked = match failure {
             // Until another server takes over, or somebody asks for a replay.
             SendError::Gone => return Duration::MAX,
             SendError::Refused(_) => Duration::ZERO,
             SendError::Later { pause, .. } => pause.unwrap_or_default().min(LONGEST_REQUEST),
         };
-        usual.mul_f64(0.5 + fastrand::f64() / 2.0).max(asked)
+        usual.max(asked)
     }
 }
 

@@ -57,7 +57,7 @@ impl std::fmt::Display for CaseBudget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Budget { name, up_to, calls, within } = &self.budget;
         write!(f, "budget {name:?}: ")?;
-        if let Some((sum, up_to)) = self.sum.as_ref().zip(*up_to) {
+        if let Some((sum, up_to)) = self.sum.as_ref().zip(up_to.as_ref()) {
             write!(f, "{sum} up to {up_to} in ")?;
         }
         write!(f, "{calls} calls within {within:#}")

@@ -84,7 +84,7 @@ pub(super) async fn add_inputs(
     let rows = tx.rows(BY_KEY, &parameters).await?;
     for ((call, inputs), row) in calls.iter().zip(inputs).zip(&rows) {
         let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
-        inputs.usages = accounts(call).map_while(usage).copied().collect();
+        inputs.usages = accounts(call).map_while(usage).cloned().collect();
         let mut columns = Columns::of(row);
         if let Some(time) = columns.next()? {
             inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation: columns.next()? });

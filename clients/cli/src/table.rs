@@ -3,46 +3,34 @@
 use std::fmt;
 
 use approval_client::visible::Visible;
-use unicode_width::UnicodeWidthStr;
+use comfy_table::presets::NOTHING;
 
-/// The space between two columns.
-const GAP: usize = 2;
+/// Spaces between two columns.
+const COLUMN_GAP: u16 = 2;
 
 /// Rows below headings. Each cell is printed on one line, with hidden characters escaped.
-pub struct Table<const COLUMNS: usize> {
-    rows: Vec<[String; COLUMNS]>,
-}
+pub struct Table<const COLUMNS: usize>(comfy_table::Table);
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
     /// An empty table.
     pub fn new(headings: [&str; COLUMNS]) -> Self {
-        Self { rows: vec![headings.map(str::to_owned)] }
+        let mut table = comfy_table::Table::new();
+        table.load_style(NOTHING).set_header(headings);
+        for column in table.column_iter_mut() {
+            column.set_padding((0, COLUMN_GAP));
+        }
+        Self(table)
     }
 
     /// Adds a row.
     pub fn row(&mut self, cells: [String; COLUMNS]) {
-        self.rows.push(cells.map(|cell| Visible(&cell).to_string()));
+        self.0.add_row(cells.map(|cell| Visible(&cell).to_string()));
     }
 }
 
 impl<const COLUMNS: usize> fmt::Display for Table<COLUMNS> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut widths = [0; COLUMNS];
-        for row in &self.rows {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = cell.width().max(*width);
-            }
-        }
-        for row in &self.rows {
-            let mut line = String::new();
-            for (width, cell) in widths.iter().zip(row) {
-                line.push_str(cell);
-                // The formatter cannot pad, because it counts every character as one column.
-                line.extend(std::iter::repeat_n(' ', width + GAP - cell.width()));
-            }
-            writeln!(f, "{}", line.trim_end())?;
-        }
-        Ok(())
+        writeln!(f, "{}", self.0.trim_fmt())
     }
 }
 

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{
     Code, Request, Response, Status,
@@ -176,21 +177,28 @@ pub(super) fn asked_for(status: &Status) -> Duration {
     asked.unwrap_or_default().min(Duration::from_secs(60))
 }
 
-/// Pauses between attempts. Each is twice as long as the last, up to a limit, and shortened at
-/// random so that callers do not all return at once.
-#[derive(Debug, Default)]
-pub(super) struct Backoff {
-    pauses: u32,
-}
+/// Exponential backoff with jitter, so that callers do not all retry at once.
+#[derive(Debug)]
+pub(super) struct Backoff(ExponentialBackoff);
 
 impl Backoff {
-    const FIRST: Duration = Duration::from_millis(100);
-    const LONGEST: Duration = Duration::from_secs(5);
+    const FIRST_DELAY: Duration = Duration::from_millis(100);
+    const MAX_DELAY: Duration = Duration::from_secs(5);
 
     pub(super) fn next(&mut self) -> Duration {
-        let most = Self::FIRST.saturating_mul(1 << self.pauses.min(16)).min(Self::LONGEST);
-        self.pauses += 1;
-        most.mul_f64(0.5 + fastrand::f64() / 2.0)
+        self.0.next().unwrap_or(Self::MAX_DELAY)
+    }
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        // The limits are halved because jitter adds up to 100% after they are applied.
+        let builder = ExponentialBuilder::new()
+            .with_min_delay(Self::FIRST_DELAY / 2)
+            .with_max_delay(Self::MAX_DELAY / 2)
+            .with_jitter()
+            .without_max_times();
+        Self(builder.build())
     }
 }
 
@@ -228,5 +236,12 @@ mod tests {
         let pauses: Vec<Duration> = (0..40).map(|_| backoff.next()).collect();
         assert!((50..=100).contains(&pauses[0].as_millis()), "{pauses:?}");
         assert!(pauses[30..].iter().all(|pause| (2500..=5000).contains(&pause.as_millis())));
+    }
+
+    /// Without its `std` feature, backon gives every caller the same seed.
+    #[test]
+    fn callers_get_different_jitter() {
+        let delays = || Backoff::default().0.take(8).collect::<Vec<_>>();
+        assert_ne!(delays(), delays());
     }
 }

@@ -2,21 +2,21 @@
 
 use std::{fmt, ops::Add, str::FromStr};
 
+use bigdecimal::BigDecimal;
 use serde::{Deserialize, Serialize};
 
-/// Digits after the point.
-const PLACES: usize = 18;
-const ONE: u128 = 10_u128.pow(PLACES as u32);
+const MAX_FRACTION_DIGITS: usize = 18;
+
+/// Enough for any sum that a budget allows.
+const MAX_INTEGER_DIGITS: usize = 21;
 
 /// The largest number of a context (RFC 7493, section 2.2).
 const LARGEST: f64 = 9_007_199_254_740_991.0;
 
 /// A decimal of 0 or more, with at most 18 digits after the point.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Amount(u128);
+pub struct Amount(BigDecimal);
 
 impl Amount {
     /// The shortest decimal that stands for a number, as in RFC 8785. `None` if it is negative,
@@ -26,23 +26,22 @@ impl Amount {
     }
 
     /// The difference, or 0.
-    pub fn saturating_sub(self, other: Self) -> Self {
-        Self(self.0.saturating_sub(other.0))
+    pub fn saturating_sub(&self, other: &Self) -> Self {
+        Self(&self.0 - &other.0).max(Self::default())
     }
 }
 
 impl From<u32> for Amount {
     fn from(count: u32) -> Self {
-        Self(u128::from(count) * ONE)
+        Self(count.into())
     }
 }
 
-impl Add for Amount {
-    type Output = Self;
+impl Add for &Amount {
+    type Output = Amount;
 
-    /// A sum that is too large stays above each limit.
-    fn add(self, other: Self) -> Self {
-        Self(self.0.saturating_add(other.0))
+    fn add(self, other: Self) -> Amount {
+        Amount(&self.0 + &other.0)
     }
 }
 
@@ -50,17 +49,21 @@ impl FromStr for Amount {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-        let units = format!("{whole}{part:0<PLACES$}").parse().ok();
-        let units = units.filter(|_| !whole.is_empty() && part.len() <= PLACES);
-        units.map(Self).ok_or_else(|| format!("{text:?} is no amount"))
+        // `BigDecimal` also accepts signs and exponents. Receipts are untrusted input, and printing
+        // `1e9999999999` would exhaust memory.
+        let (integer, fraction) = text.split_once('.').unwrap_or((text, ""));
+        let is_valid = (1..=MAX_INTEGER_DIGITS).contains(&integer.len())
+            && fraction.len() <= MAX_FRACTION_DIGITS
+            && integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+        let decimal = is_valid.then(|| text.parse().ok()).flatten();
+        decimal.map(Self).ok_or_else(|| format!("{text:?} is no amount"))
     }
 }
 
+/// No exponent and no trailing zeros. This string is stored and signed, so it must never change.
 impl fmt::Display for Amount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = format!("{}.{:0PLACES$}", self.0 / ONE, self.0 % ONE);
-        f.write_str(text.trim_end_matches('0').trim_end_matches('.'))
+        self.0.normalized().write_plain_string(f)
     }
 }
 
@@ -80,6 +83,8 @@ impl From<Amount> for String {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -97,6 +102,35 @@ mod tests {
         for number in [-0.01, 1e-19, 1e16, f64::NAN, f64::INFINITY] {
             assert_eq!(Amount::of(number), None, "{number}");
         }
-        assert_eq!(Some(Amount::of(0.1).unwrap() + Amount::of(0.2).unwrap()), Amount::of(0.3));
+        assert_eq!(Some(&Amount::of(0.1).unwrap() + &Amount::of(0.2).unwrap()), Amount::of(0.3));
+    }
+
+    #[test]
+    fn only_plain_decimals_within_the_limits_are_parsed() {
+        let too_long = "1".repeat(MAX_INTEGER_DIGITS + 1);
+        for text in ["", ".5", "-1", "1e3", "1_000", "1.2.3", "0.0000000000000000001", &too_long] {
+            assert!(text.parse::<Amount>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn subtraction_stops_at_zero() {
+        let [small, large] = [0.25, 10.25].map(|number| Amount::of(number).unwrap());
+        assert_eq!(large.saturating_sub(&small).to_string(), "10");
+        assert_eq!(small.saturating_sub(&small).to_string(), "0");
+        assert_eq!(small.saturating_sub(&large).to_string(), "0");
+    }
+
+    proptest! {
+        /// PostgreSQL returns sums with trailing zeros, such as `20.00`.
+        #[test]
+        fn serialized_form_has_no_exponent_or_trailing_zeros(
+            integer in "0|[1-9][0-9]{0,3}0{0,17}",
+            fraction in "0{0,9}[0-9]{0,4}0{0,5}",
+        ) {
+            let amount: Amount = format!("{integer}.{fraction}").parse().unwrap();
+            let expected = format!("{integer}.{}", fraction.trim_end_matches('0'));
+            prop_assert_eq!(serde_json::to_value(amount).unwrap(), expected.trim_end_matches('.'));
+        }
     }
 }

@@ -31,7 +31,7 @@ pub struct Charge {
 }
 
 /// The uses of a budget that still count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Their sum.
     pub sum: Amount,
@@ -123,7 +123,7 @@ impl AllowedEvent {
 impl Usage {
     /// Counts a use that is newer than all others.
     pub fn add(&mut self, event: &AllowedEvent) {
-        self.sum = self.sum + event.used.amount;
+        self.sum = &self.sum + &event.used.amount;
         self.calls += 1;
         self.since.get_or_insert(event.time);
     }
@@ -133,14 +133,17 @@ impl Charge {
     /// Why the budget has no room for it. `None`: it has.
     pub fn excess(&self, usage: &Usage) -> Option<Excess> {
         let Budget { name, up_to, calls, .. } = &self.budget;
-        let (calls, one) = (Amount::from(*calls), Amount::from(1));
+        let [calls, used_calls, one] = &[*calls, usage.calls, 1].map(Amount::from);
         let limits = [
             usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
-            up_to.map(|up_to| (Limit::Sum, usage.sum, self.amount, up_to)),
-            Some((Limit::Calls, usage.calls.into(), one, calls)),
+            up_to.as_ref().map(|up_to| (Limit::Sum, &usage.sum, &self.amount, up_to)),
+            Some((Limit::Calls, used_calls, one, calls)),
         ];
-        let (limit, used, amount, up_to) =
-            limits.into_iter().flatten().find(|&(_, used, amount, up_to)| used + amount > up_to)?;
+        let (limit, used, amount, up_to) = limits
+            .into_iter()
+            .flatten()
+            .find(|&(_, used, amount, up_to)| used + amount > *up_to)?;
+        let [used, amount, up_to] = [used, amount, up_to].map(Amount::clone);
         let since = usage.restore_time.or(usage.since);
         Some(Excess { budget: name.clone(), limit, used, up_to, amount, since })
     }

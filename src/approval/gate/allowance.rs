@@ -43,7 +43,7 @@ pub(super) fn allow(command: &Require, found: &RequireInputs, now: Timestamp) ->
             time: now,
             used: Use {
                 budget: budget.name.clone(),
-                amount: *amount,
+                amount: amount.clone(),
                 action: operation.action.clone(),
                 request_hash: operation.request_hash.to_string(),
                 key: command.key.clone(),

@@ -72,7 +72,8 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
     let login = client.get(format!("{local}/login")).header(header::HOST, "approvals.example.com");
     let answer = login.send().await.expect("an answer");
     let cookie = answer.headers()[header::SET_COOKIE].to_str().expect("text");
-    assert!(cookie.starts_with("__Host-login-") && cookie.ends_with("; Secure"), "{cookie}");
+    assert!(cookie.starts_with("__Host-login-") && cookie.contains("; Secure"), "{cookie}");
+    assert!(cookie.contains("; Path=/;") && !cookie.contains("Domain="), "{cookie}");
 }
 
 #[tokio::test]

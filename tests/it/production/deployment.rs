@@ -21,6 +21,9 @@ async fn health(config: &Path, admin: SocketAddr) -> (Option<i32>, String) {
     let mut command = program();
     command.arg("health").arg("--timeout").arg("1").arg("--config").arg(config);
     command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", admin.to_string());
+    // Containers often inherit a proxy, which `health` must ignore. Nothing listens on this one.
+    command.envs(["HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
+    command.env_remove("NO_PROXY").env_remove("no_proxy");
     let output = command.output().await.expect("the program");
     (output.status.code(), String::from_utf8(output.stderr).expect("text"))
 }
