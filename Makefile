@@ -1,4 +1,4 @@
-# `make` starts the service with a database of its own, `make test` tests it, `make lint` is what a change must pass.
+# `make` starts the service with a database of its own, `make check` is the quick test, and a change must pass `make lint test`.
 # `scripts/tool` finds or fetches the other programs that these need.
 
 # rustup's programs, for shells that have not read its environment file.
@@ -8,10 +8,13 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 checks := fmt check-architecture check-sql test-checks deploy check-workflows buf clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run test agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks linker help
+.PHONY: run check test agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks linker help
 
 run: linker ## start the service for trying it out; ARGS="--listen 127.0.0.1:50052" goes to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo run --locked -- dev $(ARGS)
+
+check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
+	cargo test --workspace --locked --lib
 
 test: linker ## run the tests; ARGS="name" for some, PG_BIN=DIR for another server
 	scripts/test $(ARGS)

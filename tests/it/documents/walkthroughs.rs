@@ -10,6 +10,7 @@ use crate::{
     database::{cluster_folder, installation},
     documents::section,
     port::free_port,
+    tool::tool,
 };
 
 /// The commands of the walk-through.
@@ -20,12 +21,10 @@ fn commands() -> Vec<String> {
     block.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-/// A PATH that begins with a folder with the `grpcurl` of this run, if it has one.
+/// A PATH that begins with a directory that contains `grpcurl`.
 fn path_with_grpcurl(folder: &std::path::Path) -> String {
     let path = std::env::var("PATH").expect("a PATH");
-    if let Ok(grpcurl) = std::env::var("GRPCURL") {
-        std::os::unix::fs::symlink(grpcurl, folder.join("grpcurl")).expect("linked");
-    }
+    std::os::unix::fs::symlink(tool("grpcurl"), folder.join("grpcurl")).expect("linked");
     format!("{}:{path}", folder.display())
 }
 

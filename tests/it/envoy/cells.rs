@@ -15,12 +15,15 @@ use crate::{
     documents::read,
     harness::{Caller, refusal},
     port::free_port,
+    tool::tool,
     watch::after,
 };
 
 /// The commands of the README, with the output that it shows.
 #[tokio::test]
 async fn envoy_routes_each_namespace_to_its_cell() {
+    // Download it now, because the commands below run with a timeout.
+    tool("envoy");
     let readme = read("examples/cells/README.md");
     let (_, start) = readme.split_once("```sh\n").expect("a block");
     let (start, rest) = start.split_once("```").expect("its end");

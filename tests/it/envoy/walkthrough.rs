@@ -14,6 +14,7 @@ use crate::{
     cli::{Terminal, dev::Dev},
     documents::read,
     port::free_port,
+    tool::tool,
 };
 
 const FILES: [&str; 3] = ["envoy.yaml", "backend.py", "policy.toml"];
@@ -34,6 +35,8 @@ pub async fn until_it_listens(port: u16) {
 
 #[tokio::test]
 async fn the_commands_of_the_readme_work() {
+    // Download it now, because the commands below run with a timeout.
+    tool("envoy");
     let readme = read("examples/envoy/README.md");
     let mut blocks = readme.split("```sh\n").skip(1).map(|rest| rest.split("```").next());
     let mut block = || blocks.next().flatten().expect("a block").trim().to_owned();

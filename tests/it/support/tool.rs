@@ -1,17 +1,26 @@
 //! Programs of others that the tests run.
 
-use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::Path,
+    process::{Command, Stdio},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use tokio::{net::TcpStream, process::Child};
 
-/// The path of a tool of `scripts/tool`, which finds or fetches it. `make test` has done so before,
-/// and says the path in a variable: `PYTHON_MCP` for `python-mcp`.
+/// The path of a tool from `scripts/tool`, which downloads it on first use. A full `make test`
+/// fetches all tools up front and passes their paths in variables: `PYTHON_MCP` for `python-mcp`.
 pub fn tool(name: &str) -> String {
+    // Parallel tests would otherwise download the same tool several times.
+    static FETCHING: Mutex<()> = Mutex::new(());
     let variable = name.to_uppercase().replace('-', "_");
     std::env::var(variable).unwrap_or_else(|_| {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool");
-        let found = Command::new(script).arg(name).output().expect("the script");
-        assert!(found.status.success(), "{}", String::from_utf8_lossy(&found.stderr));
+        let _guard = FETCHING.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
+        let found = script.arg(name).stderr(Stdio::inherit()).output().expect("the script");
+        assert!(found.status.success(), "`scripts/tool {name}` failed");
         String::from_utf8(found.stdout).expect("a path").trim().to_owned()
     })
 }
