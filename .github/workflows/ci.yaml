@@ -22,12 +22,24 @@ jobs:
           node-version: 22
       - run: git config --global --add safe.directory "$PWD"
       - run: bash .ci/run
+      - if: startsWith(github.ref, 'refs/tags/v')
+        run: make advisories
       - run: make dist dist-test
       - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: dist
           if-no-files-found: error
+
+  # Compiles with the minimum supported Rust version, as declared in Cargo.toml.
+  msrv:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal
+          cargo "+$version" check --workspace --all-targets --locked
 
   # Builds the Dockerfile, which the image of a release does not need.
   docker:

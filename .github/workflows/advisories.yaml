@@ -1,0 +1,19 @@
+# Checks the dependencies for known vulnerabilities. It is separate from `ci` so that a new advisory does not block unrelated changes.
+name: advisories
+on:
+  schedule:
+    - cron: "23 5 * * *"
+  pull_request:
+    paths: [Cargo.lock, deny.toml]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    container: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@v6
+      - run: make advisories
