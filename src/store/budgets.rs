@@ -78,7 +78,7 @@ pub(super) async fn add_inputs(
     let usages = usages(tx, &distinct, now).await?;
     for (call, inputs) in calls.iter().zip(inputs) {
         let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
-        inputs.usages = accounts(call).map_while(usage).copied().collect();
+        inputs.usages = accounts(call).map_while(usage).cloned().collect();
     }
     Ok(())
 }

@@ -156,7 +156,9 @@ impl System {
             deny_cooldown: COOLDOWN,
             max_pending: 4,
             charges: charge.into_iter().collect(),
-            series: Some(Membership { series: VERSIONS[0].request_hash, title: String::new() }.into()),
+            series: Some(
+                Membership { series: VERSIONS[0].request_hash, title: String::new() }.into(),
+            ),
             ..call.terms.clone()
         };
         Require { operation, terms, ..call }

@@ -67,7 +67,7 @@ pub(super) fn allow(
             time: now,
             used: Use {
                 budget: budget.name.clone(),
-                amount: *amount,
+                amount: amount.clone(),
                 action: operation.action.clone(),
                 request_hash: operation.request_hash.to_string(),
                 key: command.key.clone(),

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::{Backend, Envoy, Scene, policy};
 use crate::{
-    guarantees::fail_closed::stops::{resume, stop},
     database::Database,
+    guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
 };
 

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::guarantees::fail_closed::stops::stop;
 use crate::{
-    harness::{Caller, TestServer, refusal, request, told},
+    harness::{Caller, TestServer, id, refusal, request, told},
     server::{policy_text, tokens_text},
 };
 
