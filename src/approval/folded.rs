@@ -53,6 +53,30 @@ impl Words {
     }
 }
 
+/// A name without the parts that many people share, such as a domain or a path: `sam` in
+/// `sam+ci@corp.example`, `spiffe://corp.example/people/sam`, `@sam:corp.example` and
+/// `sam.corp.example`.
+pub(super) fn personal_part(name: &str) -> &str {
+    if let Some((matrix_user, _server)) = name.strip_prefix('@').and_then(|id| id.split_once(':')) {
+        return matrix_user;
+    }
+    let is_filled = |part: &&str| !part.is_empty();
+    let mailbox = name.split('@').find(is_filled).unwrap_or(name);
+    let last = mailbox.rsplit([':', '\\', '/', '|']).find(is_filled).unwrap_or(mailbox);
+    let is_host_name = last == name && !name.contains(' ') && name.matches('.').count() > 1;
+    last.split(if is_host_name { '.' } else { '+' }).find(is_filled).unwrap_or(last)
+}
+
+/// A text in which each mail address has lost its tag and its domain.
+pub(super) fn without_mail_domains(text: &str) -> String {
+    let words = text.split_whitespace().map(|word| {
+        let mailbox = word.rsplit_once('@').and_then(|(mailbox, _)| mailbox.split('+').next());
+        // In `@sam` and `matrix:@sam:corp.example`, the name follows the `@`.
+        mailbox.filter(|mailbox| !mailbox.is_empty() && !mailbox.ends_with(':')).unwrap_or(word)
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
 /// Whether two neighbours belong to one word. Scripts without case, such as Chinese, are written
 /// without spaces, so that a name may begin anywhere in them.
 pub(super) fn is_one_word(left: Option<char>, right: Option<char>) -> bool {

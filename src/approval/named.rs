@@ -16,13 +16,15 @@ const JOINERS: [char; 3] = ['.', '-', '_'];
 /// Whom the name of a stop means.
 #[derive(Debug, Default)]
 pub struct Named {
-    /// Principals, folded.
+    /// Principals, folded. A subject with a colon looks like one, so each can also be a complete
+    /// subject, such as `system:serviceaccount:prod:agent-7`.
     principals: Vec<String>,
     /// Names and addresses that the stop has.
     names: Vec<Name>,
     /// Other names of the same listed people.
     others: Vec<Name>,
-    /// The subjects of their principals. They can be as short as `7`, so no text mentions them.
+    /// Names that only match a complete string: subjects with a colon, and the subjects of listed
+    /// people, which can be as short as `7`.
     subjects: Vec<Name>,
 }
 
@@ -40,13 +42,13 @@ impl Named {
     /// somebody whom the policy lists, it means their other names, too.
     pub fn new(name: &OnBehalfOf, people: &People) -> Self {
         let text = plain(name.as_str());
-        // In `Sam <sam@corp.example>`, the address says who it is. `sam (via chat)` is sam.
-        let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
-        let before = text.split_once(" (").map(|(before, _)| before);
         let mut named = Self::default();
-        for form in [Some(&*text), address, before].into_iter().flatten() {
+        for form in [Some(&*text), significant_part(&text)].into_iter().flatten() {
             match Principal::parse(form) {
-                Ok(_) => named.principals.push(form.to_owned()),
+                Ok(_) => {
+                    named.principals.push(form.to_owned());
+                    named.subjects.push(Name::of(form));
+                }
                 Err(_) => named.names.push(Name::of(form)),
             }
         }
@@ -63,9 +65,9 @@ impl Named {
     }
 
     fn means(&self, person: &Person) -> bool {
-        let mut principals = person.principals.iter().map(|one| plain(one.as_str()));
+        let principals = person.principals.iter().map(Principal::as_str);
         let mut names = person.names().map(|name| Name::of(&plain(name)));
-        principals.any(|one| self.principals.contains(&one))
+        principals.chain(person.names()).any(|one| self.principals.contains(&plain(one)))
             || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
     }
 
@@ -76,6 +78,7 @@ impl Named {
         let last = subject.rsplit(['|', '\\', '/']).next().unwrap_or(&subject);
         let own = [Name::of(&subject), Name::of(last)];
         self.principals.contains(&plain(requester.principal.as_str()))
+            || self.principals.contains(&subject)
             || self.names.iter().any(|name| own.iter().any(|own| own.is_same_as(name)))
             || requester.aliases().any(|alias| self.has(&plain(alias)))
             || on_behalf_of.is_some_and(|text| self.stands_in(&plain(text.as_str())))
@@ -108,6 +111,19 @@ impl Named {
         };
         self.all().flat_map(keys).collect()
     }
+}
+
+/// The part of a stop's name that decides whom the stop reaches, folded.
+pub(super) fn target(name: &OnBehalfOf) -> String {
+    let text = plain(name.as_str());
+    significant_part(&text).unwrap_or(&text).to_owned()
+}
+
+/// The address in `Sam <sam@corp.example>`, or `sam` in `sam (via chat)`. `None` if the text has
+/// neither form.
+fn significant_part(text: &str) -> Option<&str> {
+    let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
+    address.or_else(|| text.split_once(" (").map(|(before, _)| before))
 }
 
 /// The keys of the aliases that somebody uses: the address, and the same with any domain.
@@ -196,7 +212,20 @@ mod tests {
     fn a_stop_reaches_whom_it_names_and_nobody_else() {
         let prod = "corp:spiffe://x.example/ns/prod/sa/default";
         // A stop, those whom it reaches, and those whom it does not.
-        let table: [(&str, &[&str], &[&str]); 8] = [
+        let table: [(&str, &[&str], &[&str]); 9] = [
+            (
+                "system:serviceaccount:prod:agent-7",
+                &[
+                    "k8s:system:serviceaccount:prod:agent-7",
+                    "corp:7 system:serviceaccount:prod:agent-7",
+                    "for system:serviceaccount:prod:agent-7",
+                ],
+                &[
+                    "k8s:system:serviceaccount:prod:agent-70",
+                    "k8s:system:serviceaccount:staging:agent-7",
+                    "tokens:agent-7",
+                ],
+            ),
             (
                 "tokens:backend-9",
                 &["tokens:backend-9", "for tokens:backend-9"],
@@ -318,6 +347,7 @@ mod tests {
             ("sam@corp.example", "sam@other.example"),
             ("sam", "sam.jones@corp.example"),
             ("corp:7", "7"),
+            ("spiffe://x.example/sa/agent", "spiffe://x.example/sa/agent"),
         ] {
             let named = Named::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
             let principal = Principal::parse("corp:9").unwrap();

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use approval_client::names::{Alias, OnBehalfOf, Principal};
 use serde::{Deserialize, Serialize};
 
-use super::folded::{Words, fold};
+use super::folded::{Words, fold, personal_part, without_mail_domains};
 
 /// Stands between the values of an issuer's `alias_claim`, if a token has several.
 const BETWEEN_ALIASES: &str = "; ";
@@ -169,17 +169,22 @@ impl People {
         }
     }
 
-    /// Whether the name of a stop could mean an actor. It may find too many people, never too few:
-    /// nobody lifts a stop of themselves. [`Named`](super::named::Named) says whom it reaches.
-    pub fn may_mean(&self, name: &OnBehalfOf, actor: &Actor) -> bool {
-        let principal = Principal::parse(name.as_str()).ok();
-        let named = principal.map(|principal| Actor { principal, alias: None });
-        named.is_some_and(|named| self.are_one(&named, actor))
-            || self.mentions(name, actor)
-            || actor
-                .aliases()
-                .chain([actor.principal.subject()])
-                .any(|own| Words::of(own).mention(name.as_str()))
+    /// Whether the target of a stop could be an actor. It errs towards yes, because nobody may lift
+    /// their own stop. But it ignores domains and paths, which all approvers may share: otherwise
+    /// nobody could lift the stop.
+    pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
+        let named = Principal::parse(target).map(|principal| Actor { principal, alias: None });
+        let known = self.known(actor);
+        let is_another = |meant| !known.listed.is_empty() && !known.listed.contains(&meant);
+        let names_another = self.called(target).is_some_and(is_another);
+        let target = without_mail_domains(target);
+        let words = Words::of(&target);
+        named.is_ok_and(|named| self.are_one(&named, actor))
+            || known
+                .names
+                .iter()
+                .map(|name| personal_part(name))
+                .any(|own| words.mention(own) && !names_another || Words::of(own).mention(&target))
     }
 
     /// The only listed person who has exactly this name.

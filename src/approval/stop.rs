@@ -6,12 +6,16 @@ use uuid::Uuid;
 
 use super::{
     Approval,
-    named::Named,
+    named::{Named, target},
     people::{Actor, People},
 };
 
 /// Stands for all workspaces of an organisation.
 const EVERYWHERE: &str = "*";
+
+/// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
+/// issuer may have this name.
+pub const OWNER_AUTHENTICATOR: &str = "database";
 
 /// A stop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -112,9 +116,9 @@ impl Stop {
 
     /// Whether it names an actor, as far as anybody can know. It may say so of too many.
     pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
-        self.requester
-            .as_ref()
-            .is_some_and(|name| people.may_mean(name, actor) || self.concerns(actor, None, people))
+        self.requester.as_ref().is_some_and(|name| {
+            people.may_mean(&target(name), actor) || self.concerns(actor, None, people)
+        })
     }
 
     /// Whether it ends an approval, which it concerns: the approval is older.
@@ -145,5 +149,101 @@ impl StopEvent {
             Self::RESUMED => Some(true),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_client::names::Alias;
+
+    use super::*;
+    use crate::approval::people::Person;
+
+    /// `corp:7 sam@corp.example` is a principal and the value of its `alias_claim`.
+    fn bars(people: &People, stopped: &str, actor: &str) -> bool {
+        let (principal, alias) = actor.split_once(' ').unwrap_or((actor, ""));
+        let principal = Principal::parse(principal).unwrap();
+        let stop = Stop {
+            id: Uuid::nil(),
+            namespace: Namespace::default_namespace(),
+            workspace_id: everywhere().unwrap(),
+            requester: Some(OnBehalfOf::parse(stopped).unwrap()),
+            users: Vec::new(),
+            reason: Text::empty(),
+            stopped_by: principal.clone(),
+            stop_time: Timestamp::UNIX_EPOCH,
+            is_lifted: false,
+        };
+        stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
+    }
+
+    const ALICE: [&str; 8] = [
+        "tokens:alice",
+        "corp:alice@acme.example",
+        "corp:7 alice+acme@acme.example",
+        "corp:7 Alice Smith",
+        "corp:ACME\\alice",
+        "mtls:alice.acme.example",
+        "mtls:spiffe://acme.example/people/alice",
+        "matrix:@alice:acme.example",
+    ];
+
+    #[test]
+    fn shared_domains_and_ignored_text_bar_nobody() {
+        for stopped in [
+            "tokens:acme",
+            "acme",
+            "example",
+            "people",
+            "bot@acme.example",
+            "bot@alice.example",
+            "bot+alice@acme.example",
+            "matrix:@bot:acme.example",
+            "backend (alice bob)",
+            "tokens:backend (alice bob)",
+            "Alice Bob <bot@acme.example>",
+            "Alice Bob (ci) <bot@acme.example>",
+        ] {
+            for actor in ALICE {
+                assert!(!bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_everybody_who_could_be_its_target() {
+        for stopped in [
+            "alice",
+            "tokens:alice",
+            "ALICE@acme.example",
+            "alice+ci@other.example",
+            "alice (via chat)",
+            "Somebody <alice@acme.example>",
+            "agent 7 of Alice",
+            "matrix:@alice:acme.example",
+        ] {
+            // A first name within a longer text does not mention "Alice Smith".
+            let is_partial = stopped.starts_with("agent") || stopped.starts_with("matrix");
+            for actor in ALICE.iter().filter(|actor| !(is_partial && actor.ends_with("Smith"))) {
+                assert!(bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_a_listed_person_by_each_name() {
+        let person = |name: &str, principal: &str| Person {
+            name: Alias::parse(name).unwrap(),
+            principals: vec![Principal::parse(principal).unwrap()],
+            aliases: Vec::new(),
+        };
+        let listed = vec![person("Sam Jones", "corp:00u1"), person("kim", "k8s:system:sa:x")];
+        let people = People::new(listed, Vec::new());
+        // `sam` reaches requests on behalf of "Sam Jones".
+        for stopped in ["corp:00u1", "sam jones", "sam"] {
+            assert!(bars(&people, stopped, "corp:00u1"), "{stopped}");
+            assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");
+        }
+        assert!(bars(&people, "system:sa:x", "corp:8 kim"));
     }
 }

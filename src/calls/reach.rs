@@ -77,13 +77,15 @@ impl ApprovalService {
         Ok(Reach { ended: Some(ended), warning: if is_known { "" } else { NOBODY } })
     }
 
-    /// Whether the workspace and the requester of a stop have been used.
+    /// Whether the workspace and the requester of a stop occur in approvals or budget uses.
     async fn is_known(&self, stop: &Stop, people: &People) -> Result<bool, Failure> {
         let store = self.store.for_reader(&stop.stopped_by);
         let (namespace, workspace) = (&stop.namespace, &stop.workspace_id);
         if let Some(name) = stop.requester.as_ref().filter(|_| stop.users.is_empty()) {
             let named = Named::new(name, people);
-            if !store.has_asked(namespace, |who, name| named.reaches(who, name)).await? {
+            if !store.has_budget_use(namespace, |who, name, _| named.reaches(who, name)).await?
+                && !store.has_asked(namespace, |who, name| named.reaches(who, name)).await?
+            {
                 return Ok(false);
             }
         }
@@ -92,6 +94,7 @@ impl ApprovalService {
         }
         let workspaces = Selection::These(vec![workspace.clone()]);
         let filter = Filter { workspaces, states: Vec::new(), actions: Vec::new(), person: None };
-        Ok(!store.approvals(namespace, &filter, None, 1).await?.approvals.is_empty())
+        Ok(!store.approvals(namespace, &filter, None, 1).await?.approvals.is_empty()
+            || store.has_budget_use(namespace, |_, _, id| id == Some(workspace.as_str())).await?)
     }
 }

@@ -91,8 +91,8 @@ impl ApprovalService {
         if caller.policy.people().distrusted.contains(&caller.principal) {
             return Err(Error::RoleMissing);
         }
-        let stops = self.store.stops().await?.into_iter().map(|(stop, _)| stop);
-        let mut stops = stops.filter(|stop| stop.namespace == namespace && !stop.is_lifted);
+        let stops = self.store.stops_in_force().await?.into_iter();
+        let mut stops = stops.filter(|stop| stop.namespace == namespace);
         // Whoever may lift none is not told which there are.
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
@@ -125,9 +125,8 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let stops = self.store.stops().await?.into_iter().map(|(stop, _)| stop);
-        let stops: Vec<Stop> =
-            stops.filter(|stop| stop.namespace == namespace && !stop.is_lifted).collect();
+        let mut stops = self.store.stops_in_force().await?;
+        stops.retain(|stop| stop.namespace == namespace);
         let stops = self.visible_stops(&caller, &stops).await?;
         Ok(proto::ListStopsResponse { stops })
     }

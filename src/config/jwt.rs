@@ -15,7 +15,7 @@ use crate::parse::duration;
 const NAME_CHARACTERS: usize = 63;
 
 /// The names of other authenticators.
-const TAKEN: [&str; 2] = ["tokens", "mtls"];
+const TAKEN: [&str; 3] = ["tokens", "mtls", crate::approval::stop::OWNER_AUTHENTICATOR];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]
@@ -181,7 +181,7 @@ mod tests {
         assert_eq!(checked(&[("corp", &one), ("partner_2-b", &other)]), Ok(()));
         let same = checked(&[("corp", &one), ("partner", &one)]).expect_err("the same issuer");
         assert!(same.contains("corp") && same.contains("partner"), "{same}");
-        for name in ["tokens", "mtls", "", "Corp", "a:b", "a b", &"a".repeat(64)] {
+        for name in ["tokens", "mtls", "database", "", "Corp", "a:b", "a b", &"a".repeat(64)] {
             assert!(checked(&[(name, &one)]).is_err(), "{name:?}");
         }
         for empty in [

@@ -18,7 +18,7 @@ use crate::{
     error::Error,
 };
 
-/// How many pages of approvals are searched for a requester. For larger pages, the planner may
+/// How many pages of approvals or budget uses are searched. For larger pages, the planner may
 /// sort all approvals of the namespace.
 const PAGES: usize = 20;
 
@@ -96,6 +96,12 @@ const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
 SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT 500";
 
+const BUDGET_USERS: &str = "-- budget_users(): of some uses, newest first, with the workspace until retention deletes the event
+SELECT u.revision, u.principal, u.on_behalf_of,
+    (SELECT e.workspace_id FROM approval_authority.events AS e WHERE e.namespace = u.namespace AND e.revision = u.revision)
+FROM approval_authority.budget_uses AS u
+WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
+
 const LIFT: &str = "-- lift_stop()
 UPDATE approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
 
@@ -114,6 +120,12 @@ impl Store {
                 Ok((stop(&mut columns)?, columns.next()?))
             })
             .collect()
+    }
+
+    /// The stops that nobody has lifted, oldest first.
+    pub async fn stops_in_force(&self) -> Result<Vec<Stop>, Failure> {
+        let stops = self.stops().await?.into_iter().map(|(stop, _)| stop);
+        Ok(stops.filter(|stop| !stop.is_lifted).collect())
     }
 
     /// Stops operations. The stop gets the time of the database, and holds from the commit on.
@@ -196,6 +208,33 @@ impl Store {
                 let requester = Actor { principal, alias: columns.optional_name(Alias::parse)? };
                 let name = Some(columns.next()?).filter(|name: &&str| !name.is_empty());
                 if is_meant(&requester, name.map(OnBehalfOf::stored).as_ref()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether one of the newest budget uses matches. `matches` gets the requester, its
+    /// `on_behalf_of`, and the workspace if that is still known.
+    pub async fn has_budget_use(
+        &self,
+        namespace: &Namespace,
+        matches: impl Fn(&Actor, Option<&OnBehalfOf>, Option<&str>) -> bool,
+    ) -> Result<bool, Failure> {
+        let mut before = i64::MAX;
+        for _ in 0..PAGES {
+            let lease = self.reading_connection().await?;
+            let rows = lease.rows(BUDGET_USERS, &[&namespace.as_str(), &before]).await?;
+            if rows.is_empty() {
+                break;
+            }
+            for row in &rows {
+                let mut columns = Columns::of(row);
+                before = columns.next()?;
+                let requester = Actor { principal: columns.name(Principal::parse)?, alias: None };
+                let on_behalf_of = columns.next::<Option<&str>>()?.map(OnBehalfOf::stored);
+                if matches(&requester, on_behalf_of.as_ref(), columns.next()?) {
                     return Ok(true);
                 }
             }

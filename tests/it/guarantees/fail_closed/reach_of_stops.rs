@@ -12,7 +12,7 @@ use approval_authority::{
 use approval_client::{
     names::Namespace,
     proto::{
-        LiftDenialRequest, RequireApprovalRequest, Start, StopRequest, StopResponse,
+        LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest, StopResponse,
         watch_approvals_response::Message,
     },
 };
@@ -23,8 +23,10 @@ use tonic::{Code, Status};
 use super::stops::{is_stopped, resume, stop, stops, until_stopped};
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, binding, id, refusal, request},
     issuer::{Key, issuer, key_set},
+    policy::budgets::refund,
     server::{policy_text, tokens_text},
     watch,
 };
@@ -142,6 +144,69 @@ async fn a_stop_of_a_workload_spares_its_namesake() {
     let [prod, staging] = ["prod", "staging"].map(of);
     is_stopped(ask(&corp.agent(&server, &prod, None).await, "unlisted", "").await);
     ask(&corp.agent(&server, &staging, None).await, "unlisted", "").await.expect("another one");
+}
+
+#[tokio::test]
+async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
+    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let server = corp.server(&database, "").await;
+    let alice = server.caller("alice").await;
+    for subject in ["system:serviceaccount:prod:agent-7", "spiffe://x.example/ns/prod/sa/agent-7"] {
+        let agent = corp.agent(&server, subject, None).await;
+        ask(&agent, "delete_workspace", "").await.expect("held");
+        stop(&alice, "", subject).await.expect("stopped");
+        for action in ["delete_workspace", "unlisted"] {
+            is_stopped(ask(&agent, action, "").await);
+            for other in [subject.replace("prod", "staging"), format!("{subject}/child")] {
+                let other = corp.agent(&server, &other, None).await;
+                ask(&other, action, "").await.expect("another subject");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stop_bars_only_those_whom_it_could_mean() {
+    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let server = corp.server(&database, "").await;
+    let alice = server.caller("alice").await;
+    let claims = json!({ "groups": ["approvers"], "email": "sam@acme.example" });
+    let sam = corp.caller(&server, "00u1", claims).await;
+    for name in [
+        "tokens:acme",
+        "acme",
+        "backend (sam kim)",
+        "backend+sam@acme.example",
+        "Sam (ci) <backend@acme.example>",
+    ] {
+        let stopped = stop(&alice, "", name).await.expect("stopped");
+        resume(&sam, &stopped).await.expect(name);
+    }
+    for name in ["sam", "corp:00u1", "sam (via chat)", "Kim <sam@acme.example>", "agent 7 of Sam"] {
+        let stopped = stop(&alice, "", name).await.expect("stopped");
+        let refused = resume(&sam, &stopped).await.expect_err(name);
+        assert_eq!(refusal(&refused), (Code::PermissionDenied, "SELF_APPROVAL".to_owned()));
+    }
+}
+
+#[tokio::test]
+async fn a_stop_knows_names_that_have_only_used_budgets() {
+    let database = Database::new().await;
+    let server =
+        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let call = RequireApprovalRequest { on_behalf_of: "agent-7".to_owned(), ..refund("shop", 5.0) };
+    assert_eq!(backend.ask(call).await.expect("allowed").outcome(), Outcome::NotRequired);
+    for (workspace, requester, is_known) in [
+        ("", "agent-7", true),
+        ("", "tokens:backend", true),
+        ("shop", "", true),
+        ("", "agnet-7", false),
+        ("shpo", "", false),
+    ] {
+        let warning = reach(&alice, workspace, requester).await.warning;
+        assert_eq!(warning.is_empty(), is_known, "{workspace} {requester}: {warning}");
+    }
 }
 
 async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopResponse {
