@@ -11,7 +11,7 @@ use approval_client::names::{Namespace, OnBehalfOf, WorkspaceId};
 use nix::time::ClockId;
 use tokio::{
     sync::{Mutex, watch},
-    time::timeout,
+    time::{Instant, sleep, timeout_at},
 };
 use uuid::Uuid;
 
@@ -40,6 +40,9 @@ const FRESH: Duration = Duration::from_secs(1);
 /// How long calls wait for such a read.
 const WAIT: Duration = Duration::from_millis(300);
 
+/// The delay between failed reads within that time.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+
 /// How long no call waits again after that failed: the database is away, and reading traffic goes
 /// on.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -62,6 +65,12 @@ struct Known {
     stops: Arc<[Stop]>,
     /// The [`uptime`] before the read. `None`: never.
     read: Option<Duration>,
+}
+
+impl Known {
+    fn is_fresh(&self) -> bool {
+        age(self.read).is_some_and(|age| age <= FRESH)
+    }
 }
 
 /// The time since the machine was started, also while it was suspended.
@@ -120,7 +129,7 @@ impl Stops {
     }
 
     fn is_fresh(&self) -> bool {
-        age(self.known.borrow().read).is_some_and(|age| age <= FRESH)
+        self.known.borrow().is_fresh()
     }
 
     /// Reads the stops, once for all calls that wait.
@@ -131,10 +140,18 @@ impl Stops {
         if self.is_fresh() || age(in_vain).is_some_and(|age| age <= PAUSE) {
             return;
         }
-        // It goes on if it takes longer.
-        let stops = self.clone();
-        let read = tokio::spawn(async move { stops.read().await });
-        let is_read = matches!(timeout(WAIT, read).await, Ok(Ok(Ok(_))));
+        let (stops, deadline) = (self.clone(), Instant::now() + WAIT);
+        // One failure does not show that the database is down: after a freeze, the pool can hold
+        // sessions that have ended. A task of its own lets a slow read finish after the deadline.
+        tokio::spawn(async move {
+            while !stops.is_fresh() && Instant::now() < deadline {
+                if stops.read().await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        });
+        let mut known = self.known.subscribe();
+        let is_read = timeout_at(deadline, known.wait_for(Known::is_fresh)).await.is_ok();
         *waited = if is_read { None } else { uptime() };
     }
 
@@ -187,7 +204,7 @@ impl Stops {
                 }
                 Err(failure) => failure.log("cannot read the stops"),
             }
-            tokio::time::sleep(POLL).await;
+            sleep(POLL).await;
         }
     }
 

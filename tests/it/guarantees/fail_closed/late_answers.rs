@@ -1,6 +1,6 @@
 //! Answers that take long go by the stops and the rights at their end, not at their beginning.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use approval_authority::{
     contract::envoy::{self, AttributeContext, CheckRequest, HttpRequest},
@@ -69,6 +69,60 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     for code in join_all(checks).await {
         assert_eq!(code.expect("no panic"), Code::PermissionDenied as i32);
     }
+}
+
+/// On a busy machine, a reconnect can take longer than calls wait for it. So this makes several
+/// attempts, but none of them may give up early.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_frozen_server_reconnects_before_it_allows_ungated_calls() {
+    for _ in 0..20 {
+        let (answer, waited) = call_after_a_freeze_and_lost_sessions().await;
+        if answer.is_err() {
+            return is_stopped(answer);
+        }
+        assert!(waited >= Duration::from_millis(300), "allowed after {waited:?}");
+    }
+    panic!("the server never read the stop in time");
+}
+
+/// The answer to an ungated call that a stop covers, and how long it took.
+async fn call_after_a_freeze_and_lost_sessions()
+-> (Result<RequireApprovalResponse, Status>, Duration) {
+    let database = Database::new().await;
+    let (here, there) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+    let backend = there.caller("backend").await;
+    backend.ask(request("w1", "unlisted")).await.expect("allowed");
+    there.signal(Signal::SIGSTOP);
+    let owner = database.connect().await;
+    let end_sessions = "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity
+        WHERE datname = current_database() AND usename = 'service'";
+    stop(&here.caller("alice").await, "", "").await.expect("stopped");
+    drop(here);
+    owner.batch_execute(end_sessions).await.expect("ended");
+    // As long as a server trusts the stops that it has read.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    // Whether the server notices a dead session before it uses it is a race. To make the first
+    // reads fail every time, PostgreSQL also ends the sessions of the periodic read and the call's.
+    owner.batch_execute("BEGIN; LOCK TABLE approval_authority.stops").await.expect("locked");
+    let readers =
+        "FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+    let end_reads = format!(
+        "DO $$ BEGIN
+            FOR attempt IN 1..1000 LOOP
+                EXIT WHEN (SELECT count(*) {readers}) >= 2;
+                PERFORM pg_sleep(0.002);
+            END LOOP;
+            PERFORM pg_terminate_backend(pid) {readers};
+        END $$; COMMIT"
+    );
+    let start = Instant::now();
+    let call = async { (backend.ask(request("w1", "unlisted")).await, start.elapsed()) };
+    let thaw = async {
+        there.signal(Signal::SIGCONT);
+        owner.batch_execute(&end_reads).await.expect("ended");
+    };
+    tokio::join!(call, thaw).0
 }
 
 /// A call that needs the tree, which nobody can read until `free` is called.
