@@ -28,7 +28,7 @@ COMMENT ON COLUMN approval_authority.new_history.begin_time IS 'When the command
 CREATE TABLE approval_authority.restores (
     restore_time timestamptz NOT NULL
 );
-COMMENT ON TABLE approval_authority.restores IS 'A backup lacks the last uses of budgets, so each counts as used up for one window after a restore';
+COMMENT ON TABLE approval_authority.restores IS 'A backup lacks the last uses of budgets, so each counts as used up for one window after a restore. `migrate --release-budgets` deletes the rows';
 COMMENT ON COLUMN approval_authority.restores.restore_time IS 'When `migrate --new-history` began';
 
 -- Statements read the time only here, so that tests can replace the clock.

@@ -32,6 +32,8 @@ evidence:
 
 # true for one upgrade after a restore, while no server runs: it ends all open approvals. docs/runbook.md has the steps.
 newHistory: false
+# With newHistory: start with every namespace stopped, because the backup lacks the latest stops.
+startStopped: false
 
 # More Secrets, each mounted at /run/NAME, such as `inbox: approval-authority-inbox` for `client_secret_file = "/run/inbox/client-secret"`.
 secrets: {}

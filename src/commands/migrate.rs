@@ -1,25 +1,53 @@
 //! `migrate`: upgrades the database schema, and starts a new history after a restore.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::{Result, anyhow, bail};
+use approval_client::names::Namespace;
 
+use super::{files, owner_stops};
 use crate::{
     config::Config,
     executor::Executor,
+    policy::{Selector, file},
     store::{Failure, Store, pooler::Sessions, schema::MigrationState},
 };
 
-pub(super) async fn run(config: PathBuf, status: bool, new_history: bool) -> Result<()> {
-    let config = Config::load(&config).map_err(|why| anyhow!(why))?;
-    let done = migrate(&config.store()?, status, new_history).await;
+/// Arguments of `migrate`.
+#[derive(clap::Args)]
+pub(super) struct Arguments {
+    /// The configuration file.
+    #[arg(long, default_value = "approval-authority.toml")]
+    config: PathBuf,
+    /// List the migrations and change nothing. Exit code 1 if this version cannot use the
+    /// database.
+    #[arg(long, conflicts_with_all = ["new_history", "stopped", "release_budgets"])]
+    status: bool,
+    /// Start a new history after a restore, before any server starts: end every open approval
+    /// and refuse old cursors.
+    #[arg(long)]
+    new_history: bool,
+    /// Start the new history with every namespace stopped, so that approvers can first repeat the
+    /// stops that the backup lacks.
+    #[arg(long, requires = "new_history")]
+    stopped: bool,
+    /// Let budgets allow operations again. After a restore, each counts as used up for one window.
+    #[arg(long)]
+    release_budgets: bool,
+}
+
+pub(super) async fn run(arguments: Arguments) -> Result<()> {
+    let config = Config::load(&arguments.config).map_err(|why| anyhow!(why))?;
+    let done = migrate(&config, &arguments).await;
     done.map_err(|error| match error.downcast_ref() {
         Some(Failure::Denied(_)) => error.context("database.url must be the schema owner's here"),
         Some(_) | None => error,
     })
 }
 
-async fn migrate(store: &Store, status: bool, new_history: bool) -> Result<()> {
+async fn migrate(config: &Config, arguments: &Arguments) -> Result<()> {
+    let Arguments { status, new_history, stopped, release_budgets, .. } = *arguments;
+    let store = &config.store()?;
     if !status {
         for name in store.migrate().await? {
             tell!("applied {name}");
@@ -45,10 +73,19 @@ async fn migrate(store: &Store, status: bool, new_history: bool) -> Result<()> {
         fits = false;
     }
     if new_history {
-        begin_histories(store).await?;
+        begin_histories(config, store, stopped).await?;
+        if !release_budgets {
+            tell!(
+                "Each budget counts as used up for one window. `migrate --release-budgets` ends this wait."
+            );
+        }
     } else if fits && store.has_unfinished_history().await? {
         tell!("refused  `migrate --new-history` was interrupted: run it again");
         fits = false;
+    }
+    if release_budgets {
+        store.release_budgets().await?;
+        tell!("Budgets allow operations again. Uses that a restore has lost do not count.");
     }
     if status && !fits {
         bail!("this release cannot serve from the database as it is");
@@ -56,16 +93,44 @@ async fn migrate(store: &Store, status: bool, new_history: bool) -> Result<()> {
     Ok(())
 }
 
-async fn begin_histories(store: &Store) -> Result<()> {
+async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
     // Its lock belongs to a session.
     if store.sessions().await? != Sessions::Whole {
         bail!("database.url must lead past the pooler here");
     }
+    let to_stop = if stopped { known_namespaces(config, store).await? } else { BTreeSet::new() };
     let begun = store.begin_new_history().await?;
     let executor = Executor::new(begun.store.clone());
     for namespace in store.namespaces().await? {
         let ended = executor.begin_history(&namespace).await?;
         tell!("{namespace}: a new history; open approvals ended: {ended}");
     }
-    Ok(begun.end().await?)
+    // While servers still refuse to start, so that no call gets ahead of the stops.
+    for namespace in to_stop {
+        owner_stops::stop_after_restore(&begun.store, namespace).await?;
+    }
+    begun.end().await?;
+    tell!("Stops and denials made since the backup are lost. Approvers must repeat them.");
+    tell!("{}", owner_stops::list(&store.stops_in_force().await?));
+    if stopped {
+        tell!("A namespace that is not listed here is not stopped.");
+    } else {
+        tell!("To start with every namespace stopped, run this again with --stopped.");
+    }
+    Ok(())
+}
+
+/// The namespaces in the database, those that the policy names, and the default one. The database
+/// alone is not enough: a namespace may have had no events at the time of the backup.
+async fn known_namespaces(config: &Config, store: &Store) -> Result<BTreeSet<Namespace>> {
+    let mut namespaces = BTreeSet::from([Namespace::default_namespace()]);
+    namespaces.extend(store.namespaces().await?);
+    if let Some(path) = &config.policy.file {
+        for binding in files::read(path, file::parse)?.bindings() {
+            if let Selector::Some(named) = &binding.namespaces {
+                namespaces.extend(named.iter().cloned());
+            }
+        }
+    }
+    Ok(namespaces)
 }

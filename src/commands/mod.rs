@@ -29,6 +29,7 @@ mod health;
 mod logs;
 mod migrate;
 mod notify;
+mod owner_stops;
 mod policy;
 pub mod postgres;
 mod serve;
@@ -68,22 +69,17 @@ enum Command {
         config: PathBuf,
     },
     /// Upgrade the database schema to this version.
+    #[command(after_help = "\
+Examples:
+  approval-authority migrate --config approval-authority.toml --status
+  approval-authority migrate --new-history --stopped")]
+    Migrate(migrate::Arguments),
+    /// Lift a stop that no approver or admin can lift, as the schema's owner. The event log records
+    /// it.
     #[command(
-        after_help = "Examples:\n  approval-authority migrate --config approval-authority.toml --status"
+        after_help = "Examples:\n  approval-authority force-resume 2233aabb --reason \"no approver can lift it\""
     )]
-    Migrate {
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
-        /// List the migrations and change nothing. Exit code 1 if this version cannot use the
-        /// database.
-        #[arg(long)]
-        status: bool,
-        /// Start a new history after a restore, before any server starts: end every open approval
-        /// and refuse old cursors.
-        #[arg(long, conflicts_with = "status")]
-        new_history: bool,
-    },
+    ForceResume(owner_stops::ForceResume),
     /// Ask this machine's server whether it is ready. Exit code 0 if it is, else 1.
     #[command(
         after_help = "Examples:\n  approval-authority health --config approval-authority.toml"
@@ -245,9 +241,8 @@ pub fn main() -> ExitCode {
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
         Command::Serve { config } => in_runtime(serve::run(config)),
-        Command::Migrate { config, status, new_history } => {
-            in_runtime(migrate::run(config, status, new_history))
-        }
+        Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
+        Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),
         Command::Health { config, timeout } => in_runtime(health::run(config, timeout)),
         Command::Policy(PolicyCommand::Check { file, config }) => {
             policy::check(file.as_deref(), config.as_deref())

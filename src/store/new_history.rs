@@ -38,6 +38,9 @@ const UNMARK: &str = "-- end_new_history(): servers may write again
 WITH ended AS (DELETE FROM approval_authority.new_history RETURNING begin_time)
 INSERT INTO approval_authority.restores (restore_time) SELECT e.begin_time FROM ended AS e";
 
+const RELEASE_BUDGETS: &str = "-- release_budgets(): they no longer count as used up
+DELETE FROM approval_authority.restores";
+
 pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
 SELECT count(*) > 0 FROM approval_authority.new_history AS h";
 
@@ -74,6 +77,12 @@ impl Store {
     /// Whether `migrate --new-history` is under way or was interrupted. For the schema's owner.
     pub async fn has_unfinished_history(&self) -> Result<bool, Failure> {
         Ok(self.unpooled().await?.query_one(UNFINISHED, &[]).await?.try_get(0)?)
+    }
+
+    /// Lets budgets allow operations again although a restore is within their window. For the
+    /// schema's owner.
+    pub async fn release_budgets(&self) -> Result<(), Failure> {
+        self.change_mark(RELEASE_BUDGETS).await
     }
 
     async fn change_mark(&self, statement: &str) -> Result<(), Failure> {

@@ -21,7 +21,7 @@ spec:
       containers:
         - name: migrate
           image: {{ include "image" . }}
-          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ end }}]
+          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ if .Values.startStopped }}, --stopped{{ end }}{{ end }}]
           env:
             {{- include "database" . | nindent 12 }}
             # A configuration needs a way to authenticate callers. The migration does not read it.

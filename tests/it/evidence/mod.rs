@@ -2,6 +2,7 @@
 
 mod alterations;
 mod limits;
+mod owner_commands;
 mod receipts;
 mod signing;
 

@@ -2,7 +2,7 @@
 //! check all of them together.
 
 mod exactly_this;
-mod fail_closed;
+pub mod fail_closed;
 pub mod history;
 mod model;
 mod no_means_no;

@@ -164,7 +164,7 @@ async fn the_chart_migrates_as_the_owner() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");
-    let values = |new_history: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history});
+    let values = |new_history: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "startStopped": true});
     let objects = rendered(&values(false)).await;
     let hook = &find(&objects, "Job")["metadata"]["annotations"]["helm.sh/hook"];
     assert_eq!(hook, "pre-install,pre-upgrade");
@@ -176,6 +176,8 @@ async fn the_chart_migrates_as_the_owner() {
 
     let _server = Process::serve(&database.url).await;
     let objects = rendered(&values(true)).await;
+    let job = &find(&objects, "Job")["spec"]["template"]["spec"]["containers"][0];
+    assert!(list(&job["args"]).contains(&json!("--stopped")), "{job}");
     let refused = Pod::of(&objects, "Job", &secrets).command().output().await.expect("the program");
     let why = String::from_utf8(refused.stderr).expect("text");
     assert!(why.contains("stop the servers first"), "{why}");

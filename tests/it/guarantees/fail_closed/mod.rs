@@ -5,4 +5,4 @@ mod invalid_requests;
 mod late_answers;
 mod random_requests;
 mod reach_of_stops;
-mod stops;
+pub mod stops;

@@ -56,7 +56,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
     let said = new_history(&restored).await;
-    assert!(said.ends_with("default: a new history; open approvals ended: 2\n"), "{said}");
+    assert!(said.contains("default: a new history; open approvals ended: 2\n"), "{said}");
     let server = TestServer::on(&restored.url).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let asked = backend.require("w1", "delete_workspace").await;
@@ -121,7 +121,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let status = migrate(&database, folder.path(), "--status").output().await.expect("it");
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(
-        new_history(&database).await.ends_with("default: a new history; open approvals ended: 1\n")
+        new_history(&database).await.contains("default: a new history; open approvals ended: 1\n")
     );
     assert_eq!(database.count(alive).await, 0);
     TestServer::on(&database.url)

@@ -29,6 +29,7 @@ pub const NOT_SEEN: &[&str] = &[
     "new_epoch",
     "open_approvals",
     "ping",
+    "release_budgets",
     "rights",
     "role_exists",
     "share_snapshot",

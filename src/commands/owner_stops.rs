@@ -1,0 +1,97 @@
+//! Stops and resumes by the schema's owner, directly in the database. They need no server.
+
+use std::path::PathBuf;
+
+use anyhow::{Error, Result, anyhow, bail};
+use approval_cli::{output::describe::short, words};
+use approval_client::{
+    names::{Namespace, Principal, Text},
+    visible::{Visible, quoted},
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use crate::{
+    approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere},
+    config::Config,
+    contract::convert,
+    store::{Store, role::Rights},
+};
+
+/// Arguments of `force-resume`.
+#[derive(clap::Args)]
+pub(super) struct ForceResume {
+    /// The id of the stop: complete, or as `stops` prints it.
+    stop: String,
+    /// The reason, for the event log.
+    #[arg(long, short, value_name = "TEXT", value_parser = reason)]
+    reason: Text,
+    /// The configuration file.
+    #[arg(long, default_value = "approval-authority.toml")]
+    config: PathBuf,
+}
+
+fn reason(text: &str) -> Result<Text, String> {
+    let reason = Text::parse(text)?;
+    if reason.is_blank() { Err("must say why".to_owned()) } else { Ok(reason) }
+}
+
+/// Lifts a stop, whoever it names.
+pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
+    let ForceResume { stop: wanted, reason, config } = arguments;
+    let store = Config::load(&config).map_err(|why| anyhow!(why))?.store()?;
+    let owner = owner(&store).await?;
+    let stops = store.stops_in_force().await?;
+    let mut matching = stops.iter().filter(|stop| {
+        let id = stop.id.to_string();
+        wanted == id || wanted == short(&id)
+    });
+    let (Some(stop), None) = (matching.next(), matching.next()) else {
+        bail!("{} is not the id of exactly one stop\n{}", quoted(&wanted), list(&stops));
+    };
+    store.resume(stop, &owner, reason).await?;
+    tell!("resumed: {}", describe(stop));
+    Ok(())
+}
+
+/// Stops everything in a namespace after a restore. A second call adds no second stop.
+pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> Result<()> {
+    let stop = Stop {
+        id: Uuid::new_v4(),
+        namespace,
+        workspace_id: everywhere().map_err(Error::msg)?,
+        requester: None,
+        users: Vec::new(),
+        reason: Text::parse("the database was restored from a backup").map_err(Error::msg)?,
+        stopped_by: owner(store).await?,
+        stop_time: Timestamp::now(),
+        is_lifted: false,
+    };
+    store.stop(stop, &[]).await?;
+    Ok(())
+}
+
+/// The stops in force, one on each line, below a heading.
+pub(super) fn list(stops: &[Stop]) -> String {
+    if stops.is_empty() {
+        return "No stop is in force.".to_owned();
+    }
+    let lines = stops.iter().map(|stop| format!("\n  {}  {}", stop.id, describe(stop)));
+    format!("Stops in force:{}", lines.collect::<String>())
+}
+
+fn describe(stop: &Stop) -> String {
+    let stop = convert::stop(stop);
+    let what = words::stopped(&stop.workspace_id, &stop.requester);
+    let (by, reason) = (quoted(&stop.stopped_by), Visible(&stop.reason));
+    format!("{}: {what}, stopped by {by}: {reason}", stop.namespace)
+}
+
+/// The principal under which the log records the owner. The database would let the service's login
+/// change stops too, so this is what keeps a server's configuration from being enough.
+async fn owner(store: &Store) -> Result<Principal> {
+    match store.rights().await? {
+        Rights::Rewrite(login) => Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg),
+        Rights::Append | Rights::TooFew(_) => bail!("database.url must be the schema owner's here"),
+    }
+}
