@@ -9,6 +9,7 @@ use super::{files, owner_stops};
 use crate::{
     config::Config,
     executor::Executor,
+    keeper::seen_heads,
     policy::{Selector, file},
     store::{Failure, Store, pooler::Sessions, schema::MigrationState},
 };
@@ -98,8 +99,15 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     if store.sessions().await? != Sessions::Whole {
         bail!("database.url must lead past the pooler here");
     }
-    let to_stop = if stopped { known_namespaces(config, store).await? } else { BTreeSet::new() };
+    let signed = signed_namespaces(config)?;
+    let mut to_stop = BTreeSet::new();
+    if stopped {
+        to_stop = &known_namespaces(config, store).await? | &signed;
+    }
     let begun = store.begin_new_history().await?;
+    // A server refuses to start if a log that it has signed is missing, and the backup may be
+    // older than the namespace.
+    begun.store.create_logs(&signed).await?;
     let executor = Executor::new(begun.store.clone());
     for namespace in store.namespaces().await? {
         let ended = executor.begin_history(&namespace).await?;
@@ -118,6 +126,12 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
         tell!("To start with every namespace stopped, run this again with --stopped.");
     }
     Ok(())
+}
+
+fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
+    let Some(evidence) = &config.evidence else { return Ok(BTreeSet::new()) };
+    let file = evidence.heads_file();
+    seen_heads::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
 }
 
 /// The namespaces in the database, those that the policy names, and the default one. The database

@@ -21,7 +21,7 @@ mod clock;
 mod distrust;
 mod pending_count;
 mod retention;
-mod seen_heads;
+pub mod seen_heads;
 pub mod signer;
 pub mod stops;
 

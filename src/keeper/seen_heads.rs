@@ -2,7 +2,7 @@
 //! database was restored from a backup.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{ErrorKind, Write},
     path::{Path, PathBuf},
@@ -41,15 +41,7 @@ pub(super) struct SeenHeads {
 impl SeenHeads {
     /// Reads the file. If there is none, it is created, so that a wrong path is noticed at start.
     pub(super) fn open(file: &Path) -> Result<Self, String> {
-        let text = match fs::read_to_string(file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            read => read.map_err(|error| format!("cannot be read: {error}"))?,
-        };
-        let mut heads: BTreeMap<Namespace, Vec<Seen>> = BTreeMap::new();
-        for line in text.lines() {
-            let (namespace, seen) = parse(line).ok_or("has a line that is no head")?;
-            heads.entry(namespace).or_default().push(seen);
-        }
+        let heads = read(file)?;
         let incomplete = file.with_extension(format!("new-{}", Uuid::new_v4()));
         let heads = Self { file: file.to_owned(), incomplete, heads };
         heads.save()?;
@@ -121,6 +113,24 @@ impl SeenHeads {
         }
         true
     }
+}
+
+/// The namespaces that have a head in a file. A missing file has none.
+pub fn namespaces_in(file: &Path) -> Result<BTreeSet<Namespace>, String> {
+    Ok(read(file)?.into_keys().collect())
+}
+
+fn read(file: &Path) -> Result<BTreeMap<Namespace, Vec<Seen>>, String> {
+    let text = match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        read => read.map_err(|error| format!("cannot be read: {error}"))?,
+    };
+    let mut heads: BTreeMap<Namespace, Vec<Seen>> = BTreeMap::new();
+    for line in text.lines() {
+        let (namespace, seen) = parse(line).ok_or("has a line that is no head")?;
+        heads.entry(namespace).or_default().push(seen);
+    }
+    Ok(heads)
 }
 
 fn signed(tree: &Tree) -> Option<Seen> {

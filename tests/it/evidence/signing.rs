@@ -143,7 +143,9 @@ async fn a_tree_that_was_altered_is_not_signed() {
 async fn new_history(site: &Site, database: &Database) {
     let folder = tempfile::tempdir().expect("a folder");
     let config = write_deployment(folder.path(), &database.owner_url, CONFIG);
-    std::fs::copy(site.file("evidence.key"), folder.path().join("evidence.key")).expect("copied");
+    for name in ["evidence.key", "evidence.heads"].into_iter().filter(|it| site.file(it).exists()) {
+        std::fs::copy(site.file(name), folder.path().join(name)).expect("copied");
+    }
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);
     let done = migrate.output().await.expect("the program");
@@ -189,6 +191,25 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let tree = site.until_signed().await;
     assert_ne!(tree.epoch, seen.epoch);
     assert_eq!(verified(&site).await.verified, 8);
+}
+
+#[tokio::test]
+async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace() {
+    let mut site = Site::new().await;
+    let backup = site.database.copy().await;
+    let server = site.server().await;
+    one_operation(&server, "w1").await;
+    while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 4 ") {
+        crate::poll::pause().await;
+    }
+    keep_heads(&site, &server);
+    drop(server);
+
+    site.database = backup;
+    write_deployment(site.folder.path(), &site.database.url, CONFIG);
+    assert!(refuses(site.folder.path()).await.contains("the database was restored"));
+    new_history(&site, &site.database).await;
+    one_operation(&site.server().await, "w2").await;
 }
 
 #[tokio::test]

@@ -165,10 +165,10 @@ async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stop
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let other = server.caller("backend-2").await;
     let ask = async |caller: &Caller| id(&caller.require("w1", "delete_workspace").await);
-    let naming = async |caller: &Caller, id: &str| {
+    let naming = async |caller: &Caller, named: &str| {
         let call = request("w1", "delete_workspace");
         let answer =
-            caller.ask(RequireApprovalRequest { approval_id: id.to_owned(), ..call }).await;
+            caller.ask(RequireApprovalRequest { approval_id: named.to_owned(), ..call }).await;
         answer.map(|it| (it.outcome(), id(&it))).map_err(|it| refusal(&it).1)
     };
     let consumed = ask(&backend).await;
