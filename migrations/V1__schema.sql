@@ -304,6 +304,7 @@ CREATE TABLE approval_authority.first_requests (
     series_hash   bytea       NOT NULL,
     denial_hash   bytea       NOT NULL,
     request_time  timestamptz NOT NULL,
+    request_hash  bytea       NOT NULL,
     preceding_run timestamptz,
     update_time   timestamptz NOT NULL,
     CONSTRAINT first_requests_pkey PRIMARY KEY (namespace, series_hash, denial_hash)
@@ -314,6 +315,7 @@ COMMENT ON COLUMN approval_authority.first_requests.namespace IS 'The namespace'
 COMMENT ON COLUMN approval_authority.first_requests.series_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.first_requests.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.first_requests.request_time IS 'When the operation was first requested';
+COMMENT ON COLUMN approval_authority.first_requests.request_hash IS 'That of the first request';
 COMMENT ON COLUMN approval_authority.first_requests.preceding_run IS
     'The time of the last run that does not make it stale; null: every run does';
 COMMENT ON COLUMN approval_authority.first_requests.update_time IS 'When a request for it was last made or closed';

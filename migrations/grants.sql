@@ -31,7 +31,7 @@ GRANT SELECT,
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (last_run) ON approval_authority.series TO approval_authority_service;
-GRANT SELECT, INSERT, UPDATE (request_time, preceding_run, update_time), DELETE ON approval_authority.first_requests
+GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_time), DELETE ON approval_authority.first_requests
     TO approval_authority_service;
 -- The keeper moves the time at which it looks at an approval again.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;

@@ -132,10 +132,23 @@ impl Batch {
         if read_counts && inputs.lacks_counts {
             return Answer::NeedsCounts;
         }
+        // A revoked approval may be from before a reload, and so unknown to the series.
+        let is_continued =
+            |event: &Event| matches!(event.kind, EventKind::Requested | EventKind::Revoked);
+        if let Some(membership) = &call.terms.series
+            && events.iter().any(is_continued)
+        {
+            let series = self.state.series.entry((call.namespace.clone(), membership.series));
+            series.or_default().record_request(
+                &call.operation,
+                inputs.continuation,
+                self.state.now,
+            );
+        }
         self.record(events);
         match &answer {
             Ok(Permission::Approved { approval, replayed: false }) => {
-                if inputs.block_start.is_some() {
+                if inputs.block_start.is_some() && call.operation.is_plain() {
                     let block = (call.namespace.clone(), call.operation.denial_hash);
                     self.changes.started_blocks.remove(&block);
                     self.changes.ended_blocks.insert(block);

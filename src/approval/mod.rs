@@ -173,6 +173,13 @@ impl Operation {
         Some(&self.denial_hash).filter(|hash| **hash != self.request_hash)
     }
 
+    /// Whether it says nothing beyond what its denial hash covers. A proxied request with an
+    /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
+    /// of that.
+    pub fn is_plain(&self) -> bool {
+        self.is_named_whole || self.own_denial_hash().is_none()
+    }
+
     /// Whether the two are the same operation.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.request_hash == other.request_hash && self.key() == other.key()

@@ -2,8 +2,10 @@
 //!
 //! The rule is that of Terraform's saved plans: a request is **stale** if a different operation of
 //! its series ran after this operation was first requested. An operation "runs" when it consumes an
-//! approval or a budget allows it. Operations are compared by their denial hash, so that another
-//! spelling of an HTTP request does not make it new.
+//! approval or a budget allows it.
+//!
+//! Behind a proxy, each comparison errs towards staleness. Any other request hash is a different
+//! operation, but a new request continues earlier ones with the same denial hash, which is wider.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -48,7 +50,7 @@ pub struct Run {
     /// Also identifies the run: within a series it rises strictly, even within one batch or after
     /// the clock was set back.
     pub time: Timestamp,
-    /// The operation's denial hash.
+    /// The operation's request hash.
     pub operation: RequestHash,
     /// `None` after `erase`.
     pub title: Option<String>,
@@ -65,6 +67,8 @@ pub struct Run {
 pub struct FirstRequest {
     /// When the first of them was made.
     pub time: Timestamp,
+    /// The request hash of the first of them.
+    pub request_hash: RequestHash,
     /// The last run that does not make them stale. `None`: every run does.
     pub preceding_run: Option<Timestamp>,
     /// When one of them was last made or closed.
@@ -76,6 +80,8 @@ pub struct FirstRequest {
 pub struct Continuation {
     /// As in [`Request::first_request_time`](super::Request::first_request_time).
     pub first_request_time: Timestamp,
+    /// As in [`FirstRequest::request_hash`].
+    pub first_request_hash: RequestHash,
     /// As in [`Standing::replace_time`](super::Standing::replace_time).
     pub replace_time: Option<Timestamp>,
 }
@@ -106,16 +112,36 @@ impl Series {
         let first = first.filter(|first| is_recent(first.update_time) || open().next().is_some());
         // A request from before a reload put its action into this series has no entry.
         let unlisted = open().filter(|approval| approval.request.series != Some(series));
-        let unlisted = unlisted.map(|approval| approval.request.create_time).min();
+        let unlisted = unlisted
+            .map(|Approval { request, .. }| (request.create_time, request.operation.request_hash))
+            .min();
         let is_stale_after = |run: &&Run| {
             first.is_some_and(|first| first.preceding_run < Some(run.time))
-                || run.operation != operation.denial_hash
-                    && unlisted.is_some_and(|time| time <= run.time)
+                || run.operation != operation.request_hash
+                    && unlisted.is_some_and(|(time, _)| time <= run.time)
         };
-        Some(Continuation {
-            first_request_time: first.map(|first| first.time).into_iter().chain(unlisted).min()?,
-            replace_time: self.last_run.as_deref().filter(is_stale_after).map(|run| run.time),
-        })
+        let listed = first.map(|first| (first.time, first.request_hash));
+        let (first_request_time, first_request_hash) = listed.into_iter().chain(unlisted).min()?;
+        let replace_time = self.last_run.as_deref().filter(is_stale_after).map(|run| run.time);
+        Some(Continuation { first_request_time, first_request_hash, replace_time })
+    }
+
+    /// Records that a call has made a request, or has closed one that a later request continues.
+    pub(super) fn record_request(
+        &mut self,
+        operation: &Operation,
+        earlier: Option<Continuation>,
+        now: Timestamp,
+    ) {
+        let is_stale = earlier.is_some_and(|earlier| earlier.replace_time.is_some());
+        let first = FirstRequest {
+            time: earlier.map_or(now, |earlier| earlier.first_request_time),
+            request_hash: earlier
+                .map_or(operation.request_hash, |earlier| earlier.first_request_hash),
+            preceding_run: self.last_run.as_ref().filter(|_| !is_stale).map(|run| run.time),
+            update_time: now,
+        };
+        self.first_requests.insert(operation.denial_hash, first);
     }
 
     /// Updates the state for an event of one of the series' approvals.
@@ -123,15 +149,6 @@ impl Series {
         let Approval { request, standing, .. } = &event.approval;
         let operation = request.operation.denial_hash;
         match event.kind {
-            EventKind::Requested => {
-                let last_run = self.last_run.as_ref().map(|run| run.time);
-                let first = FirstRequest {
-                    time: request.first_request_time.unwrap_or(request.create_time),
-                    preceding_run: last_run.filter(|_| standing.replace_time.is_none()),
-                    update_time: event.time,
-                };
-                self.first_requests.insert(operation, first);
-            }
             EventKind::Denied | EventKind::Expired | EventKind::Withdrawn | EventKind::Revoked => {
                 if let Some(first) = self.first_requests.get_mut(&operation) {
                     first.update_time = first.update_time.max(event.time.min(standing.expire_time));
@@ -143,7 +160,8 @@ impl Series {
                     Arc::make_mut(run).result = standing.result;
                 }
             }
-            EventKind::Escalated
+            EventKind::Requested
+            | EventKind::Escalated
             | EventKind::Reviewed
             | EventKind::Approved
             | EventKind::Consumed
@@ -167,7 +185,7 @@ impl Series {
         let time = previous.as_ref().map_or(now, |run| now.max(after(run.time, RESOLUTION)));
         let run = Run {
             time,
-            operation: operation.denial_hash,
+            operation: operation.request_hash,
             title: Some(title.to_owned()),
             approval_id,
             result: None,
@@ -176,14 +194,18 @@ impl Series {
                 None => previous.and_then(|run| run.last_consume_time),
             },
         };
-        self.first_requests.remove(&run.operation);
+        let first = self.first_requests.get(&operation.denial_hash);
+        if operation.is_plain() || first.is_some_and(|first| first.request_hash == run.operation) {
+            self.first_requests.remove(&operation.denial_hash);
+        }
         let mut events = Vec::new();
-        for other in open.filter(|open| open.request.operation.denial_hash != run.operation) {
+        for other in open.filter(|open| open.request.operation.request_hash != run.operation) {
             // The entry is gone if the same operation ran for another requester. This request is
             // still stale, and so is the one that follows it.
             let request = &other.request;
             self.first_requests.entry(request.operation.denial_hash).or_insert(FirstRequest {
                 time: request.first_request_time.unwrap_or(request.create_time),
+                request_hash: request.operation.request_hash,
                 preceding_run: None,
                 update_time: request.create_time,
             });

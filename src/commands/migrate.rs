@@ -119,6 +119,9 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     }
     begun.end().await?;
     tell!("Stops and denials made since the backup are lost. Approvers must repeat them.");
+    tell!(
+        "Series have forgotten their runs since the backup, so an outdated request gets no warning."
+    );
     tell!("{}", owner_stops::list(&store.stops_in_force().await?));
     if stopped {
         tell!("A namespace that is not listed here is not stopped.");

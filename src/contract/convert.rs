@@ -88,7 +88,7 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
         time: Some(timestamp(run.time)),
         approval_id: name(run.approval_id.as_ref()),
         result: run.result.map_or(proto::Result::Unspecified, result).into(),
-        same_operation: run.operation == shown_with.denial_hash,
+        same_operation: run.operation == shown_with.request_hash,
     }
 }
 

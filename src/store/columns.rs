@@ -66,7 +66,7 @@ macro_rules! standing_after_event {
     NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.replace_time, ",
             $crate::store::columns::last_run_column!(
                 "e.state",
-                " AND (e.replace_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz <= e.event_time)"
+                " AND (e.replace_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
             ))
     };
 }

@@ -280,9 +280,7 @@ impl Model for Search {
         steps.extend(calls.iter().copied().map(Commit));
         if system.queue.is_empty() {
             steps.extend([Tick, StopOrResume]);
-            // Calls to the gate are decided first, so no order is lost.
-            let deployments = calls.into_iter().filter(|call| matches!(call, Deploy(..)));
-            steps.extend(deployments.filter(|_| system.left.0 > 1).map(Queue));
+            steps.extend(calls.into_iter().filter(|_| system.left.0 > 1).map(Queue));
         }
     }
 

@@ -21,7 +21,12 @@ function keep(main) {
   const focused = main.contains(document.activeElement) ? document.activeElement : null;
   const place = focused && [...main.querySelectorAll("a, button, input, textarea, summary")].indexOf(focused);
   const key = focused && (focused.id || focused.value || focused.getAttribute("href"));
+  // A decision names the last run that the reader saw. They may not notice a newer one, so the server must tell them.
+  const decided = "input[type=hidden][name=approval]";
+  const id = (input) => input.value.split(" ")[0];
+  const seen = new Map([...main.querySelectorAll(decided)].map((input) => [id(input), input.value]));
   return (next) => {
+    for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
     const area = next.querySelector("textarea");
     if (area && typed) area.value = typed;

@@ -73,7 +73,11 @@ impl GateRule {
         let request = [line, content.bound].into_iter().flatten().collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
         let tool = call.map(|call| &call.name);
-        let denied = json!([workspace_id, self.action, parts.path, named, tool, content.plain]);
+        // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or a
+        // form. Otherwise a budget would allow another spelling of a denied request.
+        let is_content_named = self.names_content(parts, call);
+        let plain = if is_content_named { "" } else { &content.plain };
+        let denied = json!([workspace_id, self.action, parts.path, named, tool, plain]);
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
             workspace_id: WorkspaceId::parse(workspace_id)
@@ -81,7 +85,7 @@ impl GateRule {
             action: self.action.clone(),
             context,
             denial_hash: RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))?,
-            is_named_whole: self.names_all(parts, call, key),
+            is_named_whole: is_content_named && self.names_line(parts, key),
             reason: self.reason(parts, call)?,
             idempotent: self.idempotent,
         })
@@ -201,32 +205,34 @@ impl GateRule {
         Ok(Content { bound, plain })
     }
 
-    /// Whether the rule reads or ignores all values of the path, the query, the headers, and of the
-    /// body or the arguments, and each that it reads stands there once.
-    fn names_all(
-        &self,
-        parts: &Parts<'_>,
-        call: Option<&ToolCall<'_>>,
-        key: Option<&hmac::Key>,
-    ) -> bool {
+    /// The sources that the rule reads or ignores.
+    fn known_sources(&self) -> impl Iterator<Item = &Source> {
         let read = [&self.workspace_id].into_iter().chain(self.context.values());
-        let sources: Vec<&Source> = read.clone().chain(&self.ignore).chain(&self.reason).collect();
-        let pointers = |place| -> Vec<Vec<String>> {
-            let all = sources.iter().filter_map(|source| source.pointer());
-            all.filter(|(other, _)| *other == place).map(|(_, names)| names).collect()
-        };
-        let names_fields = |fields: &[(String, String)], place| {
-            let pointers = pointers(place);
-            fields.iter().all(|(name, _)| pointers.iter().any(|names| *names == [name.as_str()]))
-        };
+        read.chain(&self.ignore).chain(&self.reason)
+    }
+
+    fn known_pointers(&self, place: Place) -> Vec<Vec<String>> {
+        let all = self.known_sources().filter_map(Source::pointer);
+        all.filter(|(other, _)| *other == place).map(|(_, names)| names).collect()
+    }
+
+    fn names_fields(&self, fields: &[(String, String)], place: Place) -> bool {
+        let pointers = self.known_pointers(place);
+        fields.iter().all(|(name, _)| pointers.iter().any(|names| *names == [name.as_str()]))
+    }
+
+    /// Whether the rule reads or ignores all values of the body or the arguments, and each that it
+    /// reads occurs once.
+    fn names_content(&self, parts: &Parts<'_>, call: Option<&ToolCall<'_>>) -> bool {
+        let read = [&self.workspace_id].into_iter().chain(self.context.values());
         let covers = |json, place| {
             let mut read = read.clone().filter_map(Source::pointer);
             let is_single = |(_, names): (Place, Vec<String>)| {
                 names.last().is_none_or(|name| count(json, name) <= 1)
             };
-            is_covered(json, &pointers(place)) && read.all(is_single)
+            is_covered(json, &self.known_pointers(place)) && read.all(is_single)
         };
-        let names_content = match (call, parts.body.kind) {
+        match (call, parts.body.kind) {
             (Some(call), _) => {
                 let covers = |arguments| covers(arguments, Place::Arguments);
                 call.others.is_empty() && call.arguments.is_none_or(covers)
@@ -235,21 +241,24 @@ impl GateRule {
             (None, Kind::Json) => parts.body.json.is_some_and(|json| covers(json, Place::Body)),
             (None, Kind::Form) => {
                 str::from_utf8(parts.body.bytes).is_ok()
-                    && names_fields(&parts.body.form, Place::Body)
+                    && self.names_fields(&parts.body.form, Place::Body)
             }
             // Nobody here can read them.
             (None, Kind::Multipart | Kind::Other | Kind::Mixed) => false,
-        };
+        }
+    }
+
+    /// Whether the rule reads or ignores all values of the path, the query and the headers.
+    fn names_line(&self, parts: &Parts<'_>, key: Option<&hmac::Key>) -> bool {
         let headers = self.covered(Place::Header, key).headers(parts.request.headers);
-        let named = pointers(Place::Header);
+        let named = self.known_pointers(Place::Header);
         let is_named = |header: &String| named.iter().any(|names| is_field(&names[0], header));
-        names_content
-            && headers.is_ok_and(|headers| headers.keys().all(is_named))
-            && names_fields(&parts.query, Place::Query)
+        headers.is_ok_and(|headers| headers.keys().all(is_named))
+            && self.names_fields(&parts.query, Place::Query)
             && parts
                 .path
                 .iter()
-                .all(|(name, _)| sources.iter().any(|source| source.has_field(name)))
+                .all(|(name, _)| self.known_sources().any(|source| source.has_field(name)))
     }
 
     /// The values that an approval leaves out or hides in one part of a request.

@@ -85,3 +85,48 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     assert_eq!(refund(reordered).await.status, 202);
     assert_eq!(backend.executed().len(), 1);
 }
+
+/// The route does not name the version, so all deploys of a service share a denial hash.
+#[tokio::test]
+async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
+    let deploys = r#"
+        [actions.deploy]
+        replaces = []
+        [[routes]]
+        request = "POST /deploy/{workspace_id}"
+        action = "deploy"
+"#;
+    let database = Database::new().await;
+    let server = TestServer::with_policy(&database.url, &(policy_text() + deploys)).await;
+    let (backend, alice) = (Backend::start().await, server.caller("alice").await);
+    let envoy = Envoy::start(server.address, backend.address).await;
+    let deploy =
+        async |version| envoy.send(&format!("POST /deploy/prod?version={version}"), &[], "").await;
+    for version in [41, 42] {
+        alice.approve(&deploy(version).await.id()).await;
+    }
+    assert_eq!(deploy(42).await.status, 200);
+    let again = alice.get(&deploy(41).await.id()).await.expect("a new request");
+    assert!(again.replace_time.is_some(), "{again:?}");
+    assert_eq!(backend.lines(), ["POST /deploy/prod?version=42"]);
+}
+
+#[tokio::test]
+async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
+    let database = Database::new().await;
+    let budget = "allow = true\nbudget = { name = 'small', calls = 9, within = '5m' }";
+    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    let server = TestServer::with_policy(&database.url, &policy).await;
+    let (backend, alice) = (Backend::start().await, server.caller("alice").await);
+    let envoy = Envoy::start(server.address, backend.address).await;
+    let refund = async |query: &str| {
+        let (line, headers) =
+            (format!("POST /refunds/w1{query}"), [("content-type", "application/json")]);
+        envoy.send(&line, &headers, r#"{"amount":10}"#).await
+    };
+    alice.deny(&refund("?note=1").await.id()).await;
+    database.move_clock("1 hour").await;
+    alice.approve(&refund("?dry_run=true").await.id()).await;
+    assert_eq!(refund("?dry_run=true").await.status, 200);
+    assert_eq!(refund("").await.status, 202);
+}

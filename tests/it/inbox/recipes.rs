@@ -1,6 +1,8 @@
 //! The recipes of `docs/policy.md`, as an approver meets them on a phone.
 
-use approval_client::proto::{Decision, Outcome, RequireApprovalRequest};
+use approval_client::proto::{
+    Decision, Outcome, ReportResultRequest, RequireApprovalRequest, Result as Reported,
+};
 use serde_json::json;
 
 use super::{
@@ -58,6 +60,39 @@ async fn the_page_says_first_that_a_request_is_replaced_or_beyond_its_budget() {
     browser.open(&site.ask(refund("w1", 15.0)).await.url).await;
     browser.see("190 of 200 were used since").await;
     browser.picture("beyond-the-budget").await;
+}
+
+#[tokio::test]
+async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let site = Site::with(&recipe(HEADING), "").await;
+    let older = id(&site.ask(deploy("api", 41)).await);
+    site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
+    execute(&site.backend, &site.process.caller("alice").await, deploy("api", 42)).await;
+    browser.see(WARNING).await;
+    browser.press("button", "Approve once").await;
+    browser.see("ran after you opened the page").await;
+    browser.press("button", "Approve once").await;
+    browser.see("it can run once").await;
+}
+
+#[tokio::test]
+async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
+    let (site, mut chat, _endpoint) = with_chat(&recipe(HEADING), "REQUESTED").await;
+    let alice = site.process.caller("alice").await;
+    let approval_id = execute(&site.backend, &alice, deploy("api", 42)).await;
+    let result = Reported::Failed.into();
+    let report = ReportResultRequest { approval_id, result, ..Default::default() };
+    site.backend.approvals.clone().report_result(report).await.expect("reported");
+    site.ask(deploy("api", 7)).await;
+    let message = loop {
+        let message = chat.next().await.json().to_string();
+        if message.contains("v7") {
+            break message;
+        }
+    };
+    let last_run = "Last run for this service: Deploy api v42 to prod";
+    assert!(message.contains(last_run) && message.contains("It failed."), "{message}");
 }
 
 #[tokio::test]

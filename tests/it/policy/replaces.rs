@@ -345,6 +345,8 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
     scene.alice.approve(&old).await;
     scene.server.reload(&with_series, &tokens_text()).await;
     scene.run(42).await;
+    let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
+    assert_eq!(refusal(&scene.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
     assert!(scene.request(41).await.replace_time.is_some());
     assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
 }

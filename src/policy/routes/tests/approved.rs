@@ -193,4 +193,7 @@ fn a_denial_holds_for_each_spelling_of_a_request() {
     assert_eq!(refund(r#"{ "id":1, "why":"please", "amount":5 }"#), first);
     assert_ne!(refund(r#"{"amount":5,"id":2}"#), first);
     assert_ne!(refund(r#"{"amount":6,"id":1}"#), first);
+    for spelling in [r#"{"amount":10.0}"#, r#"{"amount":1e1,"why":"again"}"#] {
+        assert_eq!(refund(spelling), refund(r#"{"amount":10}"#), "{spelling}");
+    }
 }
