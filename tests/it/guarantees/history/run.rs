@@ -43,7 +43,6 @@ replaces = []
 [[actions.deploy.cases]]
 when = "true"
 allow = true
-others = ["n"]
 budget = { name = "refunds", calls = 3, within = "1s" }
 
 [[actions.refund.cases]]
