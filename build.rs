@@ -1,4 +1,4 @@
-//! Compiles the services of the contract. The crate `approval-client` has their messages. protox
+//! Compiles the services of the contract. The crate `approval-api` has their messages. protox
 //! parses the proto itself, so no protoc is needed on the machine.
 
 use std::{env, fs, path::PathBuf};
@@ -22,8 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), &descriptors)?;
     let mut config = Config::new();
-    config.extern_path(".approvals.v1", "::approval_client::proto");
-    config.extern_path(".google.protobuf.Struct", "::approval_client::proto::Struct");
+    config.extern_path(".approvals.v1", "::approval_api::proto");
+    config.extern_path(".google.protobuf.Struct", "::approval_api::proto::Struct");
     // Bodies and headers of requests are read without a copy.
     config.bytes([".envoy.service.auth.v3"]);
     // The clients are for tests.

@@ -3,11 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::{
-    evidence::{head::Head, note::PrivateKey},
-    store::{Store, StoreConfig},
-};
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_authority::store::{Store, StoreConfig};
+use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
 use jiff::Timestamp;
 use tokio::task::JoinHandle;
 
@@ -55,7 +53,8 @@ async fn main() {
     for log in &logs {
         let trees = store.trees(Some(log)).await.expect("trees");
         let signed = &trees[0].signed.as_ref().expect("a head").1;
-        let signed = Head::verify(signed, std::slice::from_ref(key.public())).expect("signed");
+        let signed =
+            Checkpoint::verify(signed, std::slice::from_ref(key.public())).expect("signed");
         let counts = store.audit(&trees[0], &[signed]).await.expect("read");
         events += counts.expect("verified").verified;
     }

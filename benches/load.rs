@@ -118,6 +118,9 @@ async fn compare(baseline: &Path) {
         median("rate", |figures| figures.per_second);
         median("p50", |figures| figures.p50.as_secs_f64());
         median("database's processor time", |figures| figures.database.cpu.as_secs_f64());
+        median("total processor time", |figures| {
+            (figures.database.cpu + figures.database.server_cpu).as_secs_f64()
+        });
         median("write-ahead log", |figures| figures.database.wal_bytes as f64);
     }
     ratios.push(("memory".to_owned(), ours.server_kib() as f64 / other.server_kib() as f64));

@@ -5,7 +5,7 @@
 
 use std::{path::Path, process::Stdio};
 
-use approval_authority::contract::envoy::{
+use approval_authority::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
 };
 use approval_client::proto::Struct;

@@ -31,13 +31,6 @@ CREATE TABLE approval_authority.restores (
 COMMENT ON TABLE approval_authority.restores IS 'A backup lacks the last uses of budgets, so each counts as used up for one window after a restore. `migrate --release-budgets` deletes the rows';
 COMMENT ON COLUMN approval_authority.restores.restore_time IS 'When `migrate --new-history` began';
 
--- Statements read the time only here, so that tests can replace the clock.
-CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
-    LANGUAGE sql VOLATILE PARALLEL SAFE
-    AS 'SELECT clock_timestamp()';
-COMMENT ON FUNCTION approval_authority.clock() IS
-    'The time. A transaction reads it once, after it has its locks';
-
 CREATE TABLE approval_authority.logs (
     namespace      text COLLATE "C" NOT NULL,
     epoch          uuid   NOT NULL,
@@ -387,7 +380,7 @@ COMMENT ON COLUMN approval_authority.events.event_time IS 'When, by the database
 COMMENT ON COLUMN approval_authority.events.batch_id IS
     'The transaction that wrote it. A server that lost the answer to COMMIT looks for it; cursors are checked by it';
 COMMENT ON COLUMN approval_authority.events.salt IS
-    'Random bytes in the private part of its leaf (src/evidence/leaf.rs); null: written without [evidence], or erased';
+    'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); null: written without [evidence], or erased';
 COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private part, once that was erased';
 COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
 
@@ -421,22 +414,6 @@ CREATE INDEX budget_uses_in_a_window ON approval_authority.budget_uses (namespac
 COMMENT ON INDEX approval_authority.budget_uses_in_a_window IS 'Adds up a budget';
 CREATE UNIQUE INDEX budget_uses_one_per_attempt ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
 COMMENT ON INDEX approval_authority.budget_uses_one_per_attempt IS 'An idempotency key of a principal counts once';
-
-CREATE FUNCTION approval_authority.remember_use() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    INSERT INTO approval_authority.budget_uses (namespace, revision, principal, budget, amount, use_time, end_time, key, request_hash,
-        on_behalf_of)
-    SELECT NEW.namespace, NEW.revision, NEW.actor, u.budget, u.amount, NEW.event_time, u.end_time, u.key, decode(u.request_hash, 'hex'),
-        NEW.requester
-    FROM jsonb_to_record(NEW.budget_use) AS u (budget text, amount numeric, end_time timestamptz, key text, request_hash text);
-    RETURN NULL;
-END
-$$;
-COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budget to budget_uses';
-CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
-    FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.remember_use();
 
 CREATE TABLE approval_authority.workspaces (
     namespace    text COLLATE "C" NOT NULL,
@@ -554,6 +531,55 @@ COMMENT ON COLUMN approval_authority.tree_tiles.level IS '0: hashes of leaves. A
 COMMENT ON COLUMN approval_authority.tree_tiles.position IS 'Its place in the level, from 0';
 COMMENT ON COLUMN approval_authority.tree_tiles.hashes IS 'Up to 256 hashes';
 
+CREATE TABLE approval_authority.used_aliases (
+    name      text COLLATE "C" NOT NULL,
+    principal text COLLATE "C" NOT NULL,
+    CONSTRAINT used_aliases_pkey PRIMARY KEY (name, principal)
+);
+COMMENT ON TABLE approval_authority.used_aliases IS
+    'The names that issuers have vouched for. A token can leave its name out, and a stop of the name still reaches its principal';
+COMMENT ON COLUMN approval_authority.used_aliases.name IS 'The name in lower case; or its part up to the @, for any domain';
+COMMENT ON COLUMN approval_authority.used_aliases.principal IS 'The principal that has used it';
+
+CREATE TABLE approval_authority.stops (
+    namespace    text COLLATE "C" NOT NULL,
+    id           uuid        NOT NULL,
+    workspace_id text COLLATE "C" NOT NULL,
+    requester    text,
+    aliases      text[] COLLATE "C" NOT NULL,
+    reason       text        NOT NULL,
+    stopped_by   text        NOT NULL,
+    stop_time    timestamptz NOT NULL,
+    resume_time  timestamptz,
+    is_swept     boolean     NOT NULL DEFAULT false,
+    is_over      boolean     NOT NULL GENERATED ALWAYS AS (resume_time IS NOT NULL AND is_swept) STORED,
+    CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
+    CONSTRAINT stops_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace)
+);
+COMMENT ON TABLE approval_authority.stops IS 'While a stop is in force, nothing that it concerns is allowed';
+COMMENT ON COLUMN approval_authority.stops.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it';
+COMMENT ON COLUMN approval_authority.stops.workspace_id IS 'The workspace, with all below it; * stands for all';
+COMMENT ON COLUMN approval_authority.stops.requester IS 'A principal, or a name in on_behalf_of; null: everybody';
+COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
+COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
+COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
+COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When. Older approvals end, also if the stop is lifted before';
+COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was lifted; null: it is in force';
+COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
+COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
+CREATE INDEX stops_with_effect ON approval_authority.stops (namespace) WHERE NOT is_over;
+COMMENT ON INDEX approval_authority.stops_with_effect IS 'Finds the few stops that matter';
+
+-- Functions and triggers.
+
+-- Statements read the time only here, so that tests can replace the clock.
+CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
+    LANGUAGE sql VOLATILE PARALLEL SAFE
+    AS 'SELECT clock_timestamp()';
+COMMENT ON FUNCTION approval_authority.clock() IS
+    'The time. A transaction reads it once, after it has its locks';
+
 -- Retention. The service deletes events and approvals through one function only.
 
 CREATE FUNCTION approval_authority.check_age(age_ms bigint) RETURNS void
@@ -644,7 +670,23 @@ $$;
 COMMENT ON FUNCTION approval_authority.cut_log(text, bigint, integer) IS
     'Deletes at most a chunk of the events older than an age from the start of a log, each approval with its last event; returns how many events';
 
--- The triggers that keep open_approvals.
+-- The triggers that maintain budget_uses and open_approvals.
+
+CREATE FUNCTION approval_authority.remember_use() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    INSERT INTO approval_authority.budget_uses (namespace, revision, principal, budget, amount, use_time, end_time, key, request_hash,
+        on_behalf_of)
+    SELECT NEW.namespace, NEW.revision, NEW.actor, u.budget, u.amount, NEW.event_time, u.end_time, u.key, decode(u.request_hash, 'hex'),
+        NEW.requester
+    FROM jsonb_to_record(NEW.budget_use) AS u (budget text, amount numeric, end_time timestamptz, key text, request_hash text);
+    RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budget to budget_uses';
+CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
+    FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.remember_use();
 
 CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -958,46 +1000,6 @@ COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that the last eve
 CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE OR DELETE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_move();
-
-CREATE TABLE approval_authority.used_aliases (
-    name      text COLLATE "C" NOT NULL,
-    principal text COLLATE "C" NOT NULL,
-    CONSTRAINT used_aliases_pkey PRIMARY KEY (name, principal)
-);
-COMMENT ON TABLE approval_authority.used_aliases IS
-    'The names that issuers have vouched for. A token can leave its name out, and a stop of the name still reaches its principal';
-COMMENT ON COLUMN approval_authority.used_aliases.name IS 'The name in lower case; or its part up to the @, for any domain';
-COMMENT ON COLUMN approval_authority.used_aliases.principal IS 'The principal that has used it';
-
-CREATE TABLE approval_authority.stops (
-    namespace    text COLLATE "C" NOT NULL,
-    id           uuid        NOT NULL,
-    workspace_id text COLLATE "C" NOT NULL,
-    requester    text,
-    aliases      text[] COLLATE "C" NOT NULL,
-    reason       text        NOT NULL,
-    stopped_by   text        NOT NULL,
-    stop_time    timestamptz NOT NULL,
-    resume_time  timestamptz,
-    is_swept     boolean     NOT NULL DEFAULT false,
-    is_over      boolean     NOT NULL GENERATED ALWAYS AS (resume_time IS NOT NULL AND is_swept) STORED,
-    CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
-    CONSTRAINT stops_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace)
-);
-COMMENT ON TABLE approval_authority.stops IS 'While a stop is in force, nothing that it concerns is allowed';
-COMMENT ON COLUMN approval_authority.stops.namespace IS 'The organisation';
-COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it';
-COMMENT ON COLUMN approval_authority.stops.workspace_id IS 'The workspace, with all below it; * stands for all';
-COMMENT ON COLUMN approval_authority.stops.requester IS 'A principal, or a name in on_behalf_of; null: everybody';
-COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
-COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
-COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
-COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When. Older approvals end, also if the stop is lifted before';
-COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was lifted; null: it is in force';
-COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
-COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
-CREATE INDEX stops_with_effect ON approval_authority.stops (namespace) WHERE NOT is_over;
-COMMENT ON INDEX approval_authority.stops_with_effect IS 'Finds the few stops that matter';
 
 CREATE FUNCTION approval_authority.check_stop() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -40,27 +40,20 @@
 //! - Servers on one database do not talk to each other. A unique index on open approvals, row locks
 //!   and the log's lock keep them consistent.
 
-pub use approval_cli::words;
-pub use approval_client::{digest, names, proto, visible};
-
-pub mod approval;
 pub mod auth;
-pub mod calls;
+pub mod background;
 pub mod commands;
 pub mod config;
-pub mod contract;
-pub mod edge;
-pub mod error;
-pub mod evidence;
 pub mod executor;
 pub mod feed;
 pub mod inbox;
-pub mod keeper;
 pub mod notify;
-pub mod parse;
-pub mod policy;
+pub mod pem;
+pub mod proto;
 pub mod proxy;
 pub mod restart;
+pub mod rpc;
 pub mod server;
 pub mod store;
 pub mod telemetry;
+pub mod transport;

@@ -10,37 +10,35 @@ use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
 
 use super::{
-    contract::{
-        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
-        envoy::authorization_server::AuthorizationServer,
-        workspace_service_server::WorkspaceServiceServer,
-    },
     inbox,
     notify::{Endpoint, Notifier},
     proxy::{AuthorizationService, Proxy, forward_auth},
 };
 use crate::{
     auth::Access,
-    edge::{
-        admin::Readiness,
-        bodies::REQUEST_BYTES,
-        connect::InEachForm,
-        connections::UNAUTHENTICATED_CALLS,
-        guard::Guard,
-        limits::{CallLimits, Limits},
-        listener::{Listener, Tls},
-        transport,
-        unauthenticated::{self, OpenToAll},
-    },
+    background::{BackgroundJobs, revoke_distrusted, stops::Stops},
     executor::Executor,
     feed::Feed,
-    keeper::{Keeper, revoke_distrusted},
+    proto::{
+        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
+        envoy::authorization_server::AuthorizationServer,
+        workspace_service_server::WorkspaceServiceServer,
+    },
+    rpc::{ApprovalService, workspaces::WorkspaceService},
     store::Store,
-};
-use crate::{
-    calls::{ApprovalService, workspaces::WorkspaceService},
-    edge::{health::Health, measure::Measured},
-    keeper::stops::Stops,
+    transport::{
+        admin::Readiness,
+        auth_layer::AuthLayer,
+        bodies::REQUEST_BYTES,
+        connect::ConnectLayer,
+        connections::UNAUTHENTICATED_CALLS,
+        grpc_server,
+        health::Health,
+        limits::{CallLimits, Limits},
+        listener::{Listener, Tls},
+        metrics::Measured,
+        unauthenticated::{self, OpenToAll},
+    },
 };
 
 /// Memory of a call to the health service.
@@ -62,7 +60,7 @@ pub struct Server {
     /// How long closed approvals and events are kept.
     pub retention: SignedDuration,
     /// How long ungated operations are allowed while the database cannot tell what is stopped.
-    pub stop_patience: Duration,
+    pub stop_max_staleness: Duration,
     /// The settings for proxies.
     pub proxy: Proxy,
     /// The inbox page. `None`: there is none.
@@ -92,12 +90,12 @@ impl Server {
     pub async fn run(self, listener: TcpListener, shutdown: impl Future<Output = ()>) -> Drained {
         let draining = CancellationToken::new();
         let feed = Feed::new(self.store.clone());
-        let stops = Stops::new(&self.store, self.stop_patience);
+        let stops = Stops::new(&self.store, self.stop_max_staleness);
         if let Err(failure) = stops.read().await {
             failure.log("ungated calls must wait until the stops are read");
         }
         let executor = Executor::new(self.store.clone());
-        let keeper = Keeper::new(self.store.clone(), executor.clone(), self.retention);
+        let keeper = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
         let public_url = self.inbox.as_ref().map(|settings| &settings.public_url);
         let notifier = Notifier::new(self.notify, &self.store, &self.access, public_url, &draining);
         let approvals = Arc::new(ApprovalService {
@@ -111,18 +109,18 @@ impl Server {
             stops: stops.clone(),
         });
         let call_limits = CallLimits::new(self.limits);
-        let guard = Guard { access: self.access.clone(), call_limits: call_limits.clone() };
+        let guard = AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
         let (health, health_service) = Health::serving(self.readiness).await;
         let checks = Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
         let service =
             services(&guard, approvals.clone(), checks.clone(), health_service, self.reflection);
-        let service = InEachForm { service, call_limits: call_limits.clone() };
+        let service = ConnectLayer { service, call_limits: call_limits.clone() };
         let service = forward_auth::before(service, guard, checks);
 
         // These stop first. Once `draining` is cancelled, they finish the work in progress.
         let listener = Listener::new(listener, self.tls, self.limits);
         let calls =
-            transport::serve(listener, &call_limits, service, self.limits.silent, &draining);
+            grpc_server::serve(listener, &call_limits, service, self.limits.silent, &draining);
         let notifications = AbortOnDropHandle::new(tokio::spawn(notifier.run()));
         let serving = async {
             calls.await;
@@ -166,7 +164,7 @@ impl Server {
 
 /// The gRPC services, each behind the guard or open to all. Their calls are counted.
 fn services(
-    guard: &Guard,
+    guard: &AuthLayer,
     approvals: Arc<ApprovalService>,
     authorization: Arc<AuthorizationService>,
     health: HealthServer<impl health_server::Health>,

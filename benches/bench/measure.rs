@@ -30,9 +30,10 @@ pub struct Figures {
     pub database: Costs,
 }
 
-/// The database's costs for one call.
+/// The costs of one call: for the database, and the processor time of the first server.
 #[derive(Clone, Copy, Default)]
 pub struct Costs {
+    pub server_cpu: Duration,
     pub cpu: Duration,
     pub wal_bytes: u64,
 }
@@ -93,7 +94,7 @@ impl Figures {
     pub fn line(&self) -> String {
         let Self { what, callers, per_second, .. } = self;
         let [p50, p99, p999] = [self.p50, self.p99, self.p999].map(milliseconds);
-        let Costs { cpu, wal_bytes } = self.database;
+        let Costs { cpu, wal_bytes, .. } = self.database;
         let cpu = cpu.as_micros();
         format!(
             "{what:<22} {callers:>7} {per_second:>10.0} {p50:>9.2} {p99:>9.2} {p999:>9.2} {cpu:>7} {wal_bytes:>7}"

@@ -13,14 +13,14 @@ use approval_authority::{
     auth::tokens,
     commands::postgres::{Cluster, Installation, Keep},
     config::program_folders,
-    policy::file::BUILT_IN,
-    store::role::ROLE,
+    store::schema::role::ROLE,
 };
 use approval_client::proto::{
     DecideRequest, Decision, GetPolicyRequest, ListApprovalsRequest, RequireApprovalRequest,
     RequireApprovalResponse, Start, WatchApprovalsRequest, WatchApprovalsResponse,
     approval_service_client::ApprovalServiceClient,
 };
+use approval_core::policy::file::BUILT_IN;
 use futures_util::TryStreamExt;
 use measure::{Costs, Figures};
 use place::Operation;
@@ -230,10 +230,13 @@ impl Bench {
             row.get::<_, i64>(0).cast_unsigned()
         };
         let (cpu, written) = (self.database_cpu(), wal().await);
+        let server_cpu = self.server_cpu();
         let figures = measuring.await;
         let calls = u32::try_from(figures.calls).expect("fits");
         let cpu = (self.database_cpu() - cpu) / calls;
-        let database = Costs { cpu, wal_bytes: (wal().await - written) / u64::from(calls) };
+        let server_cpu = (self.server_cpu() - server_cpu) / calls;
+        let database =
+            Costs { server_cpu, cpu, wal_bytes: (wal().await - written) / u64::from(calls) };
         Figures { database, ..figures }
     }
 

@@ -41,14 +41,14 @@ groups:
         annotations:
           summary: The database did not say what became of a COMMIT, and it could not be found out.
           runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
-      - alert: ApprovalAuthorityKeeperStuck
-        expr: time() - max by (work) (approval_authority_keeper_last_run_timestamp_seconds) > 120
+      - alert: ApprovalAuthorityBackgroundJobStuck
+        expr: time() - max by (work) (approval_authority_background_job_last_run_timestamp_seconds) > 120
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "No server has got through a round of {{ $labels.work }} for two minutes."
-          runbook: docs/runbook.md#approvalauthoritykeeperstuck
+          runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
       - alert: ApprovalAuthorityFeedLags
         expr: max by (instance) (approval_authority_feed_lag_seconds) > 10
         for: 1m

@@ -101,25 +101,25 @@ tests:
   - name: no keeper gets on
     interval: 1m
     input_series:
-      - series: 'approval_authority_keeper_last_run_timestamp_seconds{work="deadlines",instance="a"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="deadlines",instance="a"}'
         values: '0 60 120 120 120 120 120 120'
-      - series: 'approval_authority_keeper_last_run_timestamp_seconds{work="deadlines",instance="b"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="deadlines",instance="b"}'
         values: '0 60 60 60 60 60 60 60'
-      - series: 'approval_authority_keeper_last_run_timestamp_seconds{work="retention",instance="a"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="retention",instance="a"}'
         values: '0+60x7'
     alert_rule_test:
       - eval_time: 4m
-        alertname: ApprovalAuthorityKeeperStuck
+        alertname: ApprovalAuthorityBackgroundJobStuck
         exp_alerts: []
       - eval_time: 7m
-        alertname: ApprovalAuthorityKeeperStuck
+        alertname: ApprovalAuthorityBackgroundJobStuck
         exp_alerts:
           - exp_labels:
               severity: warning
               work: deadlines
             exp_annotations:
               summary: 'No server has got through a round of deadlines for two minutes.'
-              runbook: docs/runbook.md#approvalauthoritykeeperstuck
+              runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
   - name: a feed lags
     interval: 1m
     input_series:

@@ -2,23 +2,25 @@
 
 use std::sync::Arc;
 
-use approval_client::names::{Action, Alias, Namespace, Principal, WorkspaceId};
+use approval_api::names::{Action, Alias, Namespace, Principal, WorkspaceId};
+use approval_api::{digest::RequestHash, names::Text};
+use approval_core::approval::{Decision, transition::Command};
+use approval_core::{
+    approval::{Operation, people::Actor},
+    error::Error,
+    policy::{Binding, Confirmation, Policy, Role, Selector},
+};
 use jiff::{SignedDuration, Timestamp};
 
 use self::{
     jwt::{Issuers, Verified},
     mtls::Certificate,
-    permissions::{Grant, GrantedFor},
+    permissions::{Grant, GrantedFor, Rpc},
     tokens::{TokenHash, Tokens},
 };
-use crate::{
-    approval::{Operation, people::Actor},
-    error::Error,
-    executor::{Commits, Permit},
-    policy::{Binding, Confirmation, Policy, Role, Selector},
-    store::{Store, listing::Selection},
-};
+use crate::auth::commit_rights::{CommitRights, Commits};
 
+pub mod commit_rights;
 pub mod http_client;
 pub mod jwks;
 pub mod jwt;
@@ -60,7 +62,7 @@ pub enum Credential {
 
 /// The credentials that came with a call. They cannot be printed.
 #[derive(Clone, Copy, Default)]
-pub struct Shown<'a> {
+pub struct Credentials<'a> {
     /// The bearer token.
     pub bearer: Option<&'a str>,
     /// The client certificate of the connection.
@@ -106,16 +108,16 @@ impl Identity {
 impl Access {
     /// Authenticates the caller of a call that these grants open. Two credentials are refused: a
     /// proxy or a thief may have added one of them.
-    pub async fn admit(
+    pub async fn authenticate(
         &self,
-        shown: Shown<'_>,
+        shown: Credentials<'_>,
         grants: &'static [Grant],
         now: Timestamp,
     ) -> Result<Caller, Error> {
         let credential = match (shown.bearer, self.naming(shown.certificate)) {
             (Some(bearer), None) if jwt::is_meant(bearer) => {
                 // Boxed, so that other calls do not copy its state.
-                Credential::Jwt(Box::pin(self.issuers.admit(bearer, now)).await?)
+                Credential::Jwt(Box::pin(self.issuers.authenticate(bearer, now)).await?)
             }
             (Some(bearer), None) => Credential::Token(TokenHash::of(bearer)?),
             (None, Some(certificate)) => Credential::Certificate(certificate.clone()),
@@ -130,9 +132,9 @@ impl Access {
     }
 
     /// The rights under which the service itself acts.
-    pub fn permit(&self) -> Permit {
+    pub fn commit_rights(&self) -> CommitRights {
         let people = self.policy.people().clone();
-        Permit { people, commits: self.commits.clone(), ..Default::default() }
+        CommitRights { people, commits: self.commits.clone(), ..Default::default() }
     }
 
     /// The certificate, if it has a subject.
@@ -270,27 +272,6 @@ impl Scope {
             }
         }
     }
-
-    /// The same for a query.
-    pub fn selection(&self) -> Selection {
-        match self {
-            Self::All => Selection::All,
-            Self::Subtrees(roots) => Selection::Below(roots.clone()),
-        }
-    }
-
-    /// Whether a workspace is in scope. Reads the tree only if the answer depends on it.
-    pub async fn holds_for(
-        &self,
-        store: &Store,
-        namespace: &Namespace,
-        workspace: &WorkspaceId,
-    ) -> Result<bool, Error> {
-        if self.covers(std::slice::from_ref(workspace)) {
-            return Ok(true);
-        }
-        Ok(self.covers(&store.path(namespace, workspace).await?))
-    }
 }
 
 impl Caller {
@@ -316,8 +297,8 @@ impl Caller {
     }
 
     /// The same caller, for a call of the contract.
-    pub fn calling(&self, path: &str) -> Self {
-        Self { grants: permissions::grants_for(path), ..self.clone() }
+    pub fn calling(&self, rpc: Rpc) -> Self {
+        Self { grants: rpc.grants(), ..self.clone() }
     }
 
     /// The same person of a session, with another time of the login.
@@ -340,6 +321,27 @@ impl Caller {
         Actor { principal: self.principal.clone(), alias: self.alias.clone() }
     }
 
+    /// The caller's verdict. `request_hash` and `last_run` say what they were shown. The executor
+    /// adds the path that gives them the right, because only it reads the tree under a lock.
+    pub fn verdict(
+        &self,
+        decision: Decision,
+        reason: Text,
+        request_hash: Option<RequestHash>,
+        last_run: Option<Timestamp>,
+    ) -> Command {
+        let (approver, groups) = (self.actor(), self.groups.clone());
+        Command::Decide {
+            approver,
+            decision,
+            reason,
+            request_hash,
+            last_run,
+            path: Vec::new(),
+            groups,
+        }
+    }
+
     /// Checks that the caller has done what the policy demands for a decision on an action.
     pub fn confirm(&self, action: &Action, now: Timestamp) -> Result<(), Error> {
         match self.policy.confirmation(action) {
@@ -359,16 +361,16 @@ impl Caller {
     }
 
     /// The rights under which the executor carries out the caller's commands.
-    pub fn permit(&self) -> Permit {
+    pub fn commit_rights(&self) -> CommitRights {
         let people = self.policy.people().clone();
         let (commits, expires) = (self.commits.clone(), self.expires);
-        Permit { people, commits, expires, scope_check: None }
+        CommitRights { people, commits, expires, scope_check: None }
     }
 
     /// Checks after a read, which may have taken long, that policy and credential still hold.
     /// [`Error::RightsChanged`] or [`Error::Unauthenticated`] if not.
     pub fn check_again(&self) -> Result<(), Error> {
-        self.permit().begin_commit().map(drop)
+        self.commit_rights().begin_commit().map(drop)
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

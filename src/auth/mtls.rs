@@ -1,6 +1,7 @@
 //! The `mtls` authenticator: the subject of a verified client certificate.
 
-use approval_client::names::Principal;
+use approval_api::names::Principal;
+use approval_core::error::Error;
 use jiff::Timestamp;
 use serde::Deserialize;
 use x509_cert::{
@@ -10,7 +11,6 @@ use x509_cert::{
 };
 
 use super::Identity;
-use crate::error::Error;
 
 /// Prefixes the principals of this authenticator.
 pub const AUTHENTICATOR: &str = "mtls";

@@ -1,11 +1,12 @@
 //! The table of permissions, the only source for decisions about roles. Calls that are missing from
 //! it are closed to everybody.
 
-use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
-use crate::{
+use approval_core::{
     error::Error,
     policy::Role::{self, Admin, Approver, Requester, Viewer},
 };
+
+use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
 
 /// The extent of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,36 +26,61 @@ pub enum GrantedFor {
 /// A role that opens a call, and its extent.
 pub type Grant = (Role, GrantedFor);
 
-/// The roles that open a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Permission {
-    /// The gRPC path of the call.
-    pub path: &'static str,
-    /// Any of these is enough.
-    pub grants: &'static [Grant],
+macro_rules! rpcs {
+    ($($service:literal { $($method:ident: $grants:expr,)+ })+) => {
+        /// A method of the gRPC API.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Rpc {
+            $($($method,)+)+
+        }
+
+        impl Rpc {
+            /// In the order of the table in `docs/permissions.md`.
+            pub const ALL: &[Self] = &[$($(Self::$method,)+)+];
+
+            /// The HTTP/2 path, such as `/approvals.v1.ApprovalService/Decide`.
+            pub fn path(self) -> &'static str {
+                match self {
+                    $($(Self::$method => concat!("/", $service, "/", stringify!($method)),)+)+
+                }
+            }
+
+            /// The roles that may call it. Any one of them is enough.
+            pub fn grants(self) -> &'static [Grant] {
+                match self {
+                    $($(Self::$method => $grants,)+)+
+                }
+            }
+        }
+    };
 }
 
-/// Every call of the contract.
-pub const PERMISSIONS: &[Permission] = &[
-    allow("/approvals.v1.ApprovalService/RequireApproval", &[(Requester, Workspaces)]),
-    allow("/approvals.v1.ApprovalService/RequestApproval", &[(Requester, Workspaces)]),
-    allow("/approvals.v1.ApprovalService/Decide", &[(Approver, Actions)]),
-    allow("/approvals.v1.ApprovalService/WatchApprovals", READERS_AND_REQUESTER),
-    allow("/approvals.v1.ApprovalService/GetApproval", READERS_AND_REQUESTER),
-    allow("/approvals.v1.ApprovalService/ListApprovals", READERS),
-    allow("/approvals.v1.ApprovalService/WithdrawApproval", &[(Requester, Own)]),
-    allow("/approvals.v1.ApprovalService/RevokeApproval", &[(Approver, Actions)]),
-    allow("/approvals.v1.ApprovalService/LiftDenial", &[(Approver, Actions)]),
-    allow("/approvals.v1.ApprovalService/ReportResult", &[(Requester, Own), (Approver, Actions)]),
-    allow("/approvals.v1.ApprovalService/Stop", &[(Approver, AllActions)]),
-    allow("/approvals.v1.ApprovalService/Resume", &[(Approver, AllActions), (Admin, Workspaces)]),
-    allow("/approvals.v1.ApprovalService/ListStops", READERS),
-    allow("/approvals.v1.ApprovalService/GetPolicy", ANYBODY),
-    allow("/approvals.v1.WorkspaceService/PutWorkspace", &[(Admin, Workspaces)]),
-    allow("/approvals.v1.WorkspaceService/ListWorkspaces", READERS),
-    allow("/approvals.v1.WorkspaceService/DeleteWorkspace", &[(Admin, Workspaces)]),
-    allow("/envoy.service.auth.v3.Authorization/Check", &[(Requester, Workspaces)]),
-];
+rpcs! {
+    "approvals.v1.ApprovalService" {
+        RequireApproval: &[(Requester, Workspaces)],
+        RequestApproval: &[(Requester, Workspaces)],
+        Decide: &[(Approver, Actions)],
+        WatchApprovals: READERS_AND_REQUESTER,
+        GetApproval: READERS_AND_REQUESTER,
+        ListApprovals: READERS,
+        WithdrawApproval: &[(Requester, Own)],
+        RevokeApproval: &[(Approver, Actions)],
+        LiftDenial: &[(Approver, Actions)],
+        ReportResult: &[(Requester, Own), (Approver, Actions)],
+        Stop: &[(Approver, AllActions)],
+        Resume: &[(Approver, AllActions), (Admin, Workspaces)],
+        ListStops: READERS,
+        GetPolicy: ANYBODY,
+    }
+    "approvals.v1.WorkspaceService" {
+        PutWorkspace: &[(Admin, Workspaces)],
+        ListWorkspaces: READERS,
+        DeleteWorkspace: &[(Admin, Workspaces)],
+    }
+    "envoy.service.auth.v3.Authorization" {
+        Check: &[(Requester, Workspaces)],
+    }
+}
 
 /// Roles that read lists.
 const READERS: &[Grant] = &[(Viewer, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
@@ -67,9 +93,9 @@ pub const READERS_AND_REQUESTER: &[Grant] =
 pub const ANYBODY: &[Grant] =
     &[(Requester, Everything), (Viewer, Everything), (Approver, Everything), (Admin, Everything)];
 
-/// The roles that open a call. None if the call is not in the table.
+/// The roles that may call a path from the network. Empty for an unknown path.
 pub fn grants_for(path: &str) -> &'static [Grant] {
-    PERMISSIONS.iter().find(|permission| permission.path == path).map_or(&[], |p| p.grants)
+    Rpc::ALL.iter().find(|rpc| rpc.path() == path).map_or(&[], |rpc| rpc.grants())
 }
 
 /// The error for a caller without a suitable role. The contract has a reason of its own for
@@ -79,8 +105,4 @@ pub fn refusal(grants: &[Grant]) -> Error {
         [(Approver, Actions | AllActions)] => Error::NotAnApprover,
         _ => Error::RoleMissing,
     }
-}
-
-const fn allow(path: &'static str, grants: &'static [Grant]) -> Permission {
-    Permission { path, grants }
 }

@@ -2,7 +2,11 @@
 
 use std::collections::HashMap;
 
-use approval_client::{digest::sha256_hex, names::Principal};
+use approval_api::{digest::sha256_hex, names::Principal};
+use approval_core::{
+    error::Error,
+    parse::document::{self, FileError, FileErrors},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -11,10 +15,6 @@ use toml::{Spanned, value::Datetime};
 use uuid::Uuid;
 
 use super::Identity;
-use crate::{
-    error::Error,
-    parse::document::{self, Faults, FileFault},
-};
 
 /// Prefixes the principals of this authenticator.
 pub const AUTHENTICATOR: &str = "tokens";
@@ -71,7 +71,7 @@ struct Entry {
 
 impl Entry {
     /// The hash and its holder; none if there is a fault.
-    fn read(self, faults: &mut Faults) -> Option<(TokenHash, Identity)> {
+    fn read(self, faults: &mut FileErrors) -> Option<(TokenHash, Identity)> {
         let mut hash = [0; 32];
         let is_hash = hex::decode_to_slice(self.sha256.get_ref(), &mut hash).is_ok();
         if !is_hash {
@@ -102,9 +102,9 @@ impl Entry {
 
 impl Tokens {
     /// Reads `tokens.toml`. The error has the first typo, or all faults of meaning.
-    pub fn parse(text: &str) -> Result<Self, Vec<FileFault>> {
+    pub fn parse(text: &str) -> Result<Self, Vec<FileError>> {
         let file: TokensFile = document::read(text)?;
-        let mut faults = Faults::of(text);
+        let mut faults = FileErrors::of(text);
         let mut by_hash = HashMap::new();
         for entry in file.tokens {
             let place = entry.span();
@@ -212,7 +212,7 @@ mod tests {
              [[tokens]]\nsubject = \"b\"\nsha256 = \"{hash}\"\nexpires = 2026-06-01\n"
         );
         let faults = Tokens::parse(&text).expect_err("faults");
-        let reported: Vec<String> = faults.iter().map(FileFault::to_string).collect();
+        let reported: Vec<String> = faults.iter().map(FileError::to_string).collect();
         let expected = [
             "line 5: another entry has the same sha256",
             "line 11: the name must not be empty",
@@ -253,7 +253,7 @@ mod tests {
         ] {
             let faults = Tokens::parse(&format!("[[tokens]]\nsubject = \"ci\"\n{line}\n"));
             let told: Vec<String> =
-                faults.expect_err(&line).iter().map(FileFault::to_string).collect();
+                faults.expect_err(&line).iter().map(FileError::to_string).collect();
             assert!(!told.concat().contains(&token), "{told:?}");
         }
     }

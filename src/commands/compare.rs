@@ -2,6 +2,10 @@
 
 use std::{fmt::Write, path::PathBuf};
 
+use approval_api::{
+    names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
+    proto::{self, Approval, ListApprovalsRequest},
+};
 use approval_cli::{
     authority::{Connection, PATIENCE},
     exit::{CommandFailure, Exit},
@@ -11,19 +15,15 @@ use approval_cli::{
     },
     table::Table,
 };
-use approval_client::{
-    names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
-    proto::{self, Approval, ListApprovalsRequest},
+use approval_core::{
+    approval::Operation,
+    parse::duration,
+    policy::{Case, CaseTerms, Policy, Requirement, file},
 };
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
 use super::files;
-use crate::{
-    approval::Operation,
-    parse::duration,
-    policy::{Case, CaseTerms, Policy, Requirement, file},
-};
 
 #[derive(Args)]
 #[command(after_help = "\

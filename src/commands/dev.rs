@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_cli::private_file;
+use approval_core::policy::file::BUILT_IN;
 use nix::unistd::geteuid;
 use tokio::{
     net::TcpListener,
@@ -20,20 +21,22 @@ use tokio::{
 use super::serve::{prepare, stop_signal};
 use crate::{
     auth::tokens,
-    commands::postgres::{Cluster, Installation, Keep},
+    commands::{
+        open_store::open_store,
+        postgres::{Cluster, Installation, Keep},
+    },
     config::{
         self, AdminConfig, AuthConfig, Config, DatabaseConfig, EndpointKind, LimitsConfig,
         LogConfig, McpConfig, McpPaths, NotifyConfig, PolicyConfig, ProxyConfig, PublicUrl,
         RetentionConfig, ServerConfig, StopConfig, TelemetryConfig, TokensConfig, UserSource,
         default_data_dir, program_folders,
     },
-    edge::admin::Readiness,
     inbox::{
         self,
-        login::{Link, Login},
+        auth::login::{Link, Login},
     },
-    policy::file::BUILT_IN,
-    store::{role::ROLE, schema::MigrationState},
+    store::schema::{MigrationState, role::ROLE},
+    transport::admin::Readiness,
 };
 
 /// The database's name.
@@ -135,7 +138,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         evidence: None,
     };
     // The owner creates the schema. The service uses a login without rights to change it.
-    let owner = config.store()?;
+    let owner = open_store(&config)?;
     let migrations = owner.migrations().await?;
     if migrations.iter().any(|migration| migration.state == MigrationState::Changed) {
         println!("The schema has changed: dev deletes its database and makes a new one.");

@@ -8,20 +8,21 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use approval_api::{escape::Sentence, names::Namespace};
 use approval_cli::private_file;
-use approval_client::{names::Namespace, visible::Sentence};
+use approval_core::evidence::{
+    VerifyError,
+    checkpoint::Checkpoint,
+    note::{PrivateKey, PublicKey},
+    origin,
+    receipt::Receipt,
+};
 use uuid::Uuid;
 
 use crate::{
+    commands::open_store::open_store,
     config::Config,
-    evidence::{
-        Fault,
-        head::Head,
-        note::{PrivateKey, PublicKey},
-        origin,
-        receipt::Receipt,
-    },
-    store::{Failure, Store, erase::NotErased, trees::Tree},
+    store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree},
 };
 
 /// Arguments of `receipt`.
@@ -95,11 +96,11 @@ impl From<Outcome> for ExitCode {
     }
 }
 
-impl From<&Fault> for Outcome {
-    fn from(fault: &Fault) -> Self {
+impl From<&VerifyError> for Outcome {
+    fn from(fault: &VerifyError) -> Self {
         match fault {
-            Fault::Altered(_) => Self::Altered,
-            Fault::CannotVerify(_) => Self::CannotVerify,
+            VerifyError::Altered(_) => Self::Altered,
+            VerifyError::CannotVerify(_) => Self::CannotVerify,
         }
     }
 }
@@ -134,7 +135,7 @@ async fn write_receipt(
     config: &Path,
 ) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    let store = config.store()?;
+    let store = open_store(&config)?;
     let trees = store.trees(Some(namespace)).await?;
     let tree = trees.first().with_context(|| format!("the namespace {namespace} has no events"))?;
     let receipt = store.receipt(tree, id, |_| true).await?.with_context(|| {
@@ -179,20 +180,21 @@ async fn audit_all(arguments: AuditArguments) -> Result<Outcome> {
         let evidence = config.evidence.as_ref().context("name a public key with --key")?;
         keys.push(evidence.private_key().map_err(Error::msg)?.public().clone());
     }
-    let seen = seen.iter().map(|file| seen_head(file, &keys)).collect::<Result<Vec<Head>>>()?;
-    let store = config.store()?;
+    let seen =
+        seen.iter().map(|file| seen_head(file, &keys)).collect::<Result<Vec<Checkpoint>>>()?;
+    let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let mut worst = None;
     let mut unknown = seen.clone();
     // A log whose events are all gone still has its signed head.
     for tree in trees.iter().filter(|tree| tree.newest > 0 || tree.signed.is_some()) {
-        let is_its_own = |head: &Head| {
+        let is_its_own = |head: &Checkpoint| {
             let mut names =
                 keys.iter().map(|key| origin(key.name(), tree.namespace.as_str(), tree.epoch));
             names.any(|name| name == head.origin)
         };
         unknown.retain(|head| !is_its_own(head));
-        let heads: Vec<Head> = seen.iter().filter(|head| is_its_own(head)).cloned().collect();
+        let heads: Vec<Checkpoint> = seen.iter().filter(|head| is_its_own(head)).cloned().collect();
         let outcome = match audit_log(&store, tree, &keys, is_its_own, heads).await {
             // Another log may be altered, which is the worse news.
             Err(error) => {
@@ -210,7 +212,7 @@ async fn audit_all(arguments: AuditArguments) -> Result<Outcome> {
         };
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
-    for Head { origin, .. } in &unknown {
+    for Checkpoint { origin, .. } in &unknown {
         tell!("altered: the database has another history than the log {}", Sentence(origin));
         worst = Some(Outcome::Altered);
     }
@@ -222,18 +224,20 @@ async fn audit_log(
     store: &Store,
     tree: &Tree,
     keys: &[PublicKey],
-    is_its_own: impl Fn(&Head) -> bool,
-    mut heads: Vec<Head>,
-) -> Result<std::result::Result<(String, Outcome), Fault>> {
+    is_its_own: impl Fn(&Checkpoint) -> bool,
+    mut heads: Vec<Checkpoint>,
+) -> Result<std::result::Result<(String, Outcome), VerifyError>> {
     // The audit of the logs before this one can take long, and servers sign new heads meanwhile.
     let trees = store.trees(Some(&tree.namespace)).await?;
     let tree = trees.first().unwrap_or(tree);
     let Some((_, note)) = &tree.signed else {
-        return Ok(Err(Fault::CannotVerify("the log has no signed head".to_owned())));
+        return Ok(Err(VerifyError::CannotVerify("the log has no signed head".to_owned())));
     };
-    match Head::verify(note, keys) {
+    match Checkpoint::verify(note, keys) {
         Ok(head) if is_its_own(&head) => heads.insert(0, head),
-        Ok(_) => return Ok(Err(Fault::Altered("the signed head is of another log".to_owned()))),
+        Ok(_) => {
+            return Ok(Err(VerifyError::Altered("the signed head is of another log".to_owned())));
+        }
         Err(fault) => return Ok(Err(fault)),
     }
     let counts = store.audit(tree, &heads).await?;
@@ -245,11 +249,11 @@ async fn audit_log(
 }
 
 /// The signed head in a file: of a receipt, or by itself.
-fn seen_head(file: &Path, keys: &[PublicKey]) -> Result<Head> {
+fn seen_head(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let head = match text.starts_with('{') {
         true => Receipt::check(&text, keys).map(|checked| checked.head),
-        false => Head::verify(&text, keys),
+        false => Checkpoint::verify(&text, keys),
     };
     head.with_context(|| file.display().to_string())
 }
@@ -257,14 +261,14 @@ fn seen_head(file: &Path, keys: &[PublicKey]) -> Result<Head> {
 /// Erases what a closed approval says about people.
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    match config.store()?.erase(namespace, id).await {
+    match open_store(&config)?.erase(namespace, id).await {
         Ok(Ok(())) => tell!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => bail!("the namespace {namespace} has no approval {id}"),
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial is still in force; try again when it has ended")
         }
         Ok(Err(NotErased::Already)) => bail!("{id} was erased before"),
-        Err(failure @ Failure::Denied(_)) => {
+        Err(failure @ StoreError::Denied(_)) => {
             return Err(anyhow!(failure).context("database.url must be the schema owner's here"));
         }
         Err(failure) => return Err(failure.into()),

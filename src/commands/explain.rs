@@ -4,19 +4,17 @@
 use std::{collections::HashMap, fmt::Write, path::PathBuf};
 
 use anyhow::{Context, Result, anyhow};
-use approval_client::{names::Principal, visible::Sentence};
+use approval_api::{escape::Sentence, names::Principal};
+use approval_core::policy::{
+    Policy, Requirement,
+    file::{self, BUILT_IN},
+    routes::{GatedRequest, HttpRequest, Refusal, Settings, Treatment},
+};
 use aws_lc_rs::hmac;
 use serde_json::Value;
 
 use super::{explain_budgets::Budgets, explain_operation, files};
-use crate::{
-    config::RequestsConfig,
-    policy::{
-        Policy, Requirement,
-        file::{self, BUILT_IN},
-        routes::{GatedRequest, HttpRequest, Refusal, Settings, Treatment},
-    },
-};
+use crate::config::RequestsConfig;
 
 /// Arguments of `explain`.
 #[derive(clap::Args)]

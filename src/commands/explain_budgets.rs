@@ -3,16 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
-use approval_client::names::{Namespace, Principal};
+use approval_api::{
+    display::notices::beyond_budget,
+    names::{Namespace, Principal},
+};
+use approval_core::approval::budget::{Budget, Charge, Usage};
 use jiff::tz::TimeZone;
 
-use crate::{
-    approval::budget::{Budget, Charge, Usage},
-    config::Config,
-    contract::convert,
-    store::Store,
-    words::notices::beyond_budget,
-};
+use crate::{commands::open_store::open_store, config::Config, proto::convert, store::Store};
 
 /// The budgets of a principal. Without one, they are taken as unused.
 pub(super) struct Budgets(Option<(Principal, Store)>);
@@ -21,7 +19,7 @@ impl Budgets {
     pub(super) fn of(principal: Option<Principal>, config: &Path) -> Result<Self> {
         let Some(principal) = principal else { return Ok(Self(None)) };
         let config = Config::load(config).map_err(|why| anyhow!(why))?;
-        Ok(Self(Some((principal, config.store()?))))
+        Ok(Self(Some((principal, open_store(&config)?))))
     }
 
     /// Whether an operation is allowed or held, and a line for each budget. `hold` says until when

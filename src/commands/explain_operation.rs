@@ -2,19 +2,19 @@
 //! server.
 
 use anyhow::{Result, anyhow};
-use approval_client::{
+use approval_api::{
     digest::Context,
+    escape::Sentence,
+    json,
     names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
-    visible::Sentence,
+};
+use approval_core::{
+    approval::{Operation, Terms},
+    error::Error,
+    policy::{CaseTerms, Fit, Policy, Requirement, Role, Selector, routes::REQUEST},
 };
 
 use super::explain_budgets::Budgets;
-use crate::{
-    approval::{Operation, Terms},
-    error::Error,
-    parse::json,
-    policy::{CaseTerms, Fit, Policy, Requirement, Role, Selector, routes::REQUEST},
-};
 
 /// The operation on the command line.
 #[derive(clap::Args)]

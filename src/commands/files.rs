@@ -6,6 +6,10 @@ use std::{
 };
 
 use anyhow::Result;
+use approval_core::{
+    parse::document::FileError,
+    policy::file::{self, BUILT_IN},
+};
 use futures_util::future::join_all;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -16,15 +20,13 @@ use tokio::{
 use crate::{
     auth::{
         Access,
-        jwks::{Fetched, KeySet, Keys, Pace},
+        commit_rights::Commits,
+        jwks::{Fetched, KeySet, Keys, RefreshPolicy},
         jwt::Issuer,
         mtls,
         tokens::Tokens,
     },
     config::{self, Config, JwksSource, JwtConfig, McpConfig, ProxyConfig},
-    executor::Commits,
-    parse::document::FileFault,
-    policy::file::{self, BUILT_IN},
     telemetry::outage::failing,
 };
 
@@ -36,7 +38,7 @@ pub(super) struct Faulty(Vec<String>);
 /// Reads a file. The error has all its faults.
 pub(super) fn read<T>(
     path: &Path,
-    parse: impl FnOnce(&str) -> Result<T, Vec<FileFault>>,
+    parse: impl FnOnce(&str) -> Result<T, Vec<FileError>>,
 ) -> Result<T, Faulty> {
     let name = path.display();
     let text = std::fs::read_to_string(path)
@@ -154,7 +156,7 @@ impl Files {
             let keys = match &config.jwks {
                 JwksSource::File(file) => Source::File(file.clone()),
                 JwksSource::Url(url) => {
-                    Source::Url(Fetched::start(name, url.clone(), Pace::default())?)
+                    Source::Url(Fetched::start(name, url.clone(), RefreshPolicy::default())?)
                 }
             };
             Ok(Named { name: name.clone(), config: config.clone(), keys, client_id })

@@ -3,15 +3,16 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::{Result, anyhow, bail};
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::policy::{Selector, file};
 
 use super::{files, owner_stops};
 use crate::{
+    background::checkpoint_file,
+    commands::open_store::open_store,
     config::Config,
     executor::Executor,
-    keeper::seen_heads,
-    policy::{Selector, file},
-    store::{Failure, Store, pooler::Sessions, schema::MigrationState},
+    store::{Store, StoreError, client::pooler::Sessions, schema::MigrationState},
 };
 
 /// Arguments of `migrate`.
@@ -41,14 +42,16 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     let config = Config::load(&arguments.config).map_err(|why| anyhow!(why))?;
     let done = migrate(&config, &arguments).await;
     done.map_err(|error| match error.downcast_ref() {
-        Some(Failure::Denied(_)) => error.context("database.url must be the schema owner's here"),
+        Some(StoreError::Denied(_)) => {
+            error.context("database.url must be the schema owner's here")
+        }
         Some(_) | None => error,
     })
 }
 
 async fn migrate(config: &Config, arguments: &Arguments) -> Result<()> {
     let Arguments { status, new_history, stopped, release_budgets, .. } = *arguments;
-    let store = &config.store()?;
+    let store = &open_store(config)?;
     if !status {
         for name in store.migrate().await? {
             tell!("applied {name}");
@@ -134,7 +137,7 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
 fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
     let Some(evidence) = &config.evidence else { return Ok(BTreeSet::new()) };
     let file = evidence.heads_file();
-    seen_heads::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
+    checkpoint_file::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
 }
 
 /// The namespaces in the database, those that the policy names, and the default one. The database

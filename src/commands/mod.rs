@@ -2,8 +2,8 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
+use approval_api::names::Namespace;
 use approval_cli::exit;
-use approval_client::names::Namespace;
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
 use uuid::Uuid;
 
@@ -29,6 +29,7 @@ mod health;
 mod logs;
 mod migrate;
 mod notify;
+mod open_store;
 mod owner_stops;
 mod policy;
 pub mod postgres;

@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 
 use crate::{
+    commands::open_store::open_store,
     config::{Config, NotifyConfig},
     notify::Endpoint,
     store::{Store, log::Position},
@@ -29,7 +30,7 @@ pub(super) async fn replay(
 ) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     endpoint(&config, name)?;
-    let store = config.store()?;
+    let store = open_store(&config)?;
     let cursor = match from {
         Some(revision) => Some(before(&store, namespace, revision).await?),
         None => None,

@@ -3,19 +3,21 @@
 use std::path::PathBuf;
 
 use anyhow::{Error, Result, anyhow, bail};
-use approval_cli::{output::describe::short, words};
-use approval_client::{
+use approval_api::{
+    display,
+    escape::{Visible, quoted},
     names::{Namespace, Principal, Text},
-    visible::{Visible, quoted},
 };
+use approval_cli::output::describe::short;
+use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
-    approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere},
+    commands::open_store::open_store,
     config::Config,
-    contract::convert,
-    store::{Store, role::Rights},
+    proto::convert,
+    store::{Store, schema::role::Rights},
 };
 
 /// Arguments of `force-resume`.
@@ -39,7 +41,7 @@ fn reason(text: &str) -> Result<Text, String> {
 /// Lifts a stop, whoever it names.
 pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let ForceResume { stop: wanted, reason, config } = arguments;
-    let store = Config::load(&config).map_err(|why| anyhow!(why))?.store()?;
+    let store = open_store(&Config::load(&config).map_err(|why| anyhow!(why))?)?;
     let owner = owner(&store).await?;
     let stops = store.stops_in_force().await?;
     let mut matching = stops.iter().filter(|stop| {
@@ -82,7 +84,7 @@ pub(super) fn list(stops: &[Stop]) -> String {
 
 fn describe(stop: &Stop) -> String {
     let stop = convert::stop(stop);
-    let what = words::stopped(&stop.workspace_id, &stop.requester);
+    let what = display::stopped(&stop.workspace_id, &stop.requester);
     let (by, reason) = (quoted(&stop.stopped_by), Visible(&stop.reason));
     format!("{}: {what}, stopped by {by}: {reason}", stop.namespace)
 }

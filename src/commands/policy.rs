@@ -3,19 +3,19 @@
 use std::{fmt, io::Write, path::Path};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use approval_api::names::{Action, Principal};
 use approval_cli::table::Table;
-use approval_client::names::{Action, Principal};
+use approval_core::policy::{
+    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, file,
+    routes::{GateRule, Routes},
+    severity::Severity,
+};
 use jiff::SignedDuration;
 
 use super::files;
 use crate::{
     auth::tokens::{self, Tokens},
     config::{self, RequestsConfig},
-    policy::{
-        Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, file,
-        routes::{GateRule, Routes},
-        severity::Severity,
-    },
 };
 
 /// Stands for an empty cell.
@@ -43,11 +43,11 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
         group.authenticator() == tokens::AUTHENTICATOR
             && tokens.is_some_and(|tokens| !tokens.has_group(group))
     };
-    let remarks = file::remarks(&text, &policy, is_empty).into_iter();
-    let remarks = remarks.map(|remark| format!("{}: {remark}", file.display()));
+    let warnings = file::warnings(&text, &policy, is_empty).into_iter();
+    let warnings = warnings.map(|remark| format!("{}: {remark}", file.display()));
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
     let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
-    for remark in remarks.chain(unread) {
+    for remark in warnings.chain(unread) {
         printed += &format!("\nwarning: {remark}\n");
     }
     Ok(std::io::stdout().write_all(printed.as_bytes())?)

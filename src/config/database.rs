@@ -8,12 +8,6 @@ use std::{
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::Config;
-use crate::{
-    error::Error,
-    store::{Store, StoreConfig},
-};
-
 /// `[database]`
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -94,20 +88,6 @@ impl DatabaseConfig {
         }
         self.ca = self.ca.filter(|ca| !ca.as_os_str().is_empty()).map(|ca| folder.join(ca));
         Ok(self)
-    }
-}
-
-impl Config {
-    /// The store that the configuration describes. It connects when the first connection is needed.
-    pub fn store(&self) -> Result<Store, Error> {
-        let DatabaseConfig { url, notify_url, ca, pool_size, .. } = &self.database;
-        let store = Store::new(&StoreConfig {
-            url: url.clone(),
-            notify_url: (!notify_url.is_empty()).then(|| notify_url.clone()),
-            ca: ca.clone(),
-            pool_size: *pool_size,
-        })?;
-        Ok(if self.evidence.is_some() { store.with_leaves() } else { store })
     }
 }
 

@@ -5,9 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_core::evidence::note::PrivateKey;
 use serde::Deserialize;
-
-use crate::evidence::note::PrivateKey;
 
 /// `[evidence]`
 #[derive(Clone, Debug, Deserialize)]

@@ -5,17 +5,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_core::parse::duration;
 use jiff::SignedDuration;
 use reqwest::Url;
 use serde::Deserialize;
-
-use crate::parse::duration;
 
 /// Longest name of an issuer.
 const NAME_CHARACTERS: usize = 63;
 
 /// The names of other authenticators.
-const TAKEN: [&str; 3] = ["tokens", "mtls", crate::approval::stop::OWNER_AUTHENTICATOR];
+const TAKEN: [&str; 3] = ["tokens", "mtls", approval_core::approval::stop::OWNER_AUTHENTICATOR];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, de::Error};
 use toml::{Table, Value};
 
 pub use self::jwt::{JwksSource, JwtConfig, is_loopback};
-use crate::parse::{document, duration};
+use approval_core::parse::{document, duration};
 
 mod database;
 mod evidence;
@@ -215,12 +215,12 @@ pub struct PolicyConfig {
 pub struct StopConfig {
     /// How long ungated operations are allowed while the database cannot tell what is stopped.
     #[serde(deserialize_with = "duration::deserialize")]
-    pub patience: SignedDuration,
+    pub max_staleness: SignedDuration,
 }
 
 impl Default for StopConfig {
     fn default() -> Self {
-        Self { patience: SignedDuration::from_secs(60) }
+        Self { max_staleness: SignedDuration::from_secs(60) }
     }
 }
 
@@ -228,10 +228,10 @@ impl StopConfig {
     const SHORTEST: std::time::Duration = std::time::Duration::from_secs(2);
 
     /// The patience. The stops are read four times a second, so it must be longer than that.
-    pub fn patience(&self) -> anyhow::Result<std::time::Duration> {
-        let patience = self.patience.try_into().unwrap_or_default();
-        anyhow::ensure!(patience >= Self::SHORTEST, "stop.patience must be at least 2s");
-        Ok(patience)
+    pub fn max_staleness(&self) -> anyhow::Result<std::time::Duration> {
+        let max_staleness = self.max_staleness.try_into().unwrap_or_default();
+        anyhow::ensure!(max_staleness >= Self::SHORTEST, "stop.max_staleness must be at least 2s");
+        Ok(max_staleness)
     }
 }
 

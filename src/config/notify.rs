@@ -5,11 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_client::names::{Namespace, WorkspaceId};
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{approval::EventKind, policy::Selector};
 use lettre::message::Mailbox;
 use serde::Deserialize;
-
-use crate::{approval::EventKind, policy::Selector};
 
 /// Longest name of an endpoint.
 const NAME_CHARACTERS: usize = 63;

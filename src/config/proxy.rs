@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use approval_core::{
+    parse::document,
+    policy::routes::{Routes, Settings, Template},
+};
 use aws_lc_rs::hmac;
 use serde::Deserialize;
 
 use super::{PolicyConfig, TokensConfig};
-use crate::{
-    parse::document,
-    policy::routes::{Routes, Settings, Template},
-};
 
 /// The fewest characters of the key that hides values.
 const SHORTEST_KEY: usize = 32;

@@ -6,18 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use approval_client::names::{Namespace, WorkspaceId};
-use futures_util::{FutureExt, StreamExt, stream};
-use jiff::Timestamp;
-use uuid::Uuid;
-
-use super::{
-    AT_ONCE, Commit, Shared,
-    doubt::find_outcome,
-    job::{Effect, Job, Task},
-    queue::Lane,
-};
-use crate::{
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
     approval::{
         ApprovalKey, Event, EventKind,
         batch::{Changes, Step, decide},
@@ -25,11 +15,24 @@ use crate::{
         transition::Command,
     },
     error::Error,
+};
+use futures_util::{FutureExt, StreamExt, stream};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::{
+    AT_ONCE, Shared,
+    in_doubt::find_outcome,
+    job::{Effect, Job, Task},
+    queue::Lane,
+};
+use crate::{
+    auth::commit_rights::Commit,
     store::{
-        Failure, Store, WRITING,
-        append::NewEvents,
+        Store, StoreError, WRITING,
         batch::{self, Found, Locks, Subjects},
-        transaction::Transaction,
+        client::transaction::Transaction,
+        log::append::NewEvents,
     },
     telemetry::{metrics::METRICS, traces},
 };
@@ -60,7 +63,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
         let work = attempt(shared, &mut jobs, locks);
-        match traces::batch("ledger.commit", calls.iter(), work).await {
+        match traces::batch("executor.commit", calls.iter(), work).await {
             Ok(changed) => {
                 reply(shared, jobs);
                 if !changed.is_empty() {
@@ -71,11 +74,11 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
                 changed.iter().for_each(|namespace| announcer.announce(namespace));
                 return Vec::new();
             }
-            Err(failure @ (Failure::Fault(_) | Failure::Busy(_))) if jobs.len() > 1 => {
+            Err(failure @ (StoreError::Internal(_) | StoreError::Busy(_))) if jobs.len() > 1 => {
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return jobs;
             }
-            Err(failure @ Failure::Unavailable(_)) if attempts < ATTEMPTS => {
+            Err(failure @ StoreError::Unavailable(_)) if attempts < ATTEMPTS => {
                 failure.log("trying a batch again");
             }
             Err(failure) => {
@@ -87,7 +90,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
 }
 
 /// Tells all callers that the database failed.
-pub(super) fn fail(jobs: Vec<Job>, failure: Failure) {
+pub(super) fn fail(jobs: Vec<Job>, failure: StoreError) {
     // A fault is logged under the first trace.
     let trace = jobs.iter().find_map(|job| job.trace.attach());
     let error = Error::from(failure);
@@ -113,7 +116,7 @@ async fn attempt(
     shared: &Shared,
     jobs: &mut [Job],
     locks: Locks,
-) -> Result<BTreeSet<Namespace>, Failure> {
+) -> Result<BTreeSet<Namespace>, StoreError> {
     let Shared { store, seen, .. } = shared;
     let (tx, found) = begin(store, jobs, locks).await?;
     let heads = found.heads.clone();
@@ -132,11 +135,11 @@ async fn attempt(
     }
     let new = NewEvents::new(&tx, events, heads.clone())?;
     match batch::write_and_commit(tx, &new, &changes, &kept).await {
-        Err(Failure::Unknown) => {
+        Err(StoreError::Unknown) => {
             let outcome = find_outcome(store, &new).await;
             let found = match &outcome {
                 Ok(()) => &METRICS.unknown_commit_committed,
-                Err(Failure::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,
+                Err(StoreError::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,
                 Err(_) => &METRICS.unknown_commit_unresolved,
             };
             // Once for each organisation, whoever shares the batch.
@@ -170,7 +173,11 @@ fn count(event: &Event) {
 }
 
 /// Begins a transaction that has locked and read everything the batch depends on.
-async fn begin(store: &Store, jobs: &[Job], locks: Locks) -> Result<(Transaction, Found), Failure> {
+async fn begin(
+    store: &Store,
+    jobs: &[Job],
+    locks: Locks,
+) -> Result<(Transaction, Found), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
     };
@@ -190,7 +197,7 @@ async fn begin(store: &Store, jobs: &[Job], locks: Locks) -> Result<(Transaction
     loop {
         match store.lock_and_read(&subjects, locks).await {
             // The first command of a namespace.
-            Err(Failure::NoLog) => store.create_logs(&subjects.namespaces).await?,
+            Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
             begun => return begun,
         }
     }

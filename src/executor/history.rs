@@ -1,10 +1,11 @@
 //! Beginning another history, as after a restore from a backup.
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::{approval::transition::Command, error::Error};
 use futures_util::future::try_join_all;
 
-use super::{BATCH, Executor, Permit};
-use crate::{approval::transition::Command, error::Error};
+use super::{BATCH, Executor};
+use crate::auth::commit_rights::CommitRights;
 
 impl Executor {
     /// Revokes every open approval of a namespace and gives its log a new epoch. Returns the number
@@ -20,7 +21,7 @@ impl Executor {
             let open = self.shared.store.open_approvals(namespace, at_once).await?;
             let ended = open.iter().map(|id| {
                 let end = Command::End { by: None, reason: None };
-                self.command(namespace, *id, end, Permit::default())
+                self.command(namespace, *id, end, CommitRights::default())
             });
             revoked += try_join_all(ended).await?.len();
             if open.is_empty() && self.shared.store.begin_epoch(namespace).await? {

@@ -1,12 +1,7 @@
 //! A command on its way through the executor, and the reply to its caller.
 
-use approval_client::names::{IdempotencyKey, Namespace, Principal};
-use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
-
-use super::{Commit, Permit};
-use crate::{
+use approval_api::names::{IdempotencyKey, Namespace, Principal};
+use approval_core::{
     approval::{
         Approval, ApprovalKey, Decision, OperationKey,
         batch::Answer,
@@ -14,6 +9,13 @@ use crate::{
         transition::Command,
     },
     error::Error,
+};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::{
+    auth::commit_rights::{Commit, CommitRights},
     telemetry::traces::Trace,
 };
 
@@ -21,7 +23,7 @@ use crate::{
 pub(super) struct Job {
     pub(super) namespace: Namespace,
     pub(super) task: Task,
-    pub(super) rights: Permit,
+    pub(super) rights: CommitRights,
     /// The approvals that a call to the gate found in its lookup. Its batch locks these.
     pub(super) found: Vec<ApprovalKey>,
     /// Whether the batch must read what bears on a new request, although the call has found

@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 
 use crate::telemetry::outage::report_lost_events;
 

@@ -14,33 +14,34 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use approval_client::names::Namespace;
-use tokio::{sync::oneshot, task::JoinSet, time::Instant};
-use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
-
-use crate::{
+use approval_api::names::Namespace;
+use approval_core::{
     approval::{
         Approval,
         gate::{self, Permission, Require},
         transition::Command,
     },
     error::Error,
-    store::{Failure, Store, batch::Locks},
+};
+use tokio::{sync::oneshot, task::JoinSet, time::Instant};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use crate::{
+    auth::commit_rights::CommitRights,
+    store::{Store, StoreError, batch::Locks},
     telemetry::traces::{self, Trace},
 };
 
 mod batch;
-mod doubt;
 mod history;
+mod in_doubt;
 mod job;
 mod log_lengths;
-mod permit;
 mod queue;
 mod seen_operations;
 
 use job::{Effect, Job, Reply, Task};
-pub use permit::{Commit, Commits, Permit, ScopeCheck};
 use queue::{Crowd, Lane, Queues};
 use seen_operations::SeenOperations;
 
@@ -90,7 +91,7 @@ impl Executor {
     pub async fn require(
         &self,
         require: Require,
-        rights: Permit,
+        rights: CommitRights,
         gone: &CancellationToken,
     ) -> Result<Permission, Error> {
         let (reply, result) = Reply::new();
@@ -120,7 +121,7 @@ impl Executor {
         namespace: &Namespace,
         id: Uuid,
         command: Command,
-        rights: Permit,
+        rights: CommitRights,
     ) -> Result<Approval, Error> {
         let (reply, result) = Reply::new();
         let (task, here) = (Task::Command(id, command, reply), CancellationToken::new());
@@ -131,13 +132,13 @@ impl Executor {
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
-        let (rights, here) = (Permit::default(), CancellationToken::new());
+        let (rights, here) = (CommitRights::default(), CancellationToken::new());
         self.shared.commit(job(namespace.clone(), Task::Deadlines(id, reply), rights, here));
         received(result.await)
     }
 }
 
-fn job(namespace: Namespace, task: Task, rights: Permit, gone: CancellationToken) -> Job {
+fn job(namespace: Namespace, task: Task, rights: CommitRights, gone: CancellationToken) -> Job {
     let (trace, effect) = (Trace::current(), Effect::LookUpAgain);
     Job {
         namespace,
@@ -219,7 +220,7 @@ impl Shared {
         let calls: Vec<&Require> = jobs.iter().filter_map(Job::call).collect();
         let lookup = async {
             let found = self.store.look_up(&calls).await;
-            let Err(failure @ (Failure::Unavailable(_) | Failure::Busy(_))) = &found else {
+            let Err(failure @ (StoreError::Unavailable(_) | StoreError::Busy(_))) = &found else {
                 return found;
             };
             // A connection may have died unnoticed; the next one may work.
@@ -227,7 +228,7 @@ impl Shared {
             self.store.look_up(&calls).await
         };
         let traces = jobs.iter().map(|job| &job.trace);
-        let found = match traces::batch("ledger.look", traces, lookup).await {
+        let found = match traces::batch("executor.lookup", traces, lookup).await {
             Ok(found) => found,
             Err(failure) => return batch::fail(jobs, failure),
         };

@@ -10,7 +10,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},

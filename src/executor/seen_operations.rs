@@ -17,13 +17,12 @@ use std::{
     },
 };
 
-use approval_client::names::Namespace;
-use uuid::Uuid;
-
-use crate::approval::{
+use approval_api::names::Namespace;
+use approval_core::approval::{
     Approval, Operation,
     gate::{Consumes, Require},
 };
+use uuid::Uuid;
 
 /// Operations that are remembered. They use half a megabyte. If there are more, some take the
 /// places of others.

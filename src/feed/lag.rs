@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 
 use crate::store::log::Position;
 

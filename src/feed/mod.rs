@@ -11,15 +11,17 @@ use std::{
     time::Duration,
 };
 
-use approval_client::names::{Namespace, Principal};
+use approval_api::names::{Namespace, Principal};
+use approval_core::{approval::Operation, error::Error};
 use tokio::sync::{Notify, broadcast, watch};
 
 use crate::{
-    approval::Operation,
-    error::Error,
     restart::restart_on_panic,
-    store::{Store, events::LoggedEvent, log::Position},
-    telemetry::{metrics::METRICS, outage::report_lost_events},
+    store::{
+        Store,
+        log::{Position, events::LoggedEvent},
+    },
+    telemetry::{log_retry, metrics::METRICS, outage::report_lost_events},
 };
 
 pub mod cursor;
@@ -243,7 +245,7 @@ async fn follow(store: &Store, namespace: &Namespace, tail: &Weak<Tail>, newest:
         {
             let Some(tail) = tail.upgrade() else { return };
             if let Err(error) = publish(store, namespace, &tail, newest).await {
-                error.log(&format!("the log cannot be read; trying again ({namespace})"));
+                log_retry(&error, &format!("the log cannot be read; trying again ({namespace})"));
                 tokio::time::sleep(BACKOFF).await;
                 continue;
             }

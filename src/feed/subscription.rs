@@ -2,7 +2,8 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::error::Error;
 use tokio::sync::broadcast::{
     self,
     error::{RecvError, TryRecvError},
@@ -10,9 +11,9 @@ use tokio::sync::broadcast::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{FIRST_PAGE, PAGE, Tail, TailMessage};
-use crate::{
-    error::Error,
-    store::{Store, events::LoggedEvent, log::Position},
+use crate::store::{
+    Store,
+    log::{Position, events::LoggedEvent},
 };
 
 /// The most bytes of contexts in a page, except that a page has at least one event.

@@ -5,12 +5,12 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use approval_client::digest::RequestHash;
+use approval_api::digest::RequestHash;
+use approval_core::approval::{Event, Operation, OperationKey, State};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::Tail;
-use crate::approval::{Event, Operation, OperationKey, State};
 
 /// The waiting calls of one namespace. A denial wakes all calls with the same hash, whoever made
 /// them. Other events wake only the calls of the same requester. If a call asked again without

@@ -2,14 +2,14 @@
 
 use std::convert::Infallible;
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 use axum::{
     extract::{FromRequest, FromRequestParts, Request},
     http::request::Parts,
     response::Response,
 };
 
-use crate::contract::links::NAMESPACE;
+use crate::proto::links::NAMESPACE;
 
 /// Largest form: a reason, and the approvals of a summary page.
 pub(super) const FORM_BYTES: usize = 64 * 1024;
@@ -75,7 +75,7 @@ impl<S: Send + Sync> FromRequest<S> for Form {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::contract::links::link;
+    use crate::proto::links::link;
 
     #[test]
     fn links_name_a_namespace_if_they_must() {

@@ -1,27 +1,28 @@
 //! The lookups of the pages, with the rights of the person.
 
-use approval_client::names::WorkspaceId;
+use approval_api::{display, names::WorkspaceId};
+use approval_core::{
+    approval::{Approval, State},
+    error::Error,
+};
 use uuid::Uuid;
 
 use super::{
     Inbox,
-    card::{Card, Details, summary},
-    permitted::{Buttons, STOP},
-    stop, text,
-    visitor::Visitor,
+    auth::session::Visitor,
+    pages::stop,
+    view::{
+        buttons::Buttons,
+        card::{Card, Details, summary},
+        text,
+    },
 };
 use crate::{
-    approval::{Approval, State},
-    auth::{Caller, Scope},
-    calls::read::Search,
-    contract::links::link,
-    error::Error,
-    store::listing::Page,
-    words,
+    auth::{Caller, Scope, permissions::Rpc},
+    proto::links::link,
+    rpc::read::Search,
+    store::approvals::listing::Page,
 };
-
-/// The path of the call that lists.
-const LIST: &str = "/approvals.v1.ApprovalService/ListApprovals";
 
 /// Most other organisations that a page names.
 const ELSEWHERE: usize = 20;
@@ -47,7 +48,7 @@ fn stop_link(
     path: &[WorkspaceId],
 ) -> Option<(text::Html, String)> {
     let (namespace, operation) = (&approval.request.namespace, &approval.request.operation);
-    let scope = caller.calling(STOP).scope(namespace)?;
+    let scope = caller.calling(Rpc::Stop).scope(namespace)?;
     let who = match &operation.on_behalf_of {
         Some(name) => name.as_str(),
         None => operation.requested_by.as_str(),
@@ -69,7 +70,7 @@ impl Inbox {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let caller = visitor.caller.calling(LIST);
+        let caller = visitor.caller.calling(Rpc::ListApprovals);
         self.service.find(&caller, &visitor.namespace, search, before, size).await
     }
 
@@ -82,11 +83,11 @@ impl Inbox {
         let workspace = operation.workspace_id.clone();
         let store = self.service.store.for_reader(&caller.principal);
         let path = store.path(namespace, &workspace).await?;
-        let scope = caller.calling(LIST).scope(namespace);
+        let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
         let sees_all = matches!(scope, Some(Scope::All));
         let seen = visible_part(&path, scope);
-        let escalated_to = approval.standing.escalated_to.as_ref();
-        let verdicts = approval.standing.verdicts.iter();
+        let escalated_to = approval.status.escalated_to.as_ref();
+        let verdicts = approval.status.verdicts.iter();
         let mut named = verdicts.flat_map(|verdict| &verdict.path).chain(escalated_to);
         let has_receipt =
             store.has_leaves() && (sees_all || named.all(|workspace| seen.contains(workspace)));
@@ -121,7 +122,7 @@ impl Inbox {
         Ok(approval.filter(is_for_them).map(|approval| {
             let summary = summary(&approval, &caller.policy, now);
             let title = caller.policy.title_alone(&approval.request.operation);
-            (title, words::state_alone(&summary, now))
+            (title, display::state_alone(&summary, now))
         }))
     }
 
@@ -152,7 +153,7 @@ impl Inbox {
         &self,
         visitor: &Visitor,
     ) -> Result<Vec<(String, String)>, Error> {
-        let caller = visitor.caller.calling(LIST);
+        let caller = visitor.caller.calling(Rpc::ListApprovals);
         if !caller.is_in_many_namespaces() {
             return Ok(Vec::new());
         }

@@ -29,7 +29,7 @@ use std::{
     time::Duration,
 };
 
-use approval_client::names::Principal;
+use approval_api::names::Principal;
 use axum::{
     Router,
     http::header,
@@ -38,37 +38,19 @@ use axum::{
 };
 use tokio::{net::TcpListener, sync::Semaphore};
 
-use self::login::Login;
-use crate::calls::ApprovalService;
+use self::auth::login::Login;
 use crate::{
     config::PublicUrl,
-    edge::http_server::{self, Limits},
+    rpc::ApprovalService,
     store::Store,
+    transport::http_server::{self, Limits},
 };
 
-mod again;
-mod approval;
-mod card;
-mod change;
-mod decide;
-mod fold;
+pub mod auth;
 mod form;
-mod frame;
-mod group;
-mod history;
-pub mod login;
 mod lookup;
-mod pending_list;
-mod permitted;
-pub mod provider;
-mod receipt_download;
-mod refresh;
-mod request_checks;
-mod review;
-mod stop;
-mod text;
-mod tokens;
-mod visitor;
+mod pages;
+mod view;
 
 /// Most connections of browsers.
 pub const CONNECTIONS: usize = 1_000;
@@ -120,31 +102,37 @@ pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>) {
 
 fn router(inbox: Arc<Inbox>) -> Router {
     let pages = Router::new()
-        .route("/", get(pending_list::page))
-        .route("/approvals/{id}", get(approval::page))
-        .route("/approvals/{id}/receipt", get(receipt_download::download))
-        .route("/review", get(review::page))
-        .route("/history", get(history::page))
-        .route("/stop", get(stop::page))
-        .route(stop::CHECK, get(stop::check_link));
+        .route("/", get(pages::pending_list::page))
+        .route("/approvals/{id}", get(pages::approval::page))
+        .route("/approvals/{id}/receipt", get(pages::receipt_download::download))
+        .route("/review", get(pages::review::page))
+        .route("/history", get(pages::history::page))
+        .route("/stop", get(pages::stop::page))
+        .route(pages::stop::CHECK, get(pages::stop::check_link));
     let others = Router::new()
-        .route("/login", get(login::begin))
-        .route("/callback", get(login::end))
-        .route("/open", get(login::open_link))
-        .route("/terminal", get(login::begin_terminal))
-        .route("/decide", post(decide::decide))
-        .route("/change", post(decide::change))
-        .route(stop::CHECK, post(stop::check))
-        .route("/stop", post(stop::stop))
-        .route("/resume", post(stop::resume))
-        .route("/logout", post(login::logout))
-        .route("/token", post(login::end_terminal));
-    let app = request_checks::limited(pages, others, &inbox)
-        .route("/changes", get(refresh::stream))
-        .route("/inbox.css", get(async || asset("text/css", include_str!("pages/inbox.css"))))
-        .route("/inbox.js", get(async || asset("text/javascript", include_str!("pages/inbox.js"))))
-        .route("/icon.svg", get(async || asset("image/svg+xml", include_str!("pages/icon.svg"))));
-    request_checks::protected(app, &inbox.public_url).with_state(inbox)
+        .route("/login", get(auth::login::begin))
+        .route("/callback", get(auth::login::end))
+        .route("/open", get(auth::login::open_link))
+        .route("/terminal", get(auth::login::begin_terminal))
+        .route("/decide", post(pages::decide::decide))
+        .route("/change", post(pages::decide::change))
+        .route(pages::stop::CHECK, post(pages::stop::check))
+        .route("/stop", post(pages::stop::stop))
+        .route("/resume", post(pages::stop::resume))
+        .route("/logout", post(auth::login::logout))
+        .route("/token", post(auth::login::end_terminal));
+    let app = auth::request_checks::limited(pages, others, &inbox)
+        .route("/changes", get(pages::refresh::stream))
+        .route("/inbox.css", get(async || asset("text/css", include_str!("templates/inbox.css"))))
+        .route(
+            "/inbox.js",
+            get(async || asset("text/javascript", include_str!("templates/inbox.js"))),
+        )
+        .route(
+            "/icon.svg",
+            get(async || asset("image/svg+xml", include_str!("templates/icon.svg"))),
+        );
+    auth::request_checks::protected(app, &inbox.public_url).with_state(inbox)
 }
 
 fn asset(kind: &'static str, text: &'static str) -> impl IntoResponse {

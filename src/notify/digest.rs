@@ -6,21 +6,24 @@ use std::{
     time::Duration,
 };
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{Entry, EventKind, State},
+    error::Error,
+};
 use jiff::Timestamp;
 use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use super::{
+    delivery::{Retries, SendError},
     endpoint::Channel,
     message::{Message, Notice},
-    sending::{Retries, SendError},
     worker::{Delivery, POLL},
 };
-use crate::{
-    approval::{Entry, EventKind, State},
-    error::Error,
-    store::{endpoints::EndpointLease, events::LoggedEvent, log::Position},
+use crate::store::{
+    endpoints::EndpointLease,
+    log::{Position, events::LoggedEvent},
 };
 
 /// How long the first news waits for more.

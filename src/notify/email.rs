@@ -17,9 +17,9 @@ use reqwest::Url;
 use tokio::time::timeout;
 
 use super::{
-    harmless::escaped,
+    delivery::{SendError, TIMEOUT},
+    escape::escaped,
     message::{Message, Style},
-    sending::{SendError, TIMEOUT},
 };
 use crate::config::is_loopback;
 

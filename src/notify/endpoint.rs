@@ -3,24 +3,26 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use approval_client::{
+use approval_api::{
     names::{Namespace, WorkspaceId},
     proto::ApprovalEvent,
 };
+use approval_core::{
+    approval::{Event, EventKind, stop::is_everywhere},
+    policy::Selector,
+};
 
 use super::{
+    delivery::{Address, SendError},
     email::Mailer,
     message::Message,
     ntfy::Topic,
-    sending::{Address, SendError},
     slack,
     webhook::Webhook,
 };
 use crate::{
-    approval::{Event, EventKind, stop::is_everywhere},
     config::{EndpointKind, NotifyConfig},
-    policy::Selector,
-    store::events::LoggedEvent,
+    store::log::events::LoggedEvent,
 };
 
 /// An endpoint with its secrets.

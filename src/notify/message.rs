@@ -1,22 +1,24 @@
 //! What people are told: who wants what, where and why, how long is left, and where to decide. The
 //! page decides nothing by itself, and neither does a message.
 
-use approval_client::{
+use approval_api::{
+    display,
     names::{Namespace, Principal, Text},
     proto::{Approval, ApprovalState},
 };
+use approval_core::{
+    approval::{Event, EventKind, stop::StopEvent},
+    policy::Policy,
+};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
-use super::harmless::{harmless, harmless_lines};
+use super::escape::{escape, escape_lines};
 use crate::{
-    approval::{Event, EventKind, stop::StopEvent},
     config::PublicUrl,
-    contract::{
+    proto::{
         convert,
         links::{link, page_of},
     },
-    policy::Policy,
-    words,
 };
 
 /// A request that escalates later than this was not decided by those who were asked first.
@@ -103,27 +105,27 @@ impl Notice {
             ApprovalState::Pending => policy.obstacle(&event.approval).unwrap_or_default(),
             _ => String::new(),
         };
-        let notices = words::notices::notices(&approval);
+        let notices = display::notices::notices(&approval);
         let notices = |is_warning| {
             let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
-            harmless(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))
+            escape(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))
         };
         let details = [
             ("Warning", notices(true)),
             ("Note", notices(false)),
-            ("Requested by", harmless(&words::requester(&approval))),
-            ("Where", harmless(&place.join(" / "))),
-            ("Organisation", harmless(words::namespace(&approval))),
-            ("By", harmless(by.map_or("", Principal::as_str))),
-            ("Why", harmless_lines(why.map_or("", Text::as_str))),
-            ("Cannot be approved", harmless(&obstacle)),
+            ("Requested by", escape(&display::requester(&approval))),
+            ("Where", escape(&place.join(" / "))),
+            ("Organisation", escape(display::namespace(&approval))),
+            ("By", escape(by.map_or("", Principal::as_str))),
+            ("Why", escape_lines(why.map_or("", Text::as_str))),
+            ("Cannot be approved", escape(&obstacle)),
             ("More", more),
         ];
         let is_severe = approval.state() == ApprovalState::Pending && approval.high_severity;
         let severity = if is_severe { " (high severity)" } else { "" };
         let heading = heading(event);
         Self {
-            heading: format!("{heading}{severity}: {}", harmless(&approval.title)),
+            heading: format!("{heading}{severity}: {}", escape(&approval.title)),
             details: details.into(),
             is_severe,
             approval,
@@ -137,8 +139,8 @@ impl Notice {
         let approval = convert::summary(&event.approval, policy);
         let by = event.actor.as_ref().map_or("", Principal::as_str);
         Self {
-            heading: format!("{}: {}", heading(event), harmless(&approval.title)),
-            details: vec![("By", harmless(by))],
+            heading: format!("{}: {}", heading(event), escape(&approval.title)),
+            details: vec![("By", escape(by))],
             is_severe: false,
             approval,
             link: None,
@@ -157,7 +159,7 @@ impl Notice {
             lines.push((style.words)(&self.heading, cut));
         }
         lines.extend(detail_lines(&self.details, style, cut));
-        let state = capitalised(&words::state(&self.approval, now).note);
+        let state = capitalised(&display::state(&self.approval, now).note);
         lines.extend(Some(state).filter(|state| !state.is_empty()));
         lines.extend(self.link.as_deref().and_then(style.link));
         lines.join("\n")
@@ -254,22 +256,22 @@ impl Message {
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let stop = convert::stop_event(0, event).stop.unwrap_or_default();
-        let what = words::stopped(&stop.workspace_id, &stop.requester);
+        let what = display::stopped(&stop.workspace_id, &stop.requester);
         let (word, fixed_subject) = match event.resumes {
             true => ("Goes on", "Operations go on"),
             false => ("Stopped", "Operations are stopped"),
         };
         let organisation = match *namespace == Namespace::default_namespace() {
             true => String::new(),
-            false => harmless(namespace.as_str()),
+            false => escape(namespace.as_str()),
         };
         let details = vec![
             ("Organisation", organisation),
-            ("By", harmless(event.actor.as_str())),
-            ("Why", harmless_lines(event.reason.as_str())),
+            ("By", escape(event.actor.as_str())),
+            ("Why", escape_lines(event.reason.as_str())),
         ];
         let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
-        let subject = format!("{word}: {}", harmless(&what));
+        let subject = format!("{word}: {}", escape(&what));
         let fixed_subject = fixed_subject.to_owned();
         Self { subject, fixed_subject, details, notices: Vec::new(), link, is_severe: false }
     }

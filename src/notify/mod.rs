@@ -11,7 +11,7 @@
 //! | [`worker`] | the lease of an endpoint, attempts and pauses |
 //! | [`singly`] | every event, for programs |
 //! | [`digest`] | few messages, for people |
-//! | [`message`], [`harmless`] | the texts for people |
+//! | [`message`], [`escape`] | the texts for people |
 //! | [`webhook`], [`slack`], [`ntfy`], [`email`] | the kinds of receivers |
 //! | [`sending`] | HTTP, and when to try again |
 
@@ -26,20 +26,20 @@ use crate::{
     telemetry::outage::Outage,
 };
 
+mod delivery;
 mod digest;
 mod email;
 mod endpoint;
-mod harmless;
+mod escape;
 mod message;
 mod ntfy;
-mod sending;
-mod singly;
 mod slack;
 mod webhook;
+mod webhook_worker;
 mod worker;
 
+pub use delivery::SendError;
 pub use endpoint::Endpoint;
-pub use sending::SendError;
 use worker::{Delivery, EndpointMetrics};
 
 /// Delivers to all endpoints.

@@ -5,9 +5,9 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    harmless::escaped,
+    delivery::{self, Address, SendError},
+    escape::escaped,
     message::{Message, Style},
-    sending::{self, Address, SendError},
 };
 
 /// ntfy takes shorter messages than this. It turns longer ones into a file, or refuses them.
@@ -47,7 +47,7 @@ impl Topic {
     /// Publishes a message.
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let body = self.body(message, Timestamp::now());
-        sending::send(self.server.post(body.to_string().into())).await
+        delivery::send(self.server.post(body.to_string().into())).await
     }
 
     fn body(&self, message: &Message, now: Timestamp) -> serde_json::Value {

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    harmless::escaped,
+    delivery::{self, Address, SendError},
+    escape::escaped,
     message::{Message, Style},
-    sending::{self, Address, SendError},
 };
 
 /// Most characters in the text of a section.
@@ -33,7 +33,7 @@ fn escape(c: char) -> Option<&'static str> {
 
 /// Sends a message to a channel.
 pub(super) async fn send(channel: &Address, message: &Message) -> Result<(), SendError> {
-    sending::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
+    delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
 }
 
 /// Slack shows the block and uses the text for the notification. Mattermost shows the text.

@@ -1,13 +1,13 @@
 //! Webhooks: each event as JSON, signed as in Standard Webhooks 1.0 (standardwebhooks.com).
 
 use anyhow::{Context, Result, bail};
-use approval_client::proto::ApprovalEvent;
+use approval_api::proto::ApprovalEvent;
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 
-use super::sending::{self, Address, SendError};
-use crate::contract;
+use super::delivery::{self, Address, SendError};
+use crate::proto;
 
 /// The beginning of a key.
 const PREFIX: &str = "whsec_";
@@ -35,12 +35,12 @@ impl Webhook {
 
     /// Sends an event. The receiver can tell by the id whether it has the event already.
     pub(super) async fn send(&self, id: &str, event: &ApprovalEvent) -> Result<(), SendError> {
-        let json = contract::line(event).map_err(SendError::later)?.into_bytes();
+        let json = proto::line(event).map_err(SendError::later)?.into_bytes();
         let time = Timestamp::now().as_second();
         let signatures = self.sign(id, time, &json);
         let request = self.address.post(json);
         let request = request.header("webhook-id", id).header("webhook-timestamp", time);
-        sending::send(request.header("webhook-signature", signatures)).await
+        delivery::send(request.header("webhook-signature", signatures)).await
     }
 
     fn sign(&self, id: &str, time: i64, body: &[u8]) -> String {

@@ -3,7 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::error::Error;
 use prometheus::{IntCounter, IntGauge};
 use tokio::{
     sync::watch,
@@ -12,20 +13,18 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    delivery::{Retries, SendError},
     endpoint::{Endpoint, Receiver},
-    sending::{Retries, SendError},
 };
 use crate::{
     auth::Access,
     config::PublicUrl,
-    error::Error,
     store::{
         Store,
         endpoints::{EndpointLease, LEASE},
-        events::LoggedEvent,
-        log::Position,
+        log::{Position, events::LoggedEvent},
     },
-    telemetry::{metrics::METRICS, outage::Outage},
+    telemetry::{log_retry, metrics::METRICS, outage::Outage},
 };
 
 /// Between two looks at the logs, or at the lease of another server.
@@ -71,7 +70,7 @@ impl Delivery {
     pub(super) async fn run(&self) {
         while !self.draining.is_cancelled() {
             if let Err(error) = self.take_turn().await {
-                error.log(&format!("cannot notify {} yet", self.endpoint.name));
+                log_retry(&error, &format!("cannot notify {} yet", self.endpoint.name));
             }
             self.metrics.waiting_since.set(0);
             self.pause(POLL).await;

@@ -5,9 +5,10 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use approval_core::{error::Error, policy::routes::BodySent};
 use futures_util::future::Either;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};
-use tonic::{Code, Status, body::Body, codegen::Bytes, metadata::MetadataMap};
+use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 use tower::{Service, service_fn};
 
 use super::{
@@ -16,18 +17,15 @@ use super::{
     text,
 };
 use crate::{
+    auth::permissions::Rpc,
     config::PendingStatus,
-    contract::{
+    proto::{
         DESCRIPTORS,
         envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
+        grpc_status::to_status,
     },
-    edge::{guard::Guard, listener::Peer, measure::Measured},
-    error::Error,
-    policy::routes::BodySent,
+    transport::{auth_layer::AuthLayer, listener::Peer, metrics::Measured},
 };
-
-/// The call whose permissions and metrics `/check` shares.
-const CHECK: &str = "/envoy.service.auth.v3.Authorization/Check";
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.
 const NO_BODY: &str = "x-no-body";
@@ -39,7 +37,7 @@ const BODY: &str = "x-approval-body";
 /// its `grpc-timeout`, `Origin` and `Content-Type` are the client's.
 pub(crate) fn before<S>(
     mut calls: S,
-    guard: Guard,
+    guard: AuthLayer,
     service: Arc<AuthorizationService>,
 ) -> impl Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone
 where
@@ -56,13 +54,13 @@ where
             return Either::Left(calls.call(request));
         }
         // This also drops the client's query, which Caddy adds.
-        *request.uri_mut() = Uri::from_static(CHECK);
+        *request.uri_mut() = Uri::from_static(Rpc::Check.path());
         Either::Right(Measured::clone(&checks).call(request))
     })
 }
 
 async fn serve(
-    guard: Arc<Guard>,
+    guard: Arc<AuthLayer>,
     service: Arc<AuthorizationService>,
     mut request: Request<Body>,
 ) -> Result<Response<Body>, Infallible> {
@@ -70,9 +68,9 @@ async fn serve(
     if request.extensions().get::<Peer>().is_some_and(|peer| peer.certificate.is_some()) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
-    let decide = |admitted, headers, body| async move {
+    let decide = |authenticated, headers, body| async move {
         let check = read(headers, body, service.proxy.request_id.as_deref())?;
-        service.decide(admitted, check).await.map(write)
+        service.decide(authenticated, check).await.map(write)
     };
     Ok(guard.serve_http(request, decide, failure).await)
 }
@@ -143,7 +141,7 @@ fn write(response: CheckResponse) -> Response<Body> {
 
 /// The response where `Check` would end with an error. Metrics count it with that error's code.
 fn failure(error: Error) -> Response<Body> {
-    let code = Status::from(error.clone()).code();
+    let code = to_status(error.clone()).code();
     let mut response = write(Answer::from(error).response(&Format::Http(PendingStatus::default())));
     response.extensions_mut().insert(code);
     response

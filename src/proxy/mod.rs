@@ -13,10 +13,15 @@ use std::{
     time::Duration,
 };
 
-use approval_client::{
+use approval_api::{
     digest::sha256_hex,
     names::{IdempotencyKey, Namespace, OnBehalfOf},
     proto::{Namespaced, Outcome},
+};
+use approval_core::{
+    approval::{Operation, gate::Consumes, stop::Stop},
+    error::Error,
+    policy::routes::{BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Treatment},
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
@@ -25,21 +30,21 @@ use self::{
     response::{Answer, Format},
     user::{names, user},
 };
-use crate::calls::{ApprovalService, require::ParsedRequire};
 use crate::{
-    approval::{Operation, gate::Consumes, stop::Stop},
     auth::Caller,
+    background::stops::Subject,
     config::{PendingStatus, ProxyConfig, UserSource},
-    contract::envoy::{
-        self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
+    proto::{
+        envoy::{
+            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
+        },
+        grpc_status::to_status,
     },
-    edge::{
-        guard::{self, GuardedCall},
+    rpc::{ApprovalService, require::ParsedRequire},
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
         timeout_header,
     },
-    error::Error,
-    keeper::stops::Subject,
-    policy::routes::{BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Treatment},
 };
 
 pub(crate) mod forward_auth;
@@ -120,15 +125,15 @@ impl authorization_server::Authorization for AuthorizationService {
         mut call: Request<CheckRequest>,
     ) -> Result<Response<CheckResponse>, Status> {
         let deadline = timeout_header::of(call.metadata());
-        let admitted = guard::admitted(&mut call)?;
-        if admitted.caller.policy.routes().is_empty() {
+        let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
+        if authenticated.caller.policy.routes().is_empty() {
             return Err(Status::unimplemented("the policy has no routes or tools"));
         }
         let (metadata, _, request) = call.into_parts();
         let attributes = request.attributes.unwrap_or_default();
         let check =
             Check { attributes, metadata, deadline, sent: BodySent::Body, request_id: None };
-        Ok(Response::new(self.decide(admitted, check).await?))
+        Ok(Response::new(self.decide(authenticated, check).await.map_err(to_status)?))
     }
 }
 
@@ -137,8 +142,12 @@ impl AuthorizationService {
         Self { approvals, proxy, has_warned: AtomicBool::new(false) }
     }
 
-    async fn decide(&self, admitted: GuardedCall, check: Check) -> Result<CheckResponse, Error> {
-        let (GuardedCall { caller, slot }, deadline) = (admitted, check.deadline);
+    async fn decide(
+        &self,
+        authenticated: AuthenticatedCall,
+        check: Check,
+    ) -> Result<CheckResponse, Error> {
+        let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
         self.approvals.store.use_aliases(&caller.actor());
         let stops = self.approvals.stops.in_force().await;
         let step = self.first_step(&check, &caller, stops)?;
@@ -213,7 +222,7 @@ impl AuthorizationService {
             }
             Treatment::Refused(refusal) => Step::Respond(Answer::from(refusal).response(&format)),
             Treatment::Gated(gated) => {
-                guard::check_namespace(metadata, gated.namespace.as_str())?;
+                auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
                 match self.asked(*gated, &request, attributes, caller) {
                     Ok(mut asked) => {

@@ -1,16 +1,16 @@
 //! Finds out whether a held request differs from an open approval in its headers only. Its sender
 //! could otherwise not tell why an approval does not fit.
 
-use approval_client::names::Namespace;
-use serde_json::{Map, Value};
-
-use crate::{
+use approval_api::names::Namespace;
+use approval_core::{
     approval::{Operation, State},
     policy::routes::REQUEST,
-    store::{
-        Store,
-        listing::{Filter, Selection},
-    },
+};
+use serde_json::{Map, Value};
+
+use crate::store::{
+    Store,
+    approvals::listing::{Filter, Selection},
 };
 
 /// Most approvals to compare with.

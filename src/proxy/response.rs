@@ -3,14 +3,18 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use approval_client::proto::{self, Outcome, RequireApprovalResponse};
+use approval_api::proto::{self, Outcome, RequireApprovalResponse};
+use approval_core::{
+    error::Error,
+    policy::routes::{ClientRequest, HttpRequest, PAGE, Refusal},
+};
 use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     config::PendingStatus,
-    contract::{
+    proto::{
         envoy::{
             CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
             OkHttpResponse, Status, check_response::HttpResponse,
@@ -18,8 +22,6 @@ use crate::{
         },
         grpc_status::{self, DOMAIN},
     },
-    error::Error,
-    policy::routes::{ClientRequest, HttpRequest, PAGE, Refusal},
 };
 
 /// The header that tells the backend which approval was used. Senders cannot set it.

@@ -1,14 +1,11 @@
 //! The user who sent a request, as the proxy names them.
 
-use approval_client::names::OnBehalfOf;
+use approval_api::names::OnBehalfOf;
+use approval_core::policy::routes::{HttpRequest, is_twin};
 use prost::Message;
 use prost_types::{Struct, value::Kind};
 
-use crate::{
-    config::UserSource,
-    contract::envoy::AttributeContext,
-    policy::routes::{HttpRequest, is_twin},
-};
+use crate::{config::UserSource, proto::envoy::AttributeContext};
 
 /// The filter of Envoy that verifies JWTs.
 const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";
@@ -83,7 +80,7 @@ mod tests {
     use prost_types::Value;
 
     use super::*;
-    use crate::contract::envoy::{Metadata, Peer};
+    use crate::proto::envoy::{Metadata, Peer};
 
     fn text(text: &str) -> Value {
         Value { kind: Some(Kind::StringValue(text.to_owned())) }

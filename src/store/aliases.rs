@@ -3,11 +3,11 @@
 
 use std::sync::PoisonError;
 
-use approval_client::names::Principal;
+use approval_api::names::Principal;
+use approval_core::approval::{people::Actor, stop::target::alias_keys};
 use tokio::task::JoinHandle;
 
-use super::{Failure, Store, rows::Columns};
-use crate::approval::{named::alias_keys, people::Actor};
+use super::{Store, StoreError, client::rows::Columns};
 
 /// Most callers that are remembered. After that, their aliases are stored again.
 const CALLERS: usize = 1 << 16;
@@ -42,14 +42,14 @@ impl Store {
         }))
     }
 
-    async fn insert_aliases(&self, caller: &Actor) -> Result<(), Failure> {
+    async fn insert_aliases(&self, caller: &Actor) -> Result<(), StoreError> {
         let lease = self.reading_connection().await?;
         lease.rows(INSERT, &[&alias_keys(caller), &caller.principal.as_str()]).await?;
         Ok(())
     }
 
     /// The principals that have used some aliases.
-    pub async fn users_of_aliases(&self, keys: &[String]) -> Result<Vec<Principal>, Failure> {
+    pub async fn users_of_aliases(&self, keys: &[String]) -> Result<Vec<Principal>, StoreError> {
         let rows = self.reading_connection().await?.rows(USERS, &[&keys]).await?;
         rows.iter().map(|row| Columns::of(row).name(Principal::parse)).collect()
     }

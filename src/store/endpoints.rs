@@ -7,16 +7,16 @@
 
 use std::time::Duration;
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::policy::Selector;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use super::{
-    Failure, Store,
+    Store, StoreError,
+    client::rows::{Columns, interval_milliseconds},
     log::Position,
-    rows::{Columns, interval_milliseconds},
 };
-use crate::policy::Selector;
 
 /// How long an endpoint waits for a server that has died.
 pub const LEASE: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ impl Store {
         &self,
         name: &str,
         always: bool,
-    ) -> Result<Option<EndpointLease>, Failure> {
+    ) -> Result<Option<EndpointLease>, StoreError> {
         let connection = self.reading_connection().await?;
         if !always && !connection.rows(HAS_SERVER, &[&name]).await?.is_empty() {
             return Ok(None);
@@ -90,7 +90,7 @@ impl Store {
         &self,
         lease: &EndpointLease,
         time: Duration,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let parameters: [&(dyn ToSql + Sync); 3] =
             [&lease.endpoint, &lease.id, &interval_milliseconds(time)];
         Ok(self.write(EXTEND, &parameters).await? > 0)
@@ -103,7 +103,7 @@ impl Store {
         &self,
         lease: &EndpointLease,
         namespaces: &Selector<Namespace>,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let rows = self.reading_connection().await?.rows(CURSORS, &[&lease.endpoint]).await?;
         let known: Vec<&str> =
             rows.iter().map(|row| Columns::of(row).next()).collect::<Result<_, _>>()?;
@@ -129,7 +129,7 @@ impl Store {
         &self,
         lease: &EndpointLease,
         cursors: &[(Namespace, Position)],
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let cursors: Vec<(&str, Position)> =
             cursors.iter().map(|(namespace, position)| (namespace.as_str(), *position)).collect();
         self.set_cursors(lease, &cursors).await
@@ -139,7 +139,7 @@ impl Store {
         &self,
         lease: &EndpointLease,
         cursors: &[(&str, Position)],
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let namespaces: Vec<&str> = cursors.iter().map(|(namespace, _)| *namespace).collect();
         let revisions: Vec<i64> = cursors.iter().map(|(_, position)| position.revision).collect();
         let tags: Vec<i64> = cursors.iter().map(|(_, position)| position.tag).collect();
@@ -154,7 +154,7 @@ impl Store {
         &self,
         lease: &EndpointLease,
         namespaces: &Selector<Namespace>,
-    ) -> Result<Vec<(Namespace, Position)>, Failure> {
+    ) -> Result<Vec<(Namespace, Position)>, StoreError> {
         let namespaces: Option<Vec<&str>> = match namespaces {
             Selector::All(_) => None,
             Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),
@@ -175,10 +175,10 @@ impl Store {
         &self,
         statement: &str,
         parameters: &[&(dyn ToSql + Sync)],
-    ) -> Result<u64, Failure> {
+    ) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
-        let statement = tx.patiently(tx.prepare_cached(statement)).await?;
-        let changed = tx.patiently(tx.execute(&statement, parameters)).await?;
+        let statement = tx.with_timeout(tx.prepare_cached(statement)).await?;
+        let changed = tx.with_timeout(tx.execute(&statement, parameters)).await?;
         tx.commit().await?;
         Ok(changed)
     }

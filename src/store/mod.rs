@@ -7,7 +7,8 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 
-use approval_client::names::Principal;
+use approval_api::names::Principal;
+use approval_core::{approval::people::Actor, error::Error};
 use deadpool::{
     Runtime, Status,
     managed::{Pool, PoolError},
@@ -15,48 +16,23 @@ use deadpool::{
 use prometheus::PullingGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::{approval::people::Actor, error::Error};
-
 mod aliases;
-pub mod append;
 pub mod approvals;
 pub mod batch;
-mod budgets;
-mod columns;
-mod connection;
-pub mod due;
+pub mod client;
 pub mod endpoints;
-pub mod erase;
-pub mod events;
-mod failure;
-mod leaves;
-pub mod listing;
+mod error;
+pub mod evidence;
 pub mod log;
-pub mod new_history;
-mod newest;
-pub mod notify;
-mod pending;
-pub mod pooler;
-mod proofs;
-pub mod related;
-mod requests;
-pub mod retention;
-pub mod role;
-mod rows;
 pub mod schema;
-mod series;
 pub mod sessions;
 mod stops;
-mod tls;
-pub mod transaction;
-pub mod trees;
-mod url;
 pub mod workspaces;
 
-use connection::Connector;
-pub use connection::{Connection, Lease};
-pub use failure::{Failure, REACHING, WRITING};
-use url::Url;
+use client::connection::Connector;
+pub use client::connection::{Connection, Lease};
+use client::url::Url;
+pub use error::{REACHING, StoreError, WRITING};
 
 /// Keeps the database's client quiet at `debug`: it would log the parameters of statements.
 pub const QUIET: &str = "tokio_postgres=warn";
@@ -104,7 +80,7 @@ pub struct Store {
     share: Option<Arc<Semaphore>>,
     /// The places by principal, while it reads.
     shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
-    announcer: notify::Announcer,
+    announcer: log::wakeup::Announcer,
     /// The callers whose aliases are stored.
     stored_aliases: Arc<Mutex<HashSet<Actor>>>,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
@@ -116,9 +92,9 @@ pub struct Store {
 }
 
 /// Waits for a place among the users of the pool with the same purpose.
-async fn turn(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Failure> {
+async fn turn(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
     let place = places.clone().acquire_owned().await;
-    place.map_err(|closed| Failure::Unavailable(closed.to_string()))
+    place.map_err(|closed| StoreError::Unavailable(closed.to_string()))
 }
 
 impl Store {
@@ -133,16 +109,16 @@ impl Store {
         let listener = listener.unwrap_or_else(|| connector.clone());
         let pool = Pool::builder(connector.clone())
             .max_size(config.pool_size)
-            .wait_timeout(Some(connection::CONNECT_PATIENCE))
-            .create_timeout(Some(connection::CONNECT_PATIENCE * 2))
-            .recycle_timeout(Some(connection::CONNECT_PATIENCE))
+            .wait_timeout(Some(client::connection::CONNECT_PATIENCE))
+            .create_timeout(Some(client::connection::CONNECT_PATIENCE * 2))
+            .recycle_timeout(Some(client::connection::CONNECT_PATIENCE))
             .runtime(Runtime::Tokio1)
             .build()
             .map_err(Error::internal)?;
         let readers = config.pool_size.saturating_sub(NOT_FOR_READERS).max(1);
         let [readers, lookups, for_background] =
             [readers, FOR_LOOKUPS, FOR_LOOKUPS].map(|places| Arc::new(Semaphore::new(places)));
-        let announcer = notify::Announcer::default();
+        let announcer = log::wakeup::Announcer::default();
         Ok(Self {
             pool,
             connector,
@@ -177,7 +153,7 @@ impl Store {
     }
 
     /// A connection of the pool.
-    async fn connection(&self) -> Result<Lease, Failure> {
+    async fn connection(&self) -> Result<Lease, StoreError> {
         self.lend([None, None]).await
     }
 
@@ -207,13 +183,13 @@ impl Store {
     }
 
     /// A connection for a lookup by key.
-    async fn lookup_connection(&self) -> Result<Lease, Failure> {
+    async fn lookup_connection(&self) -> Result<Lease, StoreError> {
         let place = turn(&self.lookups).await?;
         self.lend([Some(place), None]).await
     }
 
     /// A connection for a list or a stream. Readers wait here for their turn.
-    async fn reading_connection(&self) -> Result<Lease, Failure> {
+    async fn reading_connection(&self) -> Result<Lease, StoreError> {
         let own = match &self.share {
             Some(share) => Some(turn(share).await?),
             None => None,
@@ -222,11 +198,11 @@ impl Store {
         self.lend([Some(place), own]).await
     }
 
-    async fn lend(&self, places: [Option<OwnedSemaphorePermit>; 2]) -> Result<Lease, Failure> {
+    async fn lend(&self, places: [Option<OwnedSemaphorePermit>; 2]) -> Result<Lease, StoreError> {
         match self.pool.get().await {
             Ok(connection) => Ok(Lease::new(connection, places)),
             Err(PoolError::Backend(failure)) => Err(failure),
-            Err(error) => Err(Failure::Unavailable(error.to_string())),
+            Err(error) => Err(StoreError::Unavailable(error.to_string())),
         }
     }
 
@@ -250,7 +226,7 @@ impl Store {
     }
 
     /// Announces new revisions.
-    pub fn announcer(&self) -> &notify::Announcer {
+    pub fn announcer(&self) -> &log::wakeup::Announcer {
         &self.announcer
     }
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use approval_client::names::{Alias, Principal};
+use approval_api::names::{Alias, Principal};
 use jiff::Timestamp;
 use tokio_postgres::types::{Json, ToSql};
 
 use super::{
-    Failure, Store,
-    rows::{Columns, interval_milliseconds},
+    Store, StoreError,
+    client::rows::{Columns, interval_milliseconds},
 };
 
 /// Longest time between two requests of a session.
@@ -68,7 +68,7 @@ impl Store {
         &self,
         key: &KeyHash,
         is_use: bool,
-    ) -> Result<Option<(Session, Timestamp)>, Failure> {
+    ) -> Result<Option<(Session, Timestamp)>, StoreError> {
         let lease = self.reading_connection().await?;
         let [idle, lifetime] = [IDLE, LIFETIME].map(interval_milliseconds);
         let rows = lease.rows(FIND, &[&key.as_slice(), &idle, &lifetime]).await?;
@@ -89,35 +89,35 @@ impl Store {
         drop(lease);
         if is_use && is_stale {
             let tx = self.begin_as_reader().await?;
-            tx.patiently(tx.execute(USE, &[&key.as_slice()])).await?;
+            tx.with_timeout(tx.execute(USE, &[&key.as_slice()])).await?;
             tx.commit().await?;
         }
         Ok(Some((session, now)))
     }
 
     /// Begins a session, and deletes those that have expired.
-    pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), Failure> {
+    pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
         let tx = self.begin_as_reader().await?;
         let [idle, lifetime] = [IDLE, LIFETIME].map(interval_milliseconds);
-        tx.patiently(tx.execute(DELETE_EXPIRED, &[&idle, &lifetime])).await?;
+        tx.with_timeout(tx.execute(DELETE_EXPIRED, &[&idle, &lifetime])).await?;
         let Session { principal, groups, alias, may_approve, login_time, login_for, .. } = session;
         let alias = alias.as_ref().map(Alias::as_str);
         let groups = Json(groups);
         let (key, principal) = (key.as_slice(), principal.as_str());
         let parameters: [&(dyn ToSql + Sync); 7] =
             [&key, &principal, &groups, &alias, may_approve, login_time, login_for];
-        tx.patiently(tx.execute(INSERT, &parameters)).await?;
+        tx.with_timeout(tx.execute(INSERT, &parameters)).await?;
         tx.commit().await
     }
 
     /// Ends a session, if there is one.
-    pub async fn end_session(&self, key: &KeyHash) -> Result<(), Failure> {
+    pub async fn end_session(&self, key: &KeyHash) -> Result<(), StoreError> {
         // Anybody can send any key, and a lookup costs less than a commit.
         if self.session(key, false).await?.is_none() {
             return Ok(());
         }
         let tx = self.begin_as_reader().await?;
-        tx.patiently(tx.execute(DELETE, &[&key.as_slice()])).await?;
+        tx.with_timeout(tx.execute(DELETE, &[&key.as_slice()])).await?;
         tx.commit().await
     }
 }

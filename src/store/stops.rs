@@ -1,14 +1,7 @@
 //! Stops. Each change has an event in the log of its organisation.
 
-use approval_client::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
-use jiff::Timestamp;
-use tokio_postgres::{Row, types::ToSql};
-use uuid::Uuid;
-
-use super::{
-    Failure, Lease, Store, append::LockedLog, approvals, rows::Columns, transaction::Transaction,
-};
-use crate::{
+use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use approval_core::{
     approval::{
         Approval, ApprovalKey, Entry,
         gate::{Require, RequireInputs},
@@ -16,6 +9,15 @@ use crate::{
         stop::{Stop, StopEvent},
     },
     error::Error,
+};
+use jiff::Timestamp;
+use tokio_postgres::{Row, types::ToSql};
+use uuid::Uuid;
+
+use super::{
+    Lease, Store, StoreError, approvals,
+    client::{rows::Columns, transaction::Transaction},
+    log::append::LockedLog,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
@@ -111,7 +113,7 @@ UPDATE approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id 
 impl Store {
     /// The stops that are not over, oldest first. With each, whether all older approvals have
     /// ended.
-    pub async fn stops(&self) -> Result<Vec<(Stop, bool)>, Failure> {
+    pub async fn stops(&self) -> Result<Vec<(Stop, bool)>, StoreError> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(ALL, &[]).await?;
         rows.iter()
@@ -123,7 +125,7 @@ impl Store {
     }
 
     /// The stops that nobody has lifted, oldest first.
-    pub async fn stops_in_force(&self) -> Result<Vec<Stop>, Failure> {
+    pub async fn stops_in_force(&self) -> Result<Vec<Stop>, StoreError> {
         let stops = self.stops().await?.into_iter().map(|(stop, _)| stop);
         Ok(stops.filter(|stop| !stop.is_lifted).collect())
     }
@@ -151,7 +153,7 @@ impl Store {
         };
         let time = newest.map_or(time, |newest| newest.max(time));
         let rest: [&(dyn ToSql + Sync); 3] = [&stop.id, &aliases, &time];
-        tx.patiently(tx.execute(INSERT, &[&what[..], &rest[..]].concat())).await?;
+        tx.with_timeout(tx.execute(INSERT, &[&what[..], &rest[..]].concat())).await?;
         log.commit(Entry::Stop(StopEvent { time, ..stop.event() })).await?;
         Ok(Stop { stop_time: time, ..stop })
     }
@@ -161,7 +163,7 @@ impl Store {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let (tx, time) = (&log.tx, log.now);
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
-        if tx.patiently(tx.execute(LIFT, &parameters)).await? == 0 {
+        if tx.with_timeout(tx.execute(LIFT, &parameters)).await? == 0 {
             log.tx.rollback().await?;
             return Err(Error::StopNotFound);
         }
@@ -170,21 +172,21 @@ impl Store {
     }
 
     /// Records that all approvals that are older than a stop have ended.
-    pub async fn stop_is_swept(&self, stop: &Stop) -> Result<(), Failure> {
+    pub async fn stop_is_swept(&self, stop: &Stop) -> Result<(), StoreError> {
         let lease = self.connection().await?;
         lease.rows(SWEPT, &[&stop.namespace.as_str(), &stop.id]).await?;
         Ok(())
     }
 
     /// The approvals that have ended since a stop, by the same approver and for the same reason.
-    pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, Failure> {
+    pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, StoreError> {
         let Stop { namespace, stopped_by, reason, stop_time, .. } = stop;
         let parameters: [&(dyn ToSql + Sync); 4] =
             [&namespace.as_str(), &stopped_by.as_str(), &reason.as_str(), stop_time];
         let lease = self.reading_connection().await?;
         let rows = lease.rows(ENDED, &parameters).await?;
         let keys = rows.iter().map(|row| Ok((namespace.clone(), Columns::of(row).next()?)));
-        let keys = keys.collect::<Result<Vec<ApprovalKey>, Failure>>()?;
+        let keys = keys.collect::<Result<Vec<ApprovalKey>, StoreError>>()?;
         Ok(approvals::find(&lease, &keys).await?.into_values().collect())
     }
 
@@ -193,7 +195,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         is_meant: impl Fn(&Actor, Option<&OnBehalfOf>) -> bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let mut before = Uuid::max();
         for _ in 0..PAGES {
             let lease = self.reading_connection().await?;
@@ -221,7 +223,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         matches: impl Fn(&Actor, Option<&OnBehalfOf>, Option<&str>) -> bool,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, StoreError> {
         let mut before = i64::MAX;
         for _ in 0..PAGES {
             let lease = self.reading_connection().await?;
@@ -245,7 +247,7 @@ impl Store {
     /// [`Error::LogLocked`] if somebody else holds the lock for long.
     async fn lock_for_stop<'a>(&'a self, namespace: &'a Namespace) -> Result<LockedLog<'a>, Error> {
         self.lock_log(namespace).await.map_err(|failure| match failure {
-            Failure::Busy(why) => {
+            StoreError::Busy(why) => {
                 tracing::warn!(%namespace, %why, "another session holds the lock of the log");
                 Error::LogLocked
             }
@@ -255,7 +257,7 @@ impl Store {
 }
 
 /// The stops that bear on some calls, after the place of the call.
-pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>, Failure> {
+pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
     let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
     let workspaces: Vec<&str> =
         calls.iter().map(|call| call.operation.workspace_id.as_str()).collect();
@@ -268,7 +270,7 @@ pub(super) async fn add_those_of_attempts(
     on: &Lease,
     calls: &[&Require],
     inputs: &mut [RequireInputs],
-) -> Result<(), Failure> {
+) -> Result<(), StoreError> {
     let attempts = calls.iter().zip(inputs).filter_map(|(call, inputs)| {
         let consumed =
             inputs.consumed_with_key.as_ref().map(|approval| approval.request.create_time);
@@ -291,16 +293,16 @@ pub(super) async fn of_subtrees(
     tx: &Transaction,
     namespace: &Namespace,
     workspace: &WorkspaceId,
-) -> Result<Vec<Stop>, Failure> {
+) -> Result<Vec<Stop>, StoreError> {
     let (namespace, workspace) = ([namespace.as_str()], [workspace.as_str()]);
     let rows = tx.rows(OF_CALLS, &[&&namespace[..], &&workspace[..]]).await?;
     let stops = rows.iter().map(|row| stop(&mut Columns::after(row, 1)));
-    let stops = stops.collect::<Result<Vec<Stop>, Failure>>()?;
+    let stops = stops.collect::<Result<Vec<Stop>, StoreError>>()?;
     Ok(stops.into_iter().filter(|stop| !stop.is_everywhere()).collect())
 }
 
 /// Reads the columns of a stop.
-pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, Failure> {
+pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {
     Ok(Stop {
         id: columns.next()?,
         namespace: columns.name(Namespace::parse)?,
@@ -313,7 +315,7 @@ pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, Failure> {
         users: {
             let users: Vec<&str> = columns.next()?;
             let users: Result<_, String> = users.into_iter().map(Principal::parse).collect();
-            users.map_err(Failure::corrupt)?
+            users.map_err(StoreError::corrupt)?
         },
     })
 }

@@ -2,18 +2,18 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use approval_client::names::{Namespace, Principal, WorkspaceId};
+use approval_api::names::{Namespace, Principal, WorkspaceId};
+use approval_core::{
+    approval::{Entry, workspace::WorkspaceEvent},
+    error::Error,
+};
 use tokio_postgres::types::ToSql;
 
 use super::{
-    Failure, Lease, Store,
-    append::LockedLog,
-    rows::{Columns, at_most},
+    Lease, Store, StoreError,
+    client::rows::{Columns, at_most},
+    log::append::LockedLog,
     stops,
-};
-use crate::{
-    approval::{Entry, workspace::WorkspaceEvent},
-    error::Error,
 };
 
 /// A node of the tree.
@@ -117,7 +117,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         ids: &[WorkspaceId],
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Vec<String>, StoreError> {
         let lease = self.reading_connection().await?;
         let texts: Vec<&str> = ids.iter().map(WorkspaceId::as_str).collect();
         let rows = lease.rows(NAMES, &[&namespace.as_str(), &texts]).await?;
@@ -168,7 +168,7 @@ impl Store {
         after: &str,
         roots: Option<&[WorkspaceId]>,
         limit: usize,
-    ) -> Result<Vec<Workspace>, Failure> {
+    ) -> Result<Vec<Workspace>, StoreError> {
         let (namespace, limit) = (namespace.as_str(), at_most(limit));
         let lease = self.reading_connection().await?;
         let rows = match roots.map(texts) {
@@ -194,7 +194,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         workspaces: &[WorkspaceId],
-    ) -> Result<Paths, Failure> {
+    ) -> Result<Paths, StoreError> {
         let lease = self.reading_connection().await?;
         paths(&lease, namespace, workspaces).await
     }
@@ -204,7 +204,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         workspace: &WorkspaceId,
-    ) -> Result<Arc<[WorkspaceId]>, Failure> {
+    ) -> Result<Arc<[WorkspaceId]>, StoreError> {
         let lease = self.lookup_connection().await?;
         let mut paths = paths(&lease, namespace, std::slice::from_ref(workspace)).await?;
         Ok(paths.remove(workspace).unwrap_or_default())
@@ -215,7 +215,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         workspace: &WorkspaceId,
-    ) -> Result<Option<Arc<[WorkspaceId]>>, Failure> {
+    ) -> Result<Option<Arc<[WorkspaceId]>>, StoreError> {
         let lease = self.lookup_connection().await?;
         let path =
             paths(&lease, namespace, std::slice::from_ref(workspace)).await?.remove(workspace);
@@ -245,7 +245,7 @@ impl LockedLog<'_> {
         workspace: &Workspace,
         actor: &Principal,
         open: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<Result<Option<WorkspaceEvent>, Error>, Failure> {
+    ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
         let Workspace { id, parent_id, display_name, .. } = workspace;
         if !open(&self.ancestors(id).await?) {
             return Ok(Err(Error::RoleMissing));
@@ -283,7 +283,7 @@ impl LockedLog<'_> {
         id: &WorkspaceId,
         actor: &Principal,
         open: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<Result<Option<WorkspaceEvent>, Error>, Failure> {
+    ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
         if !open(&self.ancestors(id).await?) {
             return Ok(Err(Error::RoleMissing));
         }
@@ -316,18 +316,18 @@ impl LockedLog<'_> {
         &self,
         statement: &str,
         parameters: &[&(dyn ToSql + Sync)],
-    ) -> Result<u64, Failure> {
-        self.tx.patiently(self.tx.execute(statement, parameters)).await
+    ) -> Result<u64, StoreError> {
+        self.tx.with_timeout(self.tx.execute(statement, parameters)).await
     }
 
     /// A workspace and its ancestors.
-    async fn ancestors(&self, id: &WorkspaceId) -> Result<Vec<WorkspaceId>, Failure> {
+    async fn ancestors(&self, id: &WorkspaceId) -> Result<Vec<WorkspaceId>, StoreError> {
         let rows = self.tx.rows(ANCESTORS, &[&self.namespace.as_str(), &id.as_str()]).await?;
         rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
     }
 
     /// The parent of a workspace. None: it is not in the tree.
-    async fn parent_of(&self, id: &WorkspaceId) -> Result<Option<Option<WorkspaceId>>, Failure> {
+    async fn parent_of(&self, id: &WorkspaceId) -> Result<Option<Option<WorkspaceId>>, StoreError> {
         let rows = self.tx.rows(PARENT, &[&self.namespace.as_str(), &id.as_str()]).await?;
         rows.first().map(|row| Columns::of(row).optional_name(WorkspaceId::parse)).transpose()
     }
@@ -337,7 +337,7 @@ pub(super) async fn paths(
     on: &Lease,
     namespace: &Namespace,
     workspaces: &[WorkspaceId],
-) -> Result<Paths, Failure> {
+) -> Result<Paths, StoreError> {
     let rows = on.rows(PATHS, &[&namespace.as_str(), &texts(workspaces)]).await?;
     let mut paths: HashMap<WorkspaceId, Vec<WorkspaceId>> = HashMap::new();
     for row in &rows {
@@ -354,7 +354,7 @@ pub(super) async fn subtrees(
     namespace: &Namespace,
     roots: &[WorkspaceId],
     limit: usize,
-) -> Result<Vec<WorkspaceId>, Failure> {
+) -> Result<Vec<WorkspaceId>, StoreError> {
     let parameters: [&(dyn ToSql + Sync); 3] =
         [&namespace.as_str(), &texts(roots), &at_most(limit)];
     let rows = on.rows(SUBTREES, &parameters).await?;

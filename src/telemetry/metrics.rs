@@ -7,13 +7,12 @@
 
 use std::sync::LazyLock;
 
+use approval_core::approval::EventKind;
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     TextEncoder, labels, opts, register_gauge, register_gauge_vec, register_histogram_vec,
     register_int_counter, register_int_counter_vec, register_int_gauge, register_int_gauge_vec,
 };
-
-use crate::approval::EventKind;
 
 /// From a response out of memory to the longest wait for a decision.
 const CALL_SECONDS: [f64; 15] =
@@ -121,7 +120,7 @@ impl Metrics {
             DECISION_SECONDS.to_vec()
         )?;
         let last_run = register_int_gauge_vec!(
-            "approval_authority_keeper_last_run_timestamp_seconds",
+            "approval_authority_background_job_last_run_timestamp_seconds",
             "When the keeper's last successful round ended, as Unix time",
             &["work"]
         )?;

@@ -1,5 +1,14 @@
 //! Metrics, traces, and the log of outages.
 
+use approval_core::error::Error;
+
 pub mod metrics;
 pub mod outage;
 pub mod traces;
+
+/// Logs a failure of work that will be retried. The store has already logged its own failures.
+pub fn log_retry(error: &Error, work: &str) {
+    if !matches!(error, Error::StoreUnavailable | Error::StoreFull) {
+        tracing::warn!(%error, "{work}");
+    }
+}

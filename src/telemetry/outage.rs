@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
 use prometheus::IntGauge;
 
 use super::metrics::METRICS;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use approval_authority::contract::envoy::authorization_client::AuthorizationClient;
+use approval_authority::proto::envoy::authorization_client::AuthorizationClient;
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
@@ -238,7 +238,7 @@ pub fn request_with(
     context: serde_json::Value,
 ) -> RequireApprovalRequest {
     let members = context.as_object().expect("an object").clone();
-    let context = approval_client::digest::Context::new(members).expect("a context");
+    let context = approval_api::digest::Context::new(members).expect("a context");
     let context = proto::context::object(&context).expect("JSON");
     RequireApprovalRequest { context: Some(context), ..request(workspace, action) }
 }

@@ -3,10 +3,11 @@
 
 use std::io;
 
-use approval_client::{
+use approval_api::{
     digest::RequestHash,
-    proto::{Approval, ApprovalState, DecideRequest, DecideResponse, Decision},
+    display::{self, Line},
 };
+use approval_client::proto::{Approval, ApprovalState, DecideRequest, DecideResponse, Decision};
 use clap::Args;
 use jiff::Timestamp;
 
@@ -17,7 +18,6 @@ use super::{
     find::{Named, each},
     output::{describe, page, state_name},
 };
-use crate::words::{self, Line};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -200,7 +200,7 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
 
 /// Reports a verdict. `is_repeated`: the same person had given it before.
 fn told(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
-    let Line { word, note, .. } = words::state(approval, Timestamp::now());
+    let Line { word, note, .. } = display::state(approval, Timestamp::now());
     let word = match (decision, approval.state()) {
         (Decision::Approve, ApprovalState::Pending) if is_repeated => "approved by you before",
         (Decision::Deny, ApprovalState::Denied) if is_repeated => "denied by you before",

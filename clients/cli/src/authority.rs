@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_api::escape::Visible;
 use approval_client::{
     Builder, Gate, Token, is_this_machine,
     proto::{
@@ -14,7 +15,6 @@ use approval_client::{
         ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
         approval_service_client::ApprovalServiceClient,
     },
-    visible::Visible,
 };
 use clap::Args;
 use http::Uri;

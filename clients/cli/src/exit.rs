@@ -7,11 +7,8 @@ use std::{
     process::ExitCode,
 };
 
-use approval_client::{
-    self, Fault,
-    proto::ErrorReason,
-    visible::{Sentence, Visible},
-};
+use approval_api::escape::{Sentence, Visible};
+use approval_client::{self, Fault, proto::ErrorReason};
 use tonic::{Code, Status};
 
 use super::output::wrap::wrapped;

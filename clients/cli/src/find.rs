@@ -1,11 +1,12 @@
 //! Finds the approval that a person names: by its id, by the beginning or end of its id, or by its
 //! workspace.
 
-use approval_client::{
+use approval_api::{
+    display::{self, requester},
+    escape::quoted,
     names::WorkspaceId,
-    proto::{Approval, ApprovalState},
-    visible::quoted,
 };
+use approval_client::proto::{Approval, ApprovalState};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -17,7 +18,6 @@ use super::{
         state_name,
     },
 };
-use crate::words::{self, requester};
 
 /// The fewest digits of an id, so that a typo rarely names another approval.
 const LEAST: usize = 4;
@@ -137,7 +137,7 @@ fn ambiguous(which: &Named, approvals: &[&Approval]) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
         // If a short id was typed, another one does not help.
         let id = if which.digits.len() < SHORT { short(&approval.id) } else { &approval.id };
-        let (state, title) = (words::state(approval, Timestamp::now()), title(approval));
+        let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
         let (word, by) = (state.word.to_uppercase(), requester(approval));
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
     });

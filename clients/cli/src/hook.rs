@@ -6,11 +6,13 @@ use std::{
     time::Duration,
 };
 
+use approval_api::{
+    escape::{Visible, is_blank},
+    json,
+};
 use approval_client::{
     Operation, User,
     answer::{self, Answer},
-    json,
-    visible::{Visible, is_blank},
 };
 use clap::Args;
 use nix::unistd;

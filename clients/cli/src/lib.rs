@@ -1,8 +1,7 @@
 //! The commands that call the authority, for people and scripts.
 //!
 //! They see only the public API, as any client does. The program `approval-authority` has them
-//! beside the operator's commands. Its inbox page and messages take their sentences about an
-//! approval from [`words`].
+//! beside the operator's commands.
 
 use std::process::ExitCode;
 
@@ -27,7 +26,6 @@ mod show;
 mod stop;
 pub mod table;
 mod watch;
-pub mod words;
 
 /// A command that calls the authority.
 #[derive(Subcommand)]

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::display::{self, requester};
 use approval_client::proto::{Approval, ApprovalState, ListApprovalsRequest};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
@@ -20,7 +21,6 @@ use super::{
         wrap::INDENT,
     },
 };
-use crate::words::{self, requester};
 
 /// Filters by workspace.
 #[derive(Args)]
@@ -168,7 +168,7 @@ impl List {
 
 /// The operation, the time left, the requester and the reason.
 fn pending(approval: &Approval) -> Vec<String> {
-    let left = words::state(approval, Timestamp::now()).note;
+    let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{left}, requested by {}", requester(approval));
     [vec![heading(approval)], notices(approval), vec![details, in_short(&approval.reason)]].concat()
 }
@@ -179,7 +179,7 @@ fn past_or_pending(approval: &Approval) -> Vec<String> {
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
-    let line = words::state(approval, Timestamp::now());
+    let line = display::state(approval, Timestamp::now());
     let ended = statement(&line, &times::date(line.time), &in_short(&line.reason));
     let ended = line.time.map(|_| format!("{} {ended}", line.word)).unwrap_or_default();
     vec![operation, requested, in_short(&approval.reason), ended]

@@ -2,12 +2,11 @@
 
 use std::{fs, time::Duration};
 
+use approval_api::{escape::Visible, json};
 use approval_client::{
     Operation, User,
     answer::{self, Answer},
-    json,
     proto::{Approval, RequireApprovalResponse},
-    visible::Visible,
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::{SignedDuration, Timestamp};

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use approval_api::display;
 use approval_client::proto::{
     ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest, StopResponse,
 };
@@ -13,7 +14,7 @@ use super::{
     exit::{CommandFailure, Exit},
     output::{describe::short, say, times},
 };
-use crate::{table::Table, words};
+use crate::table::Table;
 
 /// How long the command tries to stop something.
 const PERSISTENCE: Duration = Duration::from_secs(30);
@@ -72,7 +73,7 @@ impl Stop {
         let Common { output, connection } = self.common;
         let authority = connection.open().await?;
         let (workspace_id, requester) = (self.workspace, self.requester);
-        let what = words::stopped(&workspace_id, &requester);
+        let what = display::stopped(&workspace_id, &requester);
         let request = StopRequest {
             namespace: authority.namespace.clone(),
             workspace_id,
@@ -81,7 +82,7 @@ impl Stop {
         };
         let stopped = authority.begin_stop(request).await?;
         output.print(&stopped, || format!("stopped: {what}\n"))?;
-        say(&words::reached(stopped.ended_count, &stopped.warning));
+        say(&display::reached(stopped.ended_count, &stopped.warning));
         Ok(())
     }
 }
@@ -92,7 +93,7 @@ impl Resume {
         let Common { output, connection } = self.common;
         let authority = connection.open().await?;
         let stop = authority.stop(&self.stop).await?;
-        let what = words::stopped(&stop.workspace_id, &stop.requester);
+        let what = display::stopped(&stop.workspace_id, &stop.requester);
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
             stop_id: stop.id,
@@ -122,7 +123,7 @@ fn table(stops: &[Stopped]) -> String {
     for stop in stops {
         table.row([
             short(&stop.id).to_owned(),
-            words::stopped(&stop.workspace_id, &stop.requester),
+            display::stopped(&stop.workspace_id, &stop.requester),
             times::date(stop.stop_time),
             stop.stopped_by.clone(),
             stop.reason.clone(),

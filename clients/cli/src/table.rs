@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use approval_client::visible::Visible;
+use approval_api::escape::Visible;
 use comfy_table::presets::NOTHING;
 
 /// Spaces between two columns.

@@ -2,13 +2,16 @@
 
 use std::io;
 
+use approval_api::{
+    display::{self, requester},
+    escape::quoted,
+};
 use approval_client::{
     proto::{
         AllowedEvent, Approval, ApprovalEvent, EventType, Start, StopEvent, WatchApprovalsRequest,
         WatchApprovalsResponse, WorkspaceEvent,
     },
     subscribe::{Ended, Message},
-    visible::quoted,
 };
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
@@ -24,7 +27,6 @@ use super::{
         wrap::wrapped,
     },
 };
-use crate::words::{self, requester};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -131,7 +133,7 @@ fn print(output: Output, message: Message, cursor: String) -> Result<(), Command
 }
 
 fn pending_line(approval: &Approval) -> String {
-    let left = words::state(approval, Timestamp::now()).note;
+    let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{}, {left}", requested(approval));
     line(approval.create_time, state_name(approval.state()), approval, &details)
 }
@@ -152,7 +154,7 @@ fn stop_line(event: &StopEvent) -> String {
     let kind = if event.resumed { "resumed" } else { "stopped" };
     let details = with_note(by(&event.actor), &stop.reason);
     let (time, what) =
-        (times::date(event.time), words::stopped(&stop.workspace_id, &stop.requester));
+        (times::date(event.time), display::stopped(&stop.workspace_id, &stop.requester));
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")
 }
 

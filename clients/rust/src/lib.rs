@@ -36,8 +36,11 @@
 //!
 //! [`layer`] gates the routes of an HTTP server. [`subscribe`] follows the events of approvals.
 
+#![warn(missing_docs)]
+
 use std::{fmt, sync::Arc, time::Duration};
 
+pub use approval_api::{digest, escape, json, names};
 use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt;
 use uuid::Uuid;
@@ -59,16 +62,12 @@ use crate::proto::{
 
 pub mod answer;
 mod builder;
-pub mod digest;
-pub mod json;
 pub mod layer;
-pub mod names;
 mod operation;
 pub mod proto;
 mod servers;
 pub mod subscribe;
 mod token;
-pub mod visible;
 
 /// A connection to the authority. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]

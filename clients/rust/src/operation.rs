@@ -1,14 +1,14 @@
 //! An operation, and the request for its approval.
 
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::{Action, Namespace, OnBehalfOf, Text, WorkspaceId},
+};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::Fault;
-use crate::{
-    digest::{Context, RequestHash},
-    names::{Action, Namespace, OnBehalfOf, Text, WorkspaceId},
-    proto::{RequireApprovalRequest, Struct, context},
-};
+use crate::proto::{RequireApprovalRequest, Struct, context};
 
 /// An operation that may need an approval. Its approval covers exactly these values, except the
 /// reason.

@@ -21,7 +21,7 @@ const WAITING: usize = 1000;
 
 /// How often keys are fetched.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct RefreshPolicy {
     /// Lifetime of keys if the issuer does not set one.
     pub usual: Duration,
     /// Shortest lifetime, whatever the issuer sets.
@@ -34,7 +34,7 @@ pub struct Pace {
     pub unknown_key: Duration,
 }
 
-impl Default for Pace {
+impl Default for RefreshPolicy {
     fn default() -> Self {
         Self {
             usual: Duration::from_hours(1),
@@ -59,7 +59,7 @@ type Done = oneshot::Sender<()>;
 
 impl Fetched {
     /// Starts to fetch the keys of an issuer. There are none until the first fetch succeeds.
-    pub fn start(issuer: &str, url: Url, pace: Pace) -> Result<Self> {
+    pub fn start(issuer: &str, url: Url, pace: RefreshPolicy) -> Result<Self> {
         let client =
             http_client::new(&url).with_context(|| format!("auth.jwt.{issuer}: no TLS"))?;
         let (publish, keys) = watch::channel(Arc::default());
@@ -106,7 +106,7 @@ struct Source {
     issuer: String,
     client: Client,
     url: Url,
-    pace: Pace,
+    pace: RefreshPolicy,
     outage: Outage,
 }
 

@@ -13,7 +13,7 @@ use jsonwebtoken::{
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use self::fetch::{Fetched, Pace};
+pub use self::fetch::{Fetched, RefreshPolicy};
 
 mod fetch;
 

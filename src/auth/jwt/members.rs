@@ -1,10 +1,10 @@
 //! The JSON objects in a token.
 
+use approval_api::json;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, error::Category};
 
 use super::TokenError;
-use crate::parse::json;
 
 /// The members of an object.
 pub(super) struct Members(Map<String, Value>);

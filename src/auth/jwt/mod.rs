@@ -8,7 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_client::names::{Alias, Principal};
+use approval_api::names::{Alias, Principal};
+use approval_core::{approval::people::join_aliases, error::Error};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -18,7 +19,6 @@ use super::{
     Identity,
     jwks::{KeySet, Keys, Thumbprint},
 };
-use crate::{approval::people::join_aliases, error::Error};
 
 mod members;
 
@@ -392,14 +392,14 @@ impl Issuers {
     }
 
     /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), besides the
-    /// checks of [`admit`](Self::admit).
+    /// checks of [`authenticate`](Self::authenticate).
     pub async fn admit_login(
         &self,
         token: &str,
         login: &Login<'_>,
         now: Timestamp,
     ) -> Result<Identity, Error> {
-        let verified = self.admit(token, now).await?;
+        let verified = self.authenticate(token, now).await?;
         match login.check(token) {
             Ok(()) => Ok(verified.identity),
             Err(why) => {
@@ -426,7 +426,7 @@ impl Issuers {
     }
 
     /// Verifies a token. Logs refusals without the token.
-    pub async fn admit(&self, token: &str, now: Timestamp) -> Result<Verified, Error> {
+    pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Verified, Error> {
         if self.by_issuer.is_empty() {
             return Err(Error::Unauthenticated);
         }
@@ -459,7 +459,7 @@ impl Issuers {
 }
 
 #[cfg(test)]
-mod fuzz;
+mod fuzz_tests;
 
 #[cfg(test)]
 mod tests {

@@ -16,9 +16,9 @@ use super::expiry;
 use crate::{
     auth::mtls::Certificate,
     config::TlsConfig,
-    edge::{listener::Tls, tls},
-    parse::pem::certificates,
+    pem::certificates,
     telemetry::outage::failing,
+    transport::{listener::Tls, tls},
 };
 
 /// The interval between two checks of the files.

@@ -15,22 +15,28 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{files, logs};
 use crate::{
+    commands::open_store::open_store,
     config::{Config, InboxConfig, LimitsConfig, UserSource},
-    edge::{
-        admin::{self, Readiness},
-        limits::Limits,
+    inbox::{
+        self,
+        auth::{login::Login, oidc::Provider},
     },
-    inbox::{self, login::Login, provider::Provider},
     notify::Endpoint,
     proxy::Proxy,
     server::Server,
     store::{
-        Failure, Store,
-        pooler::Sessions,
-        role::{ROLE, Rights},
-        schema::SchemaStatus,
+        Store, StoreError,
+        client::pooler::Sessions,
+        schema::{
+            SchemaStatus,
+            role::{ROLE, Rights},
+        },
     },
     telemetry::outage::failing,
+    transport::{
+        admin::{self, Readiness},
+        limits::Limits,
+    },
 };
 
 mod certificates;
@@ -125,7 +131,7 @@ pub(super) async fn prepare(config: &Config, readiness: Readiness) -> Result<Ser
         Some(files) => Some(certificates::watched(files.clone()).await?),
         None => None,
     };
-    let store = config.store()?;
+    let store = open_store(config)?;
     store.register_metrics()?;
     while let Err(failure) = check_schema(&store, config.database.migrate_on_start).await? {
         failure.log("waiting for the database");
@@ -151,7 +157,7 @@ pub(super) async fn prepare(config: &Config, readiness: Readiness) -> Result<Ser
         tls,
         limits,
         retention: config.retention.events,
-        stop_patience: config.stop.patience()?,
+        stop_max_staleness: config.stop.max_staleness()?,
         proxy,
         inbox,
         notify,
@@ -218,7 +224,7 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-type Checked = std::result::Result<(), Failure>;
+type Checked = std::result::Result<(), StoreError>;
 
 /// Checks the schema. The inner error may pass, for example if the database is down.
 async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
@@ -228,7 +234,7 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
                 tracing::info!(?applied, "migrated");
                 store.schema_status().await
             }
-            Err(Failure::Denied(why)) => bail!(
+            Err(StoreError::Denied(why)) => bail!(
                 "the schema lacks migrations up to V{needed}, and the role of database.url may not apply them: {why}; \
                  run `approval-authority migrate` as the owner of the schema"
             ),
@@ -287,9 +293,9 @@ async fn check_login(store: &Store) -> Result<Checked> {
     Ok(Ok(()))
 }
 
-fn later(failure: Failure) -> Result<Checked> {
+fn later(failure: StoreError) -> Result<Checked> {
     match failure {
-        Failure::Unavailable(_) => Ok(Err(failure)),
+        StoreError::Unavailable(_) => Ok(Err(failure)),
         failure => Err(failure.into()),
     }
 }

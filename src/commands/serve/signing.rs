@@ -5,8 +5,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::RETRY;
 use crate::{
+    background::signer::{Signer, SignerError},
     config::EvidenceConfig,
-    keeper::signer::{Signer, SignerError},
     store::Store,
 };
 
@@ -21,7 +21,7 @@ pub(super) async fn begin(config: &EvidenceConfig, store: &Store) -> Result<Abor
         match signer.check().await {
             Ok(_) => break,
             Err(SignerError::Restored(why)) => bail!(why),
-            Err(SignerError::Failure(failure)) => {
+            Err(SignerError::Store(failure)) => {
                 failure.log("waiting for the database");
                 tokio::time::sleep(RETRY).await;
             }

@@ -2,8 +2,10 @@
 
 use std::{fs, path::Path};
 
+use approval_core::{parse::document::FileError, policy};
+
 use super::*;
-use crate::{auth::tokens::Tokens, parse::document::FileFault, policy};
+use crate::auth::tokens::Tokens;
 
 fn page(path: impl AsRef<Path>) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("a page")
@@ -69,9 +71,9 @@ fn every_key_is_documented() {
 }
 
 /// The warnings of `policy check`, if the text is a policy.
-fn remarks(text: &str) -> Vec<FileFault> {
+fn warnings(text: &str) -> Vec<FileError> {
     let policy = policy::file::parse(text).ok();
-    policy.map(|policy| policy::file::remarks(text, &policy, |_| false)).unwrap_or_default()
+    policy.map(|policy| policy::file::warnings(text, &policy, |_| false)).unwrap_or_default()
 }
 
 #[test]
@@ -79,7 +81,7 @@ fn no_policy_that_people_copy_gets_a_warning() {
     for file in ["examples/envoy/policy.toml", "deploy/compose/config/policy.toml"] {
         let text = page(file);
         assert!(policy::file::parse(&text).is_ok(), "{file}");
-        assert_eq!(remarks(&text), [], "{file}");
+        assert_eq!(warnings(&text), [], "{file}");
     }
 }
 
@@ -101,7 +103,7 @@ fn every_example_is_valid() {
             ];
             let valid = errors.iter().any(Option::is_none);
             assert_eq!(valid, mark != " refused", "{}:\n{text}{errors:#?}", path.display());
-            assert_eq!(remarks(text), [], "{}:\n{text}", path.display());
+            assert_eq!(warnings(text), [], "{}:\n{text}", path.display());
             examples += 1;
         }
     }

@@ -58,7 +58,8 @@ fn a_file_of_keys_is_found_beside_the_configuration() {
 fn a_policy_that_hides_values_needs_a_key() {
     let text = "[[routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
-        let policy = crate::policy::file::parse(&format!("{text}{keys}")).expect("a policy");
+        let policy =
+            approval_core::policy::file::parse(&format!("{text}{keys}")).expect("a policy");
         let config = read(&format!("{LEAST}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
         missing(&config.proxy, &config.mcp, policy.routes())

@@ -1,16 +1,14 @@
 //! Cursors: positions in a namespace's log that clients store.
 
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_core::error::Error;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::{
-    error::Error,
-    store::{
-        Store,
-        log::{Log, Position},
-    },
+use crate::store::{
+    Store,
+    log::{Log, Position},
 };
 
 /// The version of the format.
@@ -116,7 +114,7 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM] {
 }
 
 #[cfg(test)]
-mod fuzz;
+mod fuzz_tests;
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use approval_authority::edge::limits::Limits;
+use approval_authority::transport::limits::Limits;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};

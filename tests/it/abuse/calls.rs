@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use approval_authority::edge::limits::Limits;
+use approval_authority::transport::limits::Limits;
 use approval_client::proto::{ListApprovalsRequest, RequireApprovalRequest};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};

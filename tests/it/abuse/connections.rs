@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, process::Stdio, time::Duration};
 
-use approval_authority::edge::limits::Limits;
+use approval_authority::transport::limits::Limits;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

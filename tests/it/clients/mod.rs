@@ -99,7 +99,7 @@ fn the_rust_readme_has_the_example_of_the_crate() {
 #[test]
 fn all_clients_have_the_version_of_the_service() {
     for (file, version) in [
-        ("clients/rust/Cargo.toml", "version = \"@\""),
+        ("clients/rust/Cargo.toml", "version.workspace = true"),
         ("clients/python/pyproject.toml", "version = \"@\""),
         ("clients/typescript/package.json", "\"version\": \"@\","),
     ] {

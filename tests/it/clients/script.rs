@@ -6,11 +6,9 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::contract::DESCRIPTORS;
-use approval_client::{
-    digest::Context,
-    proto::{RequireApprovalRequest, WatchApprovalsRequest, context::context},
-};
+use approval_api::digest::Context;
+use approval_authority::proto::DESCRIPTORS;
+use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest, context::context};
 use prost::{Message, Name};
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde::{Deserialize, de::DeserializeOwned};

@@ -9,7 +9,7 @@ use std::{
 
 use approval_authority::{
     commands::postgres::{Cluster, Keep},
-    store::{Failure, Store, StoreConfig},
+    store::{Store, StoreConfig, StoreError},
 };
 use tempfile::TempDir;
 use tokio_postgres::Client;
@@ -114,12 +114,12 @@ impl Secured {
 /// Why a database is not used.
 async fn refused(store: Store) -> String {
     match store.schema_status().await {
-        Err(Failure::Unavailable(why)) => why,
+        Err(StoreError::Unavailable(why)) => why,
         other => panic!("{other:?}"),
     }
 }
 
-fn opens(url: &str, ca: Option<PathBuf>) -> Result<Store, approval_authority::error::Error> {
+fn opens(url: &str, ca: Option<PathBuf>) -> Result<Store, approval_core::error::Error> {
     Store::new(&StoreConfig { url: url.to_owned(), notify_url: None, ca, pool_size: 8 })
 }
 

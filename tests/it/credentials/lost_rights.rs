@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use approval_authority::edge::limits::Limits;
+use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
     ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     RevokeApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,

@@ -353,7 +353,7 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
     for heard in [
         "TRACE",
         "h2::",
-        "approval_authority::edge::guard",
+        "approval_authority::transport::auth_layer",
         "refused a JWT",
         "is malformed",
         "password authentication failed",

@@ -1,15 +1,17 @@
 //! The privileges of the service's login, and their limits for a thief of its password.
 
 use approval_authority::{
-    approval::{Decision, gate::Permission},
     commands::postgres::{Cluster, Keep},
     store::{
-        Failure, Store,
-        role::{ROLE, Rights},
-        schema::SchemaStatus,
+        Store, StoreError,
+        schema::{
+            SchemaStatus,
+            role::{ROLE, Rights},
+        },
     },
 };
 use approval_client::proto::StopRequest;
+use approval_core::approval::{Decision, gate::Permission};
 use futures_util::future::try_join_all;
 use tokio_postgres::{Client, error::SqlState};
 
@@ -371,7 +373,7 @@ async fn migrate_makes_the_role_or_says_what_to_run() {
         administrator.batch_execute(statement).await.expect("prepared");
     }
     let owner = store(&cluster.url_as("owner", "approvals"));
-    let Err(Failure::Denied(why)) = owner.migrate().await else { panic!("may not make roles") };
+    let Err(StoreError::Denied(why)) = owner.migrate().await else { panic!("may not make roles") };
     assert!(why.contains("CREATE ROLE approval_authority_service NOLOGIN"), "{why}");
     let schemas = "SELECT count(*) FROM pg_namespace WHERE nspname = 'approval_authority'";
     let there = connect(&cluster.url("approvals")).await.query_one(schemas, &[]).await;

@@ -6,12 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_authority::approval::EventKind;
+use approval_core::approval::EventKind;
 
 mod places;
 mod walkthroughs;
 
-fn root() -> &'static Path {
+pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
@@ -27,7 +27,8 @@ fn pages() -> Vec<PathBuf> {
     let clients = clients.map(|client| client.expect("a client").path().join("README.md"));
     // The commands for people have pages of the service.
     let clients = clients.filter(|page| page.exists());
-    let others = ["README.md", "SECURITY.md", "CHANGELOG.md"].map(|page| root().join(page));
+    let others = ["README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+        .map(|page| root().join(page));
     docs.chain(clients).chain(others).collect()
 }
 
@@ -94,7 +95,8 @@ pub fn texts(folder: &Path) -> String {
 /// Tests move, too, and the comments, pages and scripts that name their files do not notice.
 #[test]
 fn every_named_file_of_tests_exists() {
-    let texts = ["benches", "docs", "scripts", "src"].map(|folder| texts(&root().join(folder)));
+    let texts =
+        ["benches", "crates", "docs", "scripts", "src"].map(|folder| texts(&root().join(folder)));
     let texts = texts.concat();
     let named: Vec<&str> = texts.split("tests/it/").skip(1).collect();
     assert!(named.len() >= 5, "{named:?}");

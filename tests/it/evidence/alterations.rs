@@ -1,7 +1,8 @@
 //! Somebody who owns the database alters it. The audit reports every alteration.
 
-use approval_authority::{evidence::Fault, store::trees::Tree};
+use approval_authority::store::evidence::trees::Tree;
 use approval_client::proto::StopRequest;
+use approval_core::evidence::VerifyError;
 use tokio_postgres::Client;
 
 use super::{Site, one_operation};
@@ -9,11 +10,11 @@ use crate::{
     documents::recipe,
     policy::{
         budgets::{refund, use_190},
-        replaces::{HEADING, deploy, execute},
+        series::{HEADING, deploy, execute},
     },
-    server::policy_text,
+    processes::refuses,
+    server::{Process, policy_text},
 };
-use crate::{processes::refuses, server::Process};
 
 /// The owner of a database can switch off all that keeps it consistent.
 const UNPROTECTED: &str = "
@@ -86,7 +87,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
                 assert_eq!(owner.execute(&alter, &[]).await.expect(&alter), 1, "{alter}");
                 let found = site.audit(&store, &tree).await;
                 assert!(
-                    matches!(found, Err(Fault::Altered(_))),
+                    matches!(found, Err(VerifyError::Altered(_))),
                     "{table}.{column}, row {row}: {found:?}"
                 );
                 let restore = format!(
@@ -138,7 +139,7 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
     site.database.connect().await.batch_execute(UNPROTECTED).await.expect("unprotected");
     for (expected, alter) in ROWS {
         match site.audit_altered(&tree, alter).await {
-            Err(Fault::Altered(why)) => assert!(why.contains(expected), "{alter}: {why}"),
+            Err(VerifyError::Altered(why)) => assert!(why.contains(expected), "{alter}: {why}"),
             other => panic!("{alter}: {other:?}"),
         }
     }
@@ -152,7 +153,9 @@ async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
     for change in changes {
         let alter = format!("UPDATE approval_authority.events SET {change}");
         match site.audit_altered(&tree, &alter).await {
-            Err(Fault::Altered(why)) => assert!(why.starts_with("revision 1"), "{change}: {why}"),
+            Err(VerifyError::Altered(why)) => {
+                assert!(why.starts_with("revision 1"), "{change}: {why}")
+            }
             other => panic!("{change}: {other:?}"),
         }
     }
@@ -318,6 +321,6 @@ async fn an_audit_covers_budgets_and_replaced_requests() {
         "approvals SET denial_hash = request_hash",
     ] {
         let found = site.audit_altered(&tree, &format!("UPDATE approval_authority.{alter}")).await;
-        assert!(matches!(found, Err(Fault::Altered(_))), "{alter}: {found:?}");
+        assert!(matches!(found, Err(VerifyError::Altered(_))), "{alter}: {found:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! Events whose data is gone: erased, deleted by retention, or written without proofs. The rest
 //! still verifies.
 
-use approval_authority::evidence::Fault;
+use approval_core::evidence::VerifyError;
 
 use super::{CONFIG, Site, one_operation};
 use crate::{
@@ -65,7 +65,7 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
         UPDATE approval_authority.events SET actor = 'tokens:carol' WHERE revision = 2";
     owner.batch_execute(forge).await.expect("forged");
     let forged = site.audit(&store, &tree).await;
-    assert!(matches!(forged, Err(Fault::Altered(_))), "{forged:?}");
+    assert!(matches!(forged, Err(VerifyError::Altered(_))), "{forged:?}");
 }
 
 #[tokio::test]

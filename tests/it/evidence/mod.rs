@@ -12,11 +12,11 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::{
-    evidence::{Fault, counts::Counts, head::Head, note::PublicKey},
-    store::{Store, trees::Tree},
-};
+use approval_authority::store::{Store, evidence::trees::Tree};
 use approval_client::proto::{ReportResultRequest, RequireApprovalRequest, Result as Reported};
+use approval_core::evidence::{
+    VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
+};
 use tempfile::TempDir;
 
 use crate::{
@@ -103,14 +103,14 @@ impl Site {
     }
 
     /// Audits the log in this process.
-    async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, Fault> {
+    async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, VerifyError> {
         let keys = [PublicKey::parse(&self.key).expect("a key")];
-        let head = Head::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
+        let head = Checkpoint::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
         store.audit(tree, &[head]).await.expect("the database answers")
     }
 
     /// Audits a copy of the database that its owner has altered.
-    async fn audit_altered(&self, tree: &Tree, alter: &str) -> Result<Counts, Fault> {
+    async fn audit_altered(&self, tree: &Tree, alter: &str) -> Result<Counts, VerifyError> {
         let copy = self.database.copy().await;
         assert!(self.audit(&copy.store(), tree).await.is_ok(), "the copy verifies");
         let owner = copy.connect().await;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use approval_authority::evidence::{counts::Counts, head::Head};
 use approval_client::proto::RequireApprovalRequest;
+use approval_core::evidence::{checkpoint::Checkpoint, counts::Counts};
 use nix::sys::signal::Signal;
 use tokio_postgres::Client;
 use tonic::Code;
@@ -32,7 +32,7 @@ async fn check_published(owner: &Client) {
     let rows = owner.query("SELECT head FROM published", &[]).await.expect("rows");
     let mut roots = BTreeMap::new();
     for row in &rows {
-        let head = Head::of_note(row.get(0)).expect("a head");
+        let head = Checkpoint::of_note(row.get(0)).expect("a head");
         assert_eq!(*roots.entry(head.size).or_insert(head.root), head.root, "size {}", head.size);
     }
     assert!(roots.len() > 1, "{roots:?}");

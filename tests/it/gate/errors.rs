@@ -60,7 +60,7 @@ async fn invalid_operations_are_held_without_a_call() {
 #[tokio::test]
 async fn an_overloaded_authority_holds_operations() {
     let database = Database::new().await;
-    let limits = approval_authority::edge::limits::Limits { calls: 0, ..LIMITS };
+    let limits = approval_authority::transport::limits::Limits { calls: 0, ..LIMITS };
     let server = TestServer::with_limits(&database.url, limits).await;
     let fault = fault_of(server.address, "backend", operation("w1")).await;
     assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");

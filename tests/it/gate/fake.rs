@@ -126,7 +126,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub fn through(asked: &RequireApprovalRequest) -> RequireApprovalResponse {
     let operation = Operation::new(&asked.workspace_id, &asked.action, User::nobody());
     let operation = operation.context_struct(asked.context.clone().unwrap_or_default());
-    let hash = approval_client::digest::sha256_hex(
+    let hash = approval_api::digest::sha256_hex(
         [asked.workspace_id.as_str(), &asked.action, operation.parameters()].join("\0"),
     );
     let approval = Approval {

@@ -237,5 +237,5 @@ async fn the_next_call_uses_a_replaced_token() {
 }
 
 fn sha256_of(token: &str) -> String {
-    approval_client::digest::sha256_hex(token)
+    approval_api::digest::sha256_hex(token)
 }

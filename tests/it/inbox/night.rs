@@ -1,9 +1,7 @@
 //! A bad night: 196 requests, long parameters, several scripts, and two stops.
 
-use approval_client::{
-    digest::Context,
-    proto::{ApprovalState, RequireApprovalRequest, StopRequest, context::object},
-};
+use approval_api::digest::Context;
+use approval_client::proto::{ApprovalState, RequireApprovalRequest, StopRequest, context::object};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The texts of the pages. The tests fetch them without a browser, to be faster.
 
-use approval_authority::policy::file::BUILT_IN;
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use approval_core::policy::file::BUILT_IN;
 use futures_util::future::join_all;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, header, redirect::Policy};

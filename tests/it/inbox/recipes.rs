@@ -15,7 +15,7 @@ use crate::{
     notify::{Endpoint, programs::until_followed, receiver::Receiver},
     policy::{
         budgets::{refund, use_190},
-        replaces::{HEADING, WARNING, deploy, execute},
+        series::{HEADING, WARNING, deploy, execute},
     },
 };
 

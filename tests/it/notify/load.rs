@@ -8,11 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::approval::{
+use approval_api::{digest::Context, names::WorkspaceId};
+use approval_core::approval::{
     Decision, Operation,
     gate::{Permission, Require},
 };
-use approval_client::{digest::Context, names::WorkspaceId};
 use futures_util::future::join_all;
 use nix::sys::signal::Signal;
 use tokio_util::task::AbortOnDropHandle;

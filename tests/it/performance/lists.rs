@@ -2,18 +2,13 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use approval_authority::{
-    approval::{Approval, Operation, State, gate::Permission},
-    store::listing::{Filter, Selection},
+use approval_api::{digest::Context, names::Namespace};
+use approval_authority::store::approvals::listing::{Filter, Selection};
+use approval_client::proto::{
+    self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, Start,
+    watch_approvals_response::Message,
 };
-use approval_client::{
-    digest::Context,
-    names::Namespace,
-    proto::{
-        self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, Start,
-        watch_approvals_response::Message,
-    },
-};
+use approval_core::approval::{Approval, Operation, State, gate::Permission};
 use uuid::Uuid;
 
 use crate::{

@@ -5,10 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_authority::{
     auth::tokens,
-    contract::envoy::{
+    proto::envoy::{
         self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
     },
-    policy::file::BUILT_IN,
 };
 use approval_client::proto::{
     self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
@@ -16,6 +15,7 @@ use approval_client::proto::{
     RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
     WatchApprovalsRequest, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
+use approval_core::policy::file::BUILT_IN;
 use futures_util::future::join_all;
 use tonic::Status;
 

@@ -2,13 +2,13 @@
 
 use approval_authority::{
     auth::{
-        permissions::{GrantedFor, PERMISSIONS, Permission},
+        permissions::{GrantedFor, Rpc},
         tokens,
     },
-    contract::DESCRIPTORS,
-    policy::Role,
+    proto::DESCRIPTORS,
 };
 use approval_client::proto::{self, Decision, GetPolicyRequest, ListApprovalsRequest};
+use approval_core::policy::Role;
 use prost::Message;
 use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;
@@ -45,7 +45,7 @@ fn calls() -> Vec<String> {
 #[test]
 fn the_table_has_every_call_of_the_contract_once() {
     let mut calls = calls();
-    let mut table: Vec<&str> = PERMISSIONS.iter().map(|permission| permission.path).collect();
+    let mut table: Vec<&str> = Rpc::ALL.iter().map(|rpc| rpc.path()).collect();
     calls.sort();
     table.sort_unstable();
     assert_eq!(calls, table);
@@ -56,7 +56,8 @@ fn rendered() -> String {
     const ROLES: [Role; 4] = [Role::Requester, Role::Viewer, Role::Approver, Role::Admin];
     let heads = ROLES.map(|role| format!(" {} |", role.as_str())).concat();
     let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|".to_owned()];
-    for Permission { path, grants } in PERMISSIONS {
+    for rpc in Rpc::ALL {
+        let (path, grants) = (rpc.path(), rpc.grants());
         let cells = ROLES.map(|role| {
             let reaches = grants.iter().filter(|(other, _)| *other == role);
             let words = reaches.map(|(_, reach)| match reach {

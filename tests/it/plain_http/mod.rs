@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use approval_authority::contract::DESCRIPTORS;
+use approval_authority::proto::DESCRIPTORS;
 use approval_client::proto::ApprovalState;
 use serde_json::{Value, json};
 use tokio::{

@@ -1,11 +1,9 @@
 //! Budgets, with the example of the docs: refunds of up to 20, and 200 or 50 calls in 24 hours.
 
-use approval_client::{
-    names::Namespace,
-    proto::{
-        BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest, Start,
-        StopRequest, watch_approvals_response::Message,
-    },
+use approval_api::names::Namespace;
+use approval_client::proto::{
+    BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest, Start,
+    StopRequest, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
 use jiff::SignedDuration;
@@ -306,9 +304,8 @@ fn each_fault_of_a_budget_is_named() {
         ("24h", "0s", "within must be"),
         ("[actions.refund]", other, "must have the same"),
     ] {
-        let faults =
-            approval_authority::policy::file::parse(&recipe("Budgets").replace(right, wrong))
-                .expect_err(fault);
+        let faults = approval_core::policy::file::parse(&recipe("Budgets").replace(right, wrong))
+            .expect_err(fault);
         assert!(faults.iter().any(|one| one.message.contains(fault)), "{faults:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Output};
 
-use approval_authority::policy::file;
+use approval_core::policy::file;
 
 use crate::server::program;
 
@@ -89,8 +89,10 @@ alice   corp:00u1abcd  "A. Smith", a.smith@corp.example
 
 #[tokio::test]
 async fn a_policy_without_approvers_is_reported() {
-    let output =
-        check(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/src/policy/file/built_in.toml")));
+    let output = check(Path::new(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/crates/core/src/policy/file/built_in.toml"
+    )));
     let built_in = String::from_utf8(output.await.stdout).expect("text");
     let expected = r#"unlisted actions  allow
 distrusted        -

@@ -1,13 +1,13 @@
 //! Approvals that expire or escalate, whether or not somebody calls.
 
-use approval_authority::{
-    approval::{Decision as Verdict, State, gate::Permission},
-    error::Error,
-    policy::file::BUILT_IN,
-};
 use approval_client::proto::{
     Approval, ApprovalEvent, ApprovalState, Decision, EventType, Outcome, Start,
     WatchApprovalsRequest,
+};
+use approval_core::{
+    approval::{Decision as Verdict, State, gate::Permission},
+    error::Error,
+    policy::file::BUILT_IN,
 };
 
 use crate::{

@@ -7,4 +7,4 @@ mod check;
 mod expiry_and_escalation;
 mod explain;
 mod reload;
-pub mod replaces;
+pub mod series;

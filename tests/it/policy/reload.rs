@@ -6,8 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::{auth::tokens, policy::file};
+use approval_authority::auth::tokens;
 use approval_client::proto::{ApprovalState, GetPolicyRequest};
+use approval_core::policy::file;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

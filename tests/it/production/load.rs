@@ -8,12 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::approval::{Decision, OperationResult};
 use approval_client::{
     Builder, Gate, Held, Operation, Outcome, Report, User,
     proto::{Start, WatchApprovalsResponse},
     subscribe::{EventType, Message},
 };
+use approval_core::approval::{Decision, OperationResult};
 use futures_util::future::join_all;
 use jiff::SignedDuration;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use approval_authority::{
     commands::postgres::{Cluster, Keep},
     store::{
-        Failure,
+        StoreError,
         schema::{MigrationState, SchemaStatus},
     },
 };
@@ -175,7 +175,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
     let forget = format!("ALTER DATABASE {name} SET synchronous_commit = off");
     database.connect().await.batch_execute(&forget).await.expect("altered");
     match database.store().schema_status().await {
-        Err(Failure::Unavailable(why)) => assert!(why.contains("synchronous_commit"), "{why}"),
+        Err(StoreError::Unavailable(why)) => assert!(why.contains("synchronous_commit"), "{why}"),
         other => panic!("{other:?}"),
     }
 }
@@ -229,6 +229,6 @@ async fn a_migration_that_was_edited_later_is_refused() {
     let store = database.owners_store();
     let migrations = store.migrations().await.expect("the history");
     assert_eq!(migrations[0].state, MigrationState::Changed);
-    let Err(Failure::Fault(why)) = store.migrate().await else { panic!("refused") };
+    let Err(StoreError::Internal(why)) = store.migrate().await else { panic!("refused") };
     assert!(why.contains("V1__schema"), "{why}");
 }

@@ -13,7 +13,7 @@ use std::{
 use approval_authority::{
     commands::postgres::{Cluster, Installation, Keep},
     config::program_folders,
-    store::{Store, StoreConfig, role::ROLE},
+    store::{Store, StoreConfig, schema::role::ROLE},
 };
 use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls, error::SqlState};

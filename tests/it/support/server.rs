@@ -15,15 +15,15 @@ use approval_authority::{
         tokens::{self, Tokens},
     },
     config::PublicUrl,
-    edge::{admin::Readiness, limits::Limits},
     inbox::{
         self,
-        login::{Link, Login},
+        auth::login::{Link, Login},
     },
-    policy::file::{self, BUILT_IN},
     proxy::Proxy,
     server::{Drained, Server},
+    transport::{admin::Readiness, limits::Limits},
 };
+use approval_core::policy::file::{self, BUILT_IN};
 use jiff::SignedDuration;
 use tempfile::TempDir;
 use tokio::{
@@ -149,7 +149,7 @@ impl TestServer {
             tls: None,
             limits,
             retention: RETENTION,
-            stop_patience: Duration::from_secs(60),
+            stop_max_staleness: Duration::from_secs(60),
             proxy: Proxy::default(),
             inbox,
             notify: Vec::new(),

@@ -1,7 +1,14 @@
 //! The service without its wire: the executor and the feed on a database, driven by hand. There is
 //! no keeper.
 
+use approval_api::{
+    digest::Context,
+    names::{Action, Namespace, Principal, Text, WorkspaceId},
+};
 use approval_authority::{
+    auth::commit_rights::CommitRights, executor::Executor, feed::Feed, store::Store,
+};
+use approval_core::{
     approval::{
         Approval, Decision, Operation,
         gate::{Consumes, Permission, Require},
@@ -9,17 +16,10 @@ use approval_authority::{
         transition::Command,
     },
     error::Error,
-    executor::{Executor, Permit},
-    feed::Feed,
     policy::{
         Requirement,
         file::{self, BUILT_IN},
     },
-    store::Store,
-};
-use approval_client::{
-    digest::Context,
-    names::{Action, Namespace, Principal, Text, WorkspaceId},
 };
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -73,7 +73,7 @@ impl Service {
     }
 
     pub async fn require(&self, call: Require) -> Result<Permission, Error> {
-        self.executor.require(call, Permit::default(), &CancellationToken::new()).await
+        self.executor.require(call, CommitRights::default(), &CancellationToken::new()).await
     }
 
     /// Asks, and is held.
@@ -95,7 +95,7 @@ impl Service {
             path: Vec::new(),
             groups: Vec::new(),
         };
-        let (namespace, rights) = (Namespace::default_namespace(), Permit::default());
+        let (namespace, rights) = (Namespace::default_namespace(), CommitRights::default());
         self.executor.command(&namespace, id, verdict, rights).await
     }
 }

@@ -24,9 +24,9 @@ use crate::{
     server::{Process, admin_of, log_of, policy_text, program, until, write_deployment},
 };
 
+mod background;
 pub mod collector;
 mod documents;
-mod keeper;
 mod metrics;
 mod outages;
 mod traces;

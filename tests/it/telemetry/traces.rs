@@ -145,7 +145,7 @@ async fn the_first_call_for_an_operation_is_not_looked_up() {
     }
     process.stop().await;
     let spans = collector.spans();
-    for (number, work) in [(1, "ledger.commit"), (2, "ledger.look")] {
+    for (number, work) in [(1, "executor.commit"), (2, "executor.lookup")] {
         let call = &of_trace(&spans, &trace(number), &format!("{SERVICE}/RequireApproval"))[0];
         let work_done: Vec<&str> = call.events.iter().map(|event| event.name.as_str()).collect();
         assert_eq!(work_done, [work], "call {number}");
@@ -187,7 +187,7 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     process.stop().await;
 
     let spans = collector.spans();
-    let batches = spans.iter().filter(|span| span.name == "ledger.commit");
+    let batches = spans.iter().filter(|span| span.name == "executor.commit");
     let batch = batches.max_by_key(|batch| batch.links.len()).expect("a batch");
     let linked = |call: &&Span| batch.links.iter().any(|link| link.span_id == call.span_id);
     let calls: Vec<&Span> = spans.iter().filter(linked).collect();
@@ -199,10 +199,10 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
         assert_eq!(call.name, format!("{SERVICE}/RequireApproval"));
         let back = call.links.iter().find(|link| link.span_id == batch.span_id);
         assert_eq!(back.expect("a link").trace_id, batch.trace_id);
-        let began = call.events.iter().find(|event| event.name == "ledger.commit");
+        let began = call.events.iter().find(|event| event.name == "executor.commit");
         let began = began.expect("an event").time_unix_nano;
         assert!(call.start_time_unix_nano < began && began < call.end_time_unix_nano);
-        assert!(call.events.iter().any(|event| event.name == "ledger.look"));
+        assert!(call.events.iter().any(|event| event.name == "executor.lookup"));
     }
 }
 
@@ -225,7 +225,7 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     assert!(log.last().expect("it").contains(&format!("trace_id={}", trace(1))), "{log:?}");
     process.stop().await;
     let spans = collector.spans();
-    for name in [&format!("{SERVICE}/RequireApproval"), "ledger.commit"] {
+    for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {
         let status = of_trace(&spans, &trace(1), name)[0].status.clone().expect("a status");
         assert_eq!((status.code(), status.message.as_str()), (StatusCode::Error, ""), "{name}");
     }

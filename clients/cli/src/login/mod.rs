@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use approval_client::visible::Sentence;
+use approval_api::{display::letters, escape::Sentence};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Args;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
@@ -22,7 +22,6 @@ use super::{
     environment,
     exit::{CommandFailure, Exit, root},
     output::{plain, say, times},
-    words::letters,
 };
 
 mod browser;

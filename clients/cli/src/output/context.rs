@@ -1,10 +1,12 @@
 //! Formats an approval's context for a terminal.
 
-use approval_client::digest::Context;
+use approval_api::{
+    digest::Context,
+    display::parameters::{Row, rows},
+};
 use serde_json::{Map, Value};
 
 use super::json::escaped;
-use crate::words::parameters::{Row, rows};
 
 /// The longest value that a question repeats.
 const SHORT: usize = 40;

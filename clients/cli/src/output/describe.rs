@@ -2,19 +2,17 @@
 
 use std::fmt::Write;
 
-use approval_client::{
+use approval_api::{
     digest::{Context, RequestHash},
+    display::{self, Line, requester},
+    escape::{Sentence, Visible, prose},
     names::{Action, WorkspaceId},
-    proto::{self, ActionPolicy, Approval, ApprovalState},
-    visible::{Sentence, Visible, prose},
 };
+use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState};
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{LABEL, TITLE, colour, context, times, wrap::INDENT};
-use crate::{
-    exit::{CommandFailure, Exit},
-    words::{self, Line, requester},
-};
+use crate::exit::{CommandFailure, Exit};
 
 /// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
 /// probability of 1 in 10,000.
@@ -29,7 +27,7 @@ pub(crate) fn whole(approval: &Approval, rule: &ActionPolicy) -> Result<String, 
     let context = context::whole(&canonical(approval)?, &rule.required_context);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    for notice in words::notices::notices(approval) {
+    for notice in display::notices::notices(approval) {
         let label = if notice.is_warning { "warning" } else { "note" };
         lines.add(label, &notice.text(TimeZone::system()));
     }
@@ -42,16 +40,16 @@ pub(crate) fn whole(approval: &Approval, rule: &ActionPolicy) -> Result<String, 
     if approval.self_approval && !approval.on_behalf_of.is_empty() {
         lines.add("note", "the policy lets the person it is for approve it");
     }
-    for reason in words::reasons(approval) {
+    for reason in display::reasons(approval) {
         lines.add("reason", &prose(reason));
     }
-    lines.add("warning", &words::denials(approval));
+    lines.add("warning", &display::denials(approval));
     lines.add("context", &context);
     if is_open {
         lines.add_state(approval);
     }
     lines.0.push('\n');
-    for (label, name) in words::identifiers(approval) {
+    for (label, name) in display::identifiers(approval) {
         lines.add(label, &name);
     }
     Ok(lines.0)
@@ -59,7 +57,7 @@ pub(crate) fn whole(approval: &Approval, rule: &ActionPolicy) -> Result<String, 
 
 /// The sentences that an approver must read first.
 pub(crate) fn notices(approval: &Approval) -> Vec<String> {
-    let notices = words::notices::notices(approval);
+    let notices = display::notices::notices(approval);
     notices.iter().map(|notice| notice.text(TimeZone::system())).collect()
 }
 
@@ -154,7 +152,7 @@ struct Lines(String);
 impl Lines {
     /// Adds the state and the approvals.
     fn add_state(&mut self, approval: &Approval) {
-        let (state, style) = (words::state(approval, Timestamp::now()), colour(approval.state()));
+        let (state, style) = (display::state(approval, Timestamp::now()), colour(approval.state()));
         let time = match state.time {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
@@ -163,7 +161,7 @@ impl Lines {
             |line: &Line, time: &str| statement(line, time, &Visible(&line.reason).to_string());
         let (word, rest) = (state.word.to_uppercase(), said(&state, &time));
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
-        for line in words::approvals(approval) {
+        for line in display::approvals(approval) {
             self.add(line.word, &said(&line, &times::moment(line.time)));
         }
     }

@@ -2,7 +2,8 @@
 
 use std::{fmt::Write, io, sync::LazyLock};
 
-use approval_client::{proto::DESCRIPTORS, visible::is_invisible};
+use approval_api::escape::is_invisible;
+use approval_client::proto::DESCRIPTORS;
 use prost::{Message, Name};
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde::Serialize;

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_authority::auth::{
-    jwks::{Fetched, Keys, Pace},
+    jwks::{Fetched, Keys, RefreshPolicy},
     jwt::{Issuer, Issuers},
 };
 use approval_client::proto::{ApprovalState, Decision, Outcome, Start, WatchApprovalsRequest};
@@ -170,7 +170,7 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
 }
 
 /// A server in this process with one issuer, whose keys are fetched at a pace.
-async fn at_pace(keys: &JwksServer, pace: Pace) -> (Database, TestServer, Fetched) {
+async fn at_pace(keys: &JwksServer, pace: RefreshPolicy) -> (Database, TestServer, Fetched) {
     let url = keys.url.parse().expect("a URL");
     let fetched = Fetched::start("corp", url, pace).expect("started");
     let issuer = issuer("corp", Keys::Fetched(fetched.clone()));
@@ -181,7 +181,7 @@ async fn at_pace(keys: &JwksServer, pace: Pace) -> (Database, TestServer, Fetche
 }
 
 /// As fast as it goes, but for keys that are not known.
-const FAST: Pace = Pace {
+const FAST: RefreshPolicy = RefreshPolicy {
     usual: Duration::from_millis(5),
     least: Duration::from_millis(5),
     most: Duration::from_millis(5),
@@ -263,7 +263,7 @@ async fn an_issuer_without_keys_is_in_the_log_until_it_has_one() {
 async fn calls_with_the_same_new_key_share_one_fetch() {
     let (old, new) = (Key::ec(), Key::ec());
     let keys = JwksServer::new(&[old.jwk("old")]).await;
-    let (_database, server, _) = at_pace(&keys, Pace::default()).await;
+    let (_database, server, _) = at_pace(&keys, RefreshPolicy::default()).await;
     let good = claims("corp", "alice", &[]);
     // Its first call may come before the keys have: it waits for them.
     let alice = Caller::with_token(server.address, &old.token("old", &good)).await;
@@ -283,7 +283,7 @@ async fn calls_with_the_same_new_key_share_one_fetch() {
 async fn a_watch_ends_when_its_token_expires() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
-    let (_database, server, _) = at_pace(&keys, Pace::default()).await;
+    let (_database, server, _) = at_pace(&keys, RefreshPolicy::default()).await;
     // Over already, but for the leeway.
     let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
@@ -388,7 +388,7 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
     let url = keys.url.replace("127.0.0.1", "localhost");
     let port = url.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()).expect("a port");
     let thief = tokio::net::TcpListener::bind(format!("[::1]:{port}")).await;
-    let fetched = Fetched::start("corp", url.parse().expect("a URL"), Pace::default());
+    let fetched = Fetched::start("corp", url.parse().expect("a URL"), RefreshPolicy::default());
     let fetched = fetched.expect("started");
     fetched.refresh().await;
     assert!(!fetched.now().is_empty());

@@ -1,6 +1,6 @@
 //! The namespace in the metadata of a call.
 
-use approval_authority::contract::{
+use approval_authority::proto::{
     DESCRIPTORS,
     envoy::{self, AttributeContext, CheckRequest, HttpRequest},
 };

@@ -1,6 +1,8 @@
 //! Commands of many organisations in one batch.
 
-use approval_authority::{
+use approval_api::names::{Namespace, Text};
+use approval_authority::auth::commit_rights::CommitRights;
+use approval_core::{
     approval::{
         Approval, Decision, State,
         gate::{Permission, Require},
@@ -8,9 +10,7 @@ use approval_authority::{
         transition::Command,
     },
     error::Error,
-    executor::Permit,
 };
-use approval_client::names::{Namespace, Text};
 use futures_util::future::join_all;
 use uuid::Uuid;
 
@@ -45,7 +45,7 @@ async fn decide(
     let (path, groups) = (Vec::new(), Vec::new());
     let verdict =
         Command::Decide { approver, decision, reason, request_hash, last_run: None, path, groups };
-    service.executor.command(&namespace(number), id, verdict, Permit::default()).await
+    service.executor.command(&namespace(number), id, verdict, CommitRights::default()).await
 }
 
 /// On one thread, all of them wait before the first batch begins.
@@ -112,7 +112,7 @@ async fn a_locked_log_delays_no_other_organisation() {
     let elsewhere = |number: usize, context: &str| {
         let mut call = call_in(number);
         call.operation.on_behalf_of =
-            Some(approval_client::names::OnBehalfOf::parse(context).expect("a name"));
+            Some(approval_api::names::OnBehalfOf::parse(context).expect("a name"));
         call
     };
     let mut stuck = Box::pin(service.require(elsewhere(0, "stuck")));

@@ -1,19 +1,19 @@
 //! Values come back from the database as they were written. Statements take rows as JSON, so
 //! quotes, escapes and microseconds matter.
 
-use approval_authority::{
-    approval::{
-        Approval, Decision, Operation,
-        gate::{Permission, Require},
-        people::Actor,
-        transition::Command,
-    },
-    executor::Permit,
-    store::{events::LoggedEvent, log::Position},
-};
-use approval_client::{
+use approval_api::{
     digest::Context,
     names::{Alias, IdempotencyKey, Namespace, OnBehalfOf, Text, WorkspaceId},
+};
+use approval_authority::{
+    auth::commit_rights::CommitRights,
+    store::log::{Position, events::LoggedEvent},
+};
+use approval_core::approval::{
+    Approval, Decision, Operation,
+    gate::{Permission, Require},
+    people::Actor,
+    transition::Command,
 };
 use serde_json::{Map, Value};
 
@@ -70,7 +70,7 @@ async fn an_approval_is_read_as_it_was_written() {
             path: Vec::new(),
             groups: Vec::new(),
         };
-        let rights = Permit::default();
+        let rights = CommitRights::default();
         let approved = service.executor.command(&namespace, pending.id(), verdict, rights).await;
         assert_stored(&service, &approved.expect("approved")).await;
         let Ok(Permission::Approved { approval, .. }) = service.require(call).await else {
@@ -82,8 +82,8 @@ async fn an_approval_is_read_as_it_was_written() {
         let events = service.store.events_after(&namespace, start, 100).await.expect("events");
         let last = events.last().and_then(LoggedEvent::approval_event).expect("an event");
         assert_eq!(last.approval.request, approval.request);
-        assert_eq!(last.approval.standing.verdicts, approval.standing.verdicts);
-        assert_eq!(last.approval.standing.decide_time, approval.standing.decide_time);
-        assert_eq!(last.time, approval.standing.consumption.expect("consumed").time);
+        assert_eq!(last.approval.status.verdicts, approval.status.verdicts);
+        assert_eq!(last.approval.status.decide_time, approval.status.decide_time);
+        assert_eq!(last.time, approval.status.consumption.expect("consumed").time);
     }
 }

@@ -5,15 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_api::names::{Namespace, WorkspaceId};
 use approval_authority::{
-    approval::{self, Operation, gate::Require},
     commands::postgres::{Cluster, Keep},
-    error::Error,
-    store::listing::{Filter, Selection},
+    store::approvals::listing::{Filter, Selection},
 };
-use approval_client::{
-    names::{Namespace, WorkspaceId},
-    proto::{self, ApprovalState, Decision, Outcome},
+use approval_client::proto::{self, ApprovalState, Decision, Outcome};
+use approval_core::{
+    approval::{self, Operation, gate::Require},
+    error::Error,
 };
 use futures_util::{FutureExt, future::join_all};
 use tonic::{Code, Status};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use approval_authority::{
-    contract::envoy::{self, AttributeContext, CheckRequest, HttpRequest},
-    keeper::stops::Stops,
+    background::stops::Stops,
+    proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest},
 };
 use approval_client::proto::RequireApprovalResponse;
 use futures_util::future::join_all;

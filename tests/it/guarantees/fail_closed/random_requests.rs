@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use approval_authority::auth::permissions::PERMISSIONS;
+use approval_authority::auth::permissions::Rpc;
 use approval_client::proto;
 use http_body_util::{BodyExt, Full};
 use proptest::test_runner::Config;
@@ -135,8 +135,8 @@ async fn every_request_body_gets_a_status() {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut channel = endpoint.connect().await.expect("a connection");
     let (mut rng, mut seen) = (Rng::drawn("bodies"), BTreeMap::<String, u32>::new());
-    for permission in PERMISSIONS.iter().cycle().take(Config::default().cases as usize * 4) {
-        let path = permission.path;
+    for rpc in Rpc::ALL.iter().cycle().take(Config::default().cases as usize * 4) {
+        let path = rpc.path();
         let body = body(&mut rng, path, &approval_id);
         let status = timeout(PATIENCE, status(&mut channel, path, body.clone())).await;
         let status = status.unwrap_or_else(|_| panic!("{path} is not answered: {body:?}"));

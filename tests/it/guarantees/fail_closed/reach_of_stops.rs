@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_api::names::Namespace;
 use approval_authority::{
     auth::{
         jwks::Keys,
@@ -9,12 +10,9 @@ use approval_authority::{
     },
     store::log,
 };
-use approval_client::{
-    names::Namespace,
-    proto::{
-        LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest, StopResponse,
-        watch_approvals_response::Message,
-    },
+use approval_client::proto::{
+    LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest, StopResponse,
+    watch_approvals_response::Message,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};

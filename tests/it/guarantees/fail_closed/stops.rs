@@ -2,24 +2,23 @@
 
 use std::time::Duration;
 
+use approval_api::names::{Namespace, Text};
 use approval_authority::{
+    commands::postgres::{Cluster, Keep},
+    proto::envoy::{
+        self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
+    },
+};
+use approval_client::proto::{
+    self, ApprovalState, DeleteWorkspaceRequest, ListStopsRequest, Outcome, RequireApprovalRequest,
+    ResumeRequest, Start, StopRequest, watch_approvals_response::Message,
+};
+use approval_core::{
     approval::{
         gate::{Consumes, Permission, Require},
         stop::{Stop, everywhere},
     },
-    commands::postgres::{Cluster, Keep},
-    contract::envoy::{
-        self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
-    },
     error::Error,
-};
-use approval_client::{
-    names::{Namespace, Text},
-    proto::{
-        self, ApprovalState, DeleteWorkspaceRequest, ListStopsRequest, Outcome,
-        RequireApprovalRequest, ResumeRequest, Start, StopRequest,
-        watch_approvals_response::Message,
-    },
 };
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -172,7 +171,7 @@ async fn alice_of(server: &Process) -> Caller {
 async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
     let service = Service::new().await;
     let id = service.pending().await;
-    service.decide(id, approval_authority::approval::Decision::Approve).await.expect("approved");
+    service.decide(id, approval_core::approval::Decision::Approve).await.expect("approved");
     let everything = Stop {
         id: Uuid::new_v4(),
         namespace: Namespace::default_namespace(),
@@ -298,7 +297,7 @@ async fn ungated_calls_end_without_the_database() {
     let cluster =
         Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
-    let server = Process::with_settings(&url, &[("STOP__PATIENCE", "8s")]).await;
+    let server = Process::with_settings(&url, &[("STOP__MAX_STALENESS", "8s")]).await;
     let backend = server.caller("backend").await;
     backend.ask(request("w1", "unlisted")).await.expect("allowed");
     cluster.stop();

@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::approval::{Decision, OperationResult, State};
 use approval_client::proto::{
     self, DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
     ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
     WithdrawApprovalRequest,
 };
+use approval_core::approval::{Decision, OperationResult, State};
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 

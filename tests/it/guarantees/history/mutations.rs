@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use approval_authority::approval::{EventKind, State};
+use approval_core::approval::{EventKind, State};
 use jiff::SignedDuration;
 
 use super::{

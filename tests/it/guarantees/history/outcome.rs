@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use approval_authority::approval::{EventKind, OperationResult, State};
-use approval_client::digest::sha256_hex;
+use approval_api::digest::sha256_hex;
+use approval_core::approval::{EventKind, OperationResult, State};
 use tokio_postgres::{Client, Row};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use approval_authority::approval::{Decision, EventKind, OperationResult, State};
+use approval_core::approval::{Decision, EventKind, OperationResult, State};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 

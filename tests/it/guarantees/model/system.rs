@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use approval_authority::{executor::Executor, keeper::Keeper, store::Store};
+use approval_authority::{background::BackgroundJobs, executor::Executor, store::Store};
 use approval_client::proto::{self, Outcome};
 use proptest::{prop_assert_eq, test_runner::TestCaseError};
 use tokio_postgres::Client;
@@ -200,7 +200,7 @@ impl System {
             return;
         }
         let executor = Executor::new(self.store.clone());
-        let keeper = Keeper::new(self.store.clone(), executor, RETENTION);
+        let keeper = BackgroundJobs::new(self.store.clone(), executor, RETENTION);
         let nothing_is_due = async {
             while due().await > 0 {
                 crate::poll::pause().await;

@@ -1,13 +1,11 @@
 //! Old data is deleted, and subscribers learn about every gap.
 
-use approval_authority::{
+use approval_api::names::Namespace;
+use approval_authority::store::{Store, log::Position};
+use approval_client::proto::{Outcome, Start, WatchApprovalsRequest, WatchApprovalsResponse};
+use approval_core::{
     approval::{Decision, gate::Permission},
     error::Error,
-    store::{Store, log::Position},
-};
-use approval_client::{
-    names::Namespace,
-    proto::{Outcome, Start, WatchApprovalsRequest, WatchApprovalsResponse},
 };
 use jiff::SignedDuration;
 use tonic::Code;

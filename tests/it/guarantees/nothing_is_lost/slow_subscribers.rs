@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::edge::limits::Limits;
+use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
     ApprovalState, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
     watch_approvals_response::Message,

@@ -43,7 +43,7 @@ impl Snapshot {
 
     fn pending(&self) -> Self {
         let pending = self.0.iter().filter(|(_, (_, state))| *state == ApprovalState::Pending);
-        Self(pending.map(|(id, standing)| (id.clone(), *standing)).collect())
+        Self(pending.map(|(id, status)| (id.clone(), *status)).collect())
     }
 }
 

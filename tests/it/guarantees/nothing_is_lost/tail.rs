@@ -2,15 +2,12 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use approval_authority::{
-    approval::gate::{Permission, Require},
-    feed::Subscription,
-    store::log::Position,
-};
-use approval_client::{
+use approval_api::{
     digest::Context,
     names::{Action, Namespace, WorkspaceId},
 };
+use approval_authority::{feed::Subscription, store::log::Position};
+use approval_core::approval::gate::{Permission, Require};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -34,7 +31,7 @@ async fn write(service: &Service, revisions: Range<i64>) {
         let workspace = WorkspaceId::parse(&*format!("w{revision}")).expect("a name");
         let action = Action::parse("delete_workspace").expect("a name");
         let context = Context::from_canonical("{}");
-        let operation = approval_authority::approval::Operation::new(
+        let operation = approval_core::approval::Operation::new(
             workspace,
             action,
             context,

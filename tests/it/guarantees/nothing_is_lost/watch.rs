@@ -1,12 +1,10 @@
 //! The feed, as a subscriber sees it.
 
+use approval_api::names::Namespace;
 use approval_authority::feed::Feed;
-use approval_client::{
-    names::Namespace,
-    proto::{
-        self, ApprovalEvent, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
-        WatchApprovalsResponse, watch_approvals_response::Message,
-    },
+use approval_client::proto::{
+    self, ApprovalEvent, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
+    WatchApprovalsResponse, watch_approvals_response::Message,
 };
 use tonic::Code;
 

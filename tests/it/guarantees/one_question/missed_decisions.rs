@@ -2,16 +2,16 @@
 
 use std::{pin::pin, time::Duration};
 
+use approval_api::names::Namespace;
 use approval_authority::{
-    approval::{
-        Decision,
-        gate::{Permission, Require},
-    },
-    calls::wait::Waiting,
     feed::Feed,
+    rpc::wait::Waiting,
     store::{Store, StoreConfig},
 };
-use approval_client::names::Namespace;
+use approval_core::approval::{
+    Decision,
+    gate::{Permission, Require},
+};
 use futures_util::poll;
 use tokio::time::{Instant, timeout};
 

@@ -4,16 +4,18 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use approval_api::names::Namespace;
 use approval_authority::{
     commands::postgres::{Cluster, Keep},
     store::batch::{Locks, Subjects},
 };
-use approval_client::{names::Namespace, proto::Start};
+use approval_client::proto::Start;
 use jiff::SignedDuration;
 use serde_json::Value;
 
 use crate::{
     database::{Database, installation},
+    documents::{root, texts},
     harness::TestServer,
     server::RETENTION,
     service::{Service, call},
@@ -336,12 +338,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, mo
 
 /// The labels of all statements that there are.
 fn store_labels() -> Vec<String> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("src/store");
-    let files = std::fs::read_dir(folder).expect("the folder").map(|entry| entry.expect("a file"));
-    let texts = files.map(|file| std::fs::read_to_string(file.path()).expect("a file"));
-    let labels = texts.flat_map(|text| {
-        let found = text.split("\"-- ").skip(1).filter_map(|rest| rest.split_once("()"));
-        found.map(|(label, _)| label.to_owned()).collect::<Vec<String>>()
-    });
-    labels.collect()
+    let text = texts(&root().join("src/store"));
+    let found = text.split("\"-- ").skip(1).filter_map(|rest| rest.split_once("()"));
+    found.map(|(label, _)| label.to_owned()).collect()
 }

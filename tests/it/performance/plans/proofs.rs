@@ -1,10 +1,8 @@
 //! The statements behind signed heads and receipts.
 
-use approval_authority::{
-    evidence::{head::Head, note::PrivateKey},
-    store::Store,
-};
-use approval_client::names::Namespace;
+use approval_api::names::Namespace;
+use approval_authority::store::Store;
+use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
 
 /// A log is signed twice, and a receipt is asked for.
 pub async fn proofs(store: &Store, approval: uuid::Uuid) {
@@ -16,7 +14,7 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
         let grown =
             store.grow_tree(&tree, None).await.expect("grown").expect("nobody else is at it");
         let (origin, size) = ("test".to_owned(), grown.size.cast_unsigned());
-        let head = key.sign(&Head { origin, size, root: grown.root }.to_string());
+        let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
         store.publish_head(&tree, grown.size, &head).await.expect("published");
     }
     assert!(

@@ -2,19 +2,14 @@
 
 use std::time::Duration;
 
-use approval_authority::{
-    approval::people::Actor,
-    policy::Selector,
-    store::{Store, endpoints::LEASE, sessions::Session},
+use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
+use approval_authority::store::{Store, endpoints::LEASE, sessions::Session};
+use approval_client::proto::{
+    ApprovalState, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
+    ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
+    WatchApprovalsRequest, WithdrawApprovalRequest,
 };
-use approval_client::{
-    names::{Alias, Namespace, Principal, WorkspaceId},
-    proto::{
-        ApprovalState, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
-        ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
-        WatchApprovalsRequest, WithdrawApprovalRequest,
-    },
-};
+use approval_core::{approval::people::Actor, policy::Selector};
 
 use super::proofs::proofs;
 use crate::{
@@ -23,7 +18,7 @@ use crate::{
     harness::{Caller, TestServer, id, request},
     policy::{
         budgets::refund,
-        replaces::{HEADING, deploy, execute},
+        series::{HEADING, deploy, execute},
     },
     server::{policy_text, tokens_text},
     watch::{after, from},

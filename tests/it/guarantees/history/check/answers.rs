@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::approval::{Decision, EventKind, State};
+use approval_core::approval::{Decision, EventKind, State};
 use uuid::Uuid;
 
 use super::Facts;

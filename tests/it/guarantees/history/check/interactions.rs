@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use approval_authority::approval::{EventKind, State};
+use approval_core::approval::{EventKind, State};
 use jiff::Timestamp;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use approval_authority::approval::{EventKind, OperationResult, State};
+use approval_core::approval::{EventKind, OperationResult, State};
 use jiff::Timestamp;
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use approval_authority::approval::EventKind;
+use approval_core::approval::EventKind;
 use uuid::Uuid;
 
 use super::record::{Event, History, Row};

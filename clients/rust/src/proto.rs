@@ -1,0 +1,9 @@
+//! The protobuf messages and gRPC clients, generated from `proto/approvals/v1/approvals.proto`.
+
+pub use approval_api::proto::*;
+pub use clients::*;
+
+#[allow(missing_docs, clippy::all, clippy::unwrap_used)]
+mod clients {
+    tonic::include_proto!("approvals.v1");
+}

@@ -1,0 +1,244 @@
+//! Canonical JSON (RFC 8785, "JCS") and the request hash that binds an approval to one operation.
+
+use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
+
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
+
+use crate::{
+    escape::is_blank,
+    names::{Action, WorkspaceId},
+};
+
+/// Longest context in canonical form, in bytes.
+pub const CONTEXT_BYTES: usize = 64 * 1024;
+/// Deepest context: the context itself is the first level, each object or list in it one more.
+pub const CONTEXT_LEVELS: usize = 32;
+/// The largest integer that every JSON implementation reads back as it was written (RFC 7493
+/// section 2.2).
+pub const LARGEST_INTEGER: f64 = 9_007_199_254_740_991.0;
+
+/// The parameters of an operation in their canonical form: the very bytes that are hashed, stored
+/// and shown.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Context(Arc<str>);
+
+impl Context {
+    /// Canonicalises the parameters.
+    ///
+    /// Fails if they are too long or too deep, or if a number would change in JSON.
+    pub fn new(parameters: Map<String, Value>) -> Result<Self, String> {
+        let value = Value::Object(parameters);
+        check(&value, 1)?;
+        let text = canonical(&value)?;
+        if text.len() > CONTEXT_BYTES {
+            return Err(TOO_LONG.to_owned());
+        }
+        Ok(Self(text.into()))
+    }
+
+    /// A context read back from where `new` put it.
+    pub fn from_canonical(text: &str) -> Self {
+        Self(text.into())
+    }
+
+    /// The canonical form.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether the context has a member of this name that says something: null and blank text do
+    /// not.
+    pub fn has(&self, member: &str) -> bool {
+        let members: BTreeMap<Cow<'_, str>, SaysSomething> =
+            serde_json::from_str(&self.0).unwrap_or_default();
+        members.get(member).is_some_and(|SaysSomething(says)| *says)
+    }
+}
+
+impl fmt::Debug for Context {
+    /// Names the size alone: parameters may hold what does not belong in a log.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Context({} bytes)", self.0.len())
+    }
+}
+
+/// Whether a JSON value is neither null nor blank text. The value itself is passed over: built, it
+/// could take eighty times the memory of its text.
+struct SaysSomething(bool);
+
+impl<'de> Deserialize<'de> for SaysSomething {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Passing;
+        impl<'de> Visitor<'de> for Passing {
+            type Value = bool;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a JSON value")
+            }
+
+            fn visit_unit<E>(self) -> Result<bool, E> {
+                Ok(false)
+            }
+
+            fn visit_str<E>(self, text: &str) -> Result<bool, E> {
+                Ok(!is_blank(text))
+            }
+
+            fn visit_bool<E>(self, _: bool) -> Result<bool, E> {
+                Ok(true)
+            }
+
+            fn visit_i64<E>(self, _: i64) -> Result<bool, E> {
+                Ok(true)
+            }
+
+            fn visit_u64<E>(self, _: u64) -> Result<bool, E> {
+                Ok(true)
+            }
+
+            fn visit_f64<E>(self, _: f64) -> Result<bool, E> {
+                Ok(true)
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
+                while items.next_element::<IgnoredAny>()?.is_some() {}
+                Ok(true)
+            }
+
+            fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<bool, A::Error> {
+                while members.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
+                Ok(true)
+            }
+        }
+        deserializer.deserialize_any(Passing).map(Self)
+    }
+}
+
+/// The SHA-256 of workspace, action and context, which an approver approves.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestHash([u8; 32]);
+
+impl RequestHash {
+    /// `SHA-256(workspace_id || 0x00 || action || 0x00 || JCS(context))`.
+    ///
+    /// Neither name can contain 0x00 (their types refuse it), so two requests that differ are never
+    /// the same sequence of bytes.
+    pub fn of(workspace: &WorkspaceId, action: &Action, context: &Context) -> Self {
+        let mut sha = Sha256::new();
+        sha.update(workspace.as_str());
+        sha.update([0]);
+        sha.update(action.as_str());
+        sha.update([0]);
+        sha.update(context.as_str());
+        Self(sha.finalize().into())
+    }
+
+    /// The hash that the store holds.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
+        bytes.try_into().map(Self).map_err(|_| format!("a request hash of {} bytes", bytes.len()))
+    }
+
+    /// Reads 64 hexadecimal digits, lower-case as the contract writes them.
+    pub fn parse(hex_digits: &str) -> Result<Self, String> {
+        let mut bytes = [0; 32];
+        let lower = !hex_digits.bytes().any(|b| b.is_ascii_uppercase());
+        match hex::decode_to_slice(hex_digits, &mut bytes) {
+            Ok(()) if lower => Ok(Self(bytes)),
+            _ => Err("must be 64 lower-case hexadecimal digits".to_owned()),
+        }
+    }
+
+    /// The 32 bytes.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+}
+
+impl serde::Serialize for RequestHash {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> serde::Deserialize<'de> for RequestHash {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::parse(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+impl fmt::Display for RequestHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut digits = [0; 64];
+        hex::encode_to_slice(self.0, &mut digits).map_err(|_| fmt::Error)?;
+        f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
+    }
+}
+
+impl fmt::Debug for RequestHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// The RFC 8785 form of a value. Fails on what JSON cannot express; a `serde_json::Value` always
+/// can.
+pub fn canonical(value: &Value) -> Result<String, String> {
+    serde_json_canonicalizer::to_string(value).map_err(|e| format!("has no canonical form: {e}"))
+}
+
+/// Lower-case hex of the SHA-256 of some bytes.
+pub fn sha256_hex(bytes: impl AsRef<[u8]>) -> String {
+    hex::encode(Sha256::digest(bytes))
+}
+
+/// Why a context is refused that is longer than [`CONTEXT_BYTES`].
+pub(crate) const TOO_LONG: &str = "takes more than 64 KiB in canonical form";
+
+fn check(value: &Value, level: usize) -> Result<(), String> {
+    match value {
+        Value::Object(members) => {
+            check_level(level)?;
+            members.iter().try_for_each(|(name, member)| {
+                check_name(name)?;
+                check(member, level + 1)
+            })
+        }
+        Value::Array(items) => {
+            check_level(level)?;
+            items.iter().try_for_each(|item| check(item, level + 1))
+        }
+        Value::Number(number) => check_number(number.as_f64().unwrap_or(f64::NAN), number),
+        Value::Null | Value::Bool(_) | Value::String(_) => Ok(()),
+    }
+}
+
+/// The Rust library serde_json replaces an object with this member by another value. Approvers
+/// would see that one.
+const REPLACED: &str = "$serde_json::private::RawValue";
+
+/// Refuses a name that some readers of JSON do not take as a name.
+pub fn check_name(name: &str) -> Result<(), String> {
+    if name == REPLACED { Err(format!("holds a member named {REPLACED}")) } else { Ok(()) }
+}
+
+/// Refuses an object or a list that lies too deep.
+pub(crate) fn check_level(level: usize) -> Result<(), String> {
+    if level > CONTEXT_LEVELS {
+        return Err(format!("is more than {CONTEXT_LEVELS} levels deep"));
+    }
+    Ok(())
+}
+
+/// Refuses a number that does not survive JSON, as it was `written`.
+pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), String> {
+    // Above 2^53 - 1 every double is an integer, so the limit refuses all of them.
+    if number.is_finite() && number.abs() <= LARGEST_INTEGER {
+        return Ok(());
+    }
+    Err(format!("holds {written}; numbers must be within +/-(2^53 - 1), so send it as a string"))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,276 @@
+//! The words about an approval: on the inbox page, in a terminal and in messages.
+//!
+//! Each of these places adds its layout, and times as its readers know them. So each sentence is
+//! written here once.
+
+use jiff::Timestamp;
+use prost_types::Timestamp as ProtoTimestamp;
+
+use crate::{
+    escape::{Visible, quoted},
+    names::Namespace,
+    proto::{Approval, ApprovalState, Decision, Result as OperationResult},
+};
+
+pub mod notices;
+pub mod parameters;
+
+/// Most open approvals that are counted for a stop.
+pub const COUNTED: u32 = 1_000;
+
+/// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// What happened: `denied`.
+    pub word: &'static str,
+    /// The principal that did it. Empty: the authority, or nobody yet.
+    pub by: String,
+    /// When it happened. `None` for the state of an open approval.
+    pub time: Option<ProtoTimestamp>,
+    /// More details: `result: succeeded`.
+    pub note: String,
+    /// The principal's reason, as it was written. Escape it before you show it.
+    pub reason: String,
+}
+
+/// The state and the time left, without names, reasons and counts: `pending, 12 min left`.
+pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
+    let Line { word, .. } = state(approval, now);
+    match approval.state() {
+        ApprovalState::Pending | ApprovalState::Approved => {
+            format!("{word}, {}", time_left(approval, now))
+        }
+        ApprovalState::Denied
+        | ApprovalState::Consumed
+        | ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Revoked
+        | ApprovalState::Unspecified => word.to_owned(),
+    }
+}
+
+/// How long an approval is still open: `12 min left`.
+pub fn time_left(approval: &Approval, now: Timestamp) -> String {
+    let end = approval.expire_time.and_then(|end| Timestamp::new(end.seconds, end.nanos).ok());
+    format!("{} left", length(end.map_or(0, |end| end.duration_since(now).as_secs())))
+}
+
+/// The state: how it ended, or how many approvals are missing and how much time is left.
+pub fn state(approval: &Approval, now: Timestamp) -> Line {
+    let left = time_left(approval, now);
+    let (word, note) = match approval.state() {
+        ApprovalState::Pending => {
+            let from = match approval.approvers_from.as_slice() {
+                [] => String::new(),
+                groups => format!("one person of each: {}, ", quoted(&groups.join(", "))),
+            };
+            match (approval.verdicts.len(), approval.approvals_required) {
+                (given, needed @ 2..) => {
+                    ("pending", format!("{given} of {needed} approvals, {from}{left}"))
+                }
+                _ => ("pending", format!("{from}{left}")),
+            }
+        }
+        ApprovalState::Approved => ("approved", format!("it can run once, {left}")),
+        ApprovalState::Denied => ("denied", String::new()),
+        ApprovalState::Consumed => ("consumed", format!("result: {}", result(approval.result()))),
+        ApprovalState::Expired => ("expired", why_expired(approval).to_owned()),
+        ApprovalState::Withdrawn => ("withdrawn", String::new()),
+        ApprovalState::Revoked => ("revoked", String::new()),
+        ApprovalState::Unspecified => ("unspecified", String::new()),
+    };
+    Line {
+        word,
+        by: quoted(&approval.closed_by),
+        time: approval.close_time,
+        note,
+        reason: approval.close_reason.clone(),
+    }
+}
+
+fn result(result: OperationResult) -> &'static str {
+    match result {
+        OperationResult::Unspecified => "not reported",
+        OperationResult::Succeeded => "succeeded",
+        OperationResult::Failed => "failed",
+        OperationResult::Unknown => "unknown",
+    }
+}
+
+fn why_expired(approval: &Approval) -> &'static str {
+    if !approval.closed_by.is_empty() {
+        return "it was stopped";
+    }
+    let order = |time: Option<ProtoTimestamp>| time.map(|time| (time.seconds, time.nanos));
+    if order(approval.close_time) < order(approval.expire_time) {
+        return "the database was restored from a backup";
+    }
+    match approval.decide_time {
+        Some(_) => "it was approved, and not used in time",
+        None => "nobody decided in time",
+    }
+}
+
+/// What a stop concerns: `everything in w1 for sam`. An empty name stands for all.
+pub fn stopped(workspace: &str, requester: &str) -> String {
+    stopped_with(workspace, requester, quoted)
+}
+
+/// The same, where `name` writes a name within a sentence.
+pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
+    let part = |word: &str, text: &str| match text {
+        "" => String::new(),
+        text => format!(" {word} {}", name(text)),
+    };
+    format!("everything{}{}", part("in", workspace), part("for", requester))
+}
+
+/// Whom a stop reaches. `ended`: how many requests and approvals it ends; `None`: nobody knows.
+pub fn reached(ended: Option<u32>, warning: &str) -> String {
+    let ended = match ended {
+        None => "Open requests and approvals end".to_owned(),
+        Some(0) => "Nothing is open now".to_owned(),
+        Some(1) => "1 open request or approval ends".to_owned(),
+        Some(COUNTED) => format!("{COUNTED} or more open requests and approvals end"),
+        Some(count) => format!("{count} open requests and approvals end"),
+    };
+    if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
+}
+
+/// The approvals, oldest first. A denial closes the approval, so [`state`] has it.
+pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
+    let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
+    given.map(|verdict| Line {
+        word: "approved",
+        by: quoted(&verdict.approver),
+        time: verdict.time,
+        note: String::new(),
+        reason: verdict.reason.clone(),
+    })
+}
+
+/// The requester's reasons, the first one first. Escape them before you show them.
+pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
+    let all = std::iter::once(&approval.reason).chain(&approval.further_reasons);
+    all.map(String::as_str).filter(|reason| !reason.is_empty())
+}
+
+/// The requester: the principal, and the person or agent for whom it asks.
+pub fn requester(approval: &Approval) -> String {
+    requester_with(approval, quoted)
+}
+
+/// The same, where `name` writes a name within a sentence.
+pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
+    let requester = name(&approval.requested_by);
+    match approval.on_behalf_of.as_str() {
+        "" => requester,
+        person => format!("{requester} for {}", name(person)),
+    }
+}
+
+/// A warning if the same was denied shortly before. Else empty.
+pub fn denials(approval: &Approval) -> String {
+    let times = match approval.recent_denials {
+        ..1 => return String::new(),
+        1 => "once".to_owned(),
+        count => format!("{count} times"),
+    };
+    format!("The same action was denied here {times} in the 24 hours before this request")
+}
+
+/// The namespace. Empty if it is the default one, which needs no mention.
+pub fn namespace(approval: &Approval) -> &str {
+    match approval.namespace.as_str() {
+        name if name == Namespace::default_namespace().as_str() => "",
+        name => name,
+    }
+}
+
+/// The exact names of an approval, with their labels, for those who look for it elsewhere.
+pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
+    let all = [
+        ("namespace", namespace(approval)),
+        ("workspace", approval.workspace_id.as_str()),
+        ("action", &approval.action),
+        ("id", &approval.id),
+        ("hash", &approval.request_hash),
+        ("policy", &approval.policy_digest),
+        ("condition", &approval.condition),
+    ];
+    let named = all.into_iter().filter(|(_, name)| !name.is_empty());
+    named.map(|(label, name)| (label, Visible(name).to_string())).collect()
+}
+
+/// The beginning of a terminal's challenge. The page and the terminal show it, for people to
+/// compare.
+pub fn letters(challenge: &str) -> String {
+    challenge.chars().filter(char::is_ascii_alphanumeric).take(6).collect::<String>().to_uppercase()
+}
+
+/// A length of time in one unit, rounded down: `12 min`.
+pub fn length(seconds: i64) -> String {
+    match seconds / 60 {
+        ..1 => "less than a minute".to_owned(),
+        minutes @ 1..120 => format!("{minutes} min"),
+        minutes @ 120..2_880 => format!("{} h", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: i64) -> Option<ProtoTimestamp> {
+        Some(ProtoTimestamp { seconds, nanos: 0 })
+    }
+
+    #[test]
+    fn a_state_says_what_is_missing_or_how_it_ended() {
+        let said = |approval: &Approval| {
+            let Line { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
+            [word, &by, &note].join("|")
+        };
+        let mut approval = Approval { expire_time: at(720), ..Default::default() };
+        approval.set_state(ApprovalState::Pending);
+        assert_eq!(said(&approval), "pending||12 min left");
+        approval.approvals_required = 2;
+        assert_eq!(said(&approval), "pending||0 of 2 approvals, 12 min left");
+        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "pending, 12 min left");
+        approval.set_state(ApprovalState::Approved);
+        assert_eq!(said(&approval), "approved||it can run once, 12 min left");
+        approval.set_state(ApprovalState::Consumed);
+        approval.closed_by = "tokens:backend".to_owned();
+        assert_eq!(said(&approval), "consumed|tokens:backend|result: not reported");
+        approval.set_result(OperationResult::Failed);
+        assert_eq!(said(&approval), "consumed|tokens:backend|result: failed");
+        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "consumed");
+    }
+
+    #[test]
+    fn what_has_expired_says_why() {
+        let mut approval =
+            Approval { expire_time: at(60), close_time: at(60), ..Default::default() };
+        assert_eq!(why_expired(&approval), "nobody decided in time");
+        approval.decide_time = at(30);
+        assert_eq!(why_expired(&approval), "it was approved, and not used in time");
+        approval.close_time = at(59);
+        assert_eq!(why_expired(&approval), "the database was restored from a backup");
+    }
+
+    #[test]
+    fn a_length_of_time_has_one_unit() {
+        for (minutes, text) in [
+            (-5, "less than a minute"),
+            (0, "less than a minute"),
+            (1, "1 min"),
+            (119, "119 min"),
+            (120, "2 h"),
+            (48 * 60 - 1, "47 h"),
+            (48 * 60, "2 days"),
+        ] {
+            assert_eq!(length(minutes * 60 + 59), text);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! What approvers must read first about a request: what ran in its series, and why no budget
+//! allowed it.
+
+use jiff::tz::TimeZone;
+use prost_types::Timestamp;
+
+use crate::{
+    escape::{Visible, prose},
+    proto::{self, Approval, ApprovalState, BudgetExcess, BudgetLimit, Run},
+};
+
+/// A sentence with a time in it. Each place writes times as its readers know them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notice {
+    /// The words before the time.
+    pub before: String,
+    /// The time.
+    pub time: Option<Timestamp>,
+    /// The words after it.
+    pub after: String,
+    /// `false` for the last run of a request that is not stale.
+    pub is_warning: bool,
+}
+
+impl Notice {
+    /// The whole sentence, with a time such as `21:04 UTC on 3 Dec`.
+    pub fn text(&self, zone: TimeZone) -> String {
+        let time = self.time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok());
+        let time = time.map(|time| time.to_zoned(zone).strftime("%H:%M %Z on %-d %b").to_string());
+        format!("{}{}{}", self.before, time.unwrap_or_default(), self.after)
+    }
+}
+
+/// The notices about a pending request, the most important first.
+pub fn notices(approval: &Approval) -> Vec<Notice> {
+    if approval.state() != ApprovalState::Pending {
+        return Vec::new();
+    }
+    let last_run = approval.last_run.as_ref();
+    let replacing = last_run.filter(|run| approval.replace_time.is_some() && !run.same_operation);
+    let stale = approval.replace_time.map(|since| {
+        let first = if approval.first_request_time.is_some() { "first " } else { "" };
+        let result = replacing.map_or("", result);
+        Notice {
+            before: format!("{} ran at ", title(replacing)),
+            time: replacing.map_or(Some(since), |run| run.time),
+            after: format!(", after this was {first}requested.{result}"),
+            is_warning: true,
+        }
+    });
+    let earlier = last_run.filter(|_| replacing.is_none()).map(|run| {
+        let subject = match approval.replaces.as_slice() {
+            [] => "workspace".to_owned(),
+            fields => Visible(&fields.join(" and ")).to_string(),
+        };
+        Notice {
+            before: format!("Last run for this {subject}: {}, at ", title(Some(run))),
+            time: run.time,
+            after: format!(".{}", result(run)),
+            is_warning: false,
+        }
+    });
+    // The first notice says so already.
+    let excess =
+        approval.budget_excess.iter().filter(|excess| excess.limit() != BudgetLimit::Stale);
+    stale.into_iter().chain(excess.map(beyond_budget)).chain(earlier).collect()
+}
+
+fn title(run: Option<&Run>) -> String {
+    match run.map_or("", |run| &run.title) {
+        "" => "Another operation".to_owned(),
+        title => prose(title).replace('\n', " "),
+    }
+}
+
+fn result(run: &Run) -> &'static str {
+    match run.result() {
+        proto::Result::Failed => " It failed.",
+        proto::Result::Unknown => " Its result is unknown.",
+        proto::Result::Succeeded | proto::Result::Unspecified => "",
+    }
+}
+
+/// Why approvers are asked although the operation has a budget.
+pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
+    let [budget, used, up_to, amount] =
+        [&excess.budget, &excess.used, &excess.up_to, &excess.amount].map(|text| Visible(text));
+    let since = if excess.since_time.is_some() { " since " } else { "" };
+    let not_applicable = |why: &str| Notice {
+        before: format!("The budget \"{budget}\" does not apply, because {why}."),
+        time: None,
+        after: String::new(),
+        is_warning: true,
+    };
+    let (before, after) = match excess.limit() {
+        BudgetLimit::Sum | BudgetLimit::Unspecified => {
+            (format!("{used} of {up_to} were used{since}"), format!(", and this is {amount}."))
+        }
+        BudgetLimit::Calls => (format!("{used} of {up_to} calls were used{since}"), ".".to_owned()),
+        BudgetLimit::Restore => {
+            ("it counts as used up, because a backup was restored at ".to_owned(), ".".to_owned())
+        }
+        BudgetLimit::Blocked => {
+            return not_applicable("this operation was denied, revoked or stopped before");
+        }
+        BudgetLimit::OpenRequest => {
+            return not_applicable("another request for this operation is still open");
+        }
+        BudgetLimit::Stale => return not_applicable("this request is stale"),
+    };
+    Notice {
+        before: format!("Beyond the budget \"{budget}\": {before}"),
+        time: excess.since_time,
+        after,
+        is_warning: true,
+    }
+}

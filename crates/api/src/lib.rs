@@ -1,0 +1,18 @@
+//! What the approval authority and its Rust clients must agree on: names, the request hash,
+//! canonical JSON (RFC 8785), and the escaping of untrusted strings.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `proto` | the protobuf messages, without a gRPC client or server |
+//! | `display` | the sentences about an approval that the page, the terminal and notifications share |
+//!
+//! Backends use the crate `approval-client`, which re-exports what they need from here.
+
+pub mod digest;
+#[cfg(feature = "display")]
+pub mod display;
+pub mod escape;
+pub mod json;
+pub mod names;
+#[cfg(feature = "proto")]
+pub mod proto;

@@ -1,0 +1,286 @@
+//! Names, checked once where they enter. Each has its own type. All are cheap to clone.
+
+use std::{fmt, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::escape::{is_blank, is_invisible, is_ordinary};
+
+/// Longest workspace id, in bytes.
+const WORKSPACE_ID_BYTES: usize = 512;
+/// Longest action, in characters, all of them ASCII.
+const ACTION_CHARACTERS: usize = 64;
+/// Longest namespace, in characters, all of them ASCII.
+const NAMESPACE_CHARACTERS: usize = 63;
+/// Longest principal, in bytes: `<authenticator>:<subject>`.
+const PRINCIPAL_BYTES: usize = 512;
+/// Longest name in `on_behalf_of`, in bytes.
+const ON_BEHALF_OF_BYTES: usize = 256;
+/// Longest idempotency key, in bytes.
+const IDEMPOTENCY_KEY_BYTES: usize = 128;
+/// Longest reason, in characters.
+const TEXT_CHARACTERS: usize = 2_000;
+
+macro_rules! name {
+    ($(#[$doc:meta])* $name:ident, $check:ident) => {
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[serde(try_from = "String", into = "String")]
+        pub struct $name(Arc<str>);
+
+        impl $name {
+            /// Checks the text. The error tells the caller the fault.
+            pub fn parse(text: impl AsRef<str>) -> Result<Self, String> {
+                let text = text.as_ref();
+                $check(text)?;
+                Ok(Self(text.into()))
+            }
+
+            /// The name as text.
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+
+        impl TryFrom<String> for $name {
+            type Error = String;
+
+            fn try_from(text: String) -> Result<Self, String> {
+                Self::parse(text)
+            }
+        }
+
+        impl From<$name> for String {
+            fn from(name: $name) -> String {
+                name.as_str().to_owned()
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(&self.0)
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(&self.0, f)
+            }
+        }
+    };
+}
+
+name!(
+    /// A namespace, which is an organisation: 1 to 63 characters of a-z, 0-9 and '-'.
+    Namespace,
+    check_namespace
+);
+name!(
+    /// A workspace: 1 to 512 bytes, no control characters.
+    WorkspaceId,
+    check_workspace_id
+);
+name!(
+    /// A gated operation: 1 to 64 characters of a-z, 0-9, '_', '.' and '-'.
+    Action,
+    check_action
+);
+name!(
+    /// An authenticated identity: `<authenticator>:<subject>`. Equal subjects of two authenticators
+    /// are two principals.
+    Principal,
+    check_principal
+);
+name!(
+    /// The person or agent a backend acts for: 1 to 256 bytes, no control characters.
+    OnBehalfOf,
+    check_on_behalf_of
+);
+name!(
+    /// Another name of a person, from the policy or from an issuer: 1 to 256 bytes, no control
+    /// characters.
+    Alias,
+    check_on_behalf_of
+);
+name!(
+    /// One attempt to execute an operation: 1 to 128 bytes, no control characters.
+    IdempotencyKey,
+    check_idempotency_key
+);
+name!(
+    /// A reason or note: at most 2,000 characters, none of them U+0000.
+    Text,
+    check_text
+);
+
+impl Namespace {
+    /// The namespace of deployments for one organisation.
+    pub fn default_namespace() -> Self {
+        Self("default".into())
+    }
+}
+
+impl Principal {
+    /// The principal of a subject.
+    pub fn new(authenticator: &str, subject: &str) -> Result<Self, String> {
+        Self::parse(format!("{authenticator}:{subject}"))
+    }
+
+    /// The authenticator.
+    pub fn authenticator(&self) -> &str {
+        self.0.split_once(':').map_or("", |(authenticator, _)| authenticator)
+    }
+
+    /// The subject.
+    pub fn subject(&self) -> &str {
+        self.0.split_once(':').map_or(&self.0, |(_, subject)| subject)
+    }
+}
+
+impl OnBehalfOf {
+    /// A name from the database. It is not checked again, so that names stay readable when the
+    /// rules become stricter.
+    pub fn stored(name: &str) -> Self {
+        Self(name.into())
+    }
+}
+
+impl Text {
+    /// An empty text.
+    pub fn empty() -> Self {
+        Self("".into())
+    }
+
+    /// Whether nothing of it can be seen.
+    pub fn is_blank(&self) -> bool {
+        is_blank(&self.0)
+    }
+}
+
+fn check_namespace(text: &str) -> Result<(), String> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    check_alphabet(text, NAMESPACE_CHARACTERS, "a-z, 0-9 and '-'", allowed)
+}
+
+fn check_action(text: &str) -> Result<(), String> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
+    check_alphabet(text, ACTION_CHARACTERS, "a-z, 0-9, '_', '.' and '-'", allowed)
+}
+
+fn check_workspace_id(text: &str) -> Result<(), String> {
+    check_printable(text, WORKSPACE_ID_BYTES)
+}
+
+fn check_on_behalf_of(text: &str) -> Result<(), String> {
+    check_printable(text, ON_BEHALF_OF_BYTES)?;
+    check_visible(text)
+}
+
+fn check_idempotency_key(text: &str) -> Result<(), String> {
+    check_printable(text, IDEMPOTENCY_KEY_BYTES)
+}
+
+fn check_principal(text: &str) -> Result<(), String> {
+    check_printable(text, PRINCIPAL_BYTES)?;
+    check_visible(text)?;
+    match text.split_once(':') {
+        Some((authenticator, subject)) if !authenticator.is_empty() && !subject.is_empty() => {
+            Ok(())
+        }
+        _ => Err("must be <authenticator>:<subject>".to_owned()),
+    }
+}
+
+fn check_text(text: &str) -> Result<(), String> {
+    let characters = text.chars().count();
+    if characters > TEXT_CHARACTERS {
+        return Err(format!("has {characters} characters; at most {TEXT_CHARACTERS} are allowed"));
+    }
+    if text.contains('\0') {
+        return Err("contains the character U+0000".to_owned());
+    }
+    Ok(())
+}
+
+fn check_alphabet(
+    text: &str,
+    most: usize,
+    alphabet: &str,
+    allowed: impl Fn(char) -> bool,
+) -> Result<(), String> {
+    if text.is_empty() || text.len() > most || !text.chars().all(allowed) {
+        return Err(format!("must be 1 to {most} characters of {alphabet}"));
+    }
+    Ok(())
+}
+
+fn check_printable(text: &str, most: usize) -> Result<(), String> {
+    if text.is_empty() || text.len() > most {
+        return Err(format!("must be 1 to {most} bytes"));
+    }
+    if text.chars().any(char::is_control) {
+        return Err("must not contain control characters".to_owned());
+    }
+    Ok(())
+}
+
+/// Names of people hold no invisible characters, except those that belong to some languages.
+fn check_visible(text: &str) -> Result<(), String> {
+    if text.trim() != text {
+        return Err("must not begin or end with white space".to_owned());
+    }
+    if text.chars().any(|c| is_invisible(c) && !is_ordinary(c)) {
+        return Err("must not contain invisible characters".to_owned());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_hold_at_their_edges() {
+        assert!(Namespace::parse("a".repeat(63)).is_ok());
+        assert!(Namespace::parse("a".repeat(64)).is_err());
+        assert!(Namespace::parse("").is_err());
+        assert!(Namespace::parse("Acme").is_err());
+        assert!(WorkspaceId::parse("é".repeat(256)).is_ok());
+        assert!(WorkspaceId::parse("é".repeat(257)).is_err());
+        assert!(WorkspaceId::parse("a\0b").is_err());
+        assert!(WorkspaceId::parse("a\u{85}b").is_err());
+        assert!(Action::parse("org.token-mint_2").is_ok());
+        assert!(Action::parse("a b").is_err());
+        assert!(Text::parse("é".repeat(2_000)).is_ok());
+        assert!(Text::parse("é".repeat(2_001)).is_err());
+        assert!(Text::parse("nul\0").is_err());
+    }
+
+    #[test]
+    fn a_text_without_a_visible_character_is_blank() {
+        for text in ["", " \n", "\u{200b}", "\u{2800}", "\u{3164}", "\u{ad}", "\u{a0}\u{200d}"] {
+            assert!(Text::parse(text).is_ok_and(|text| text.is_blank()), "{text:?}");
+        }
+        assert!(Text::parse("\u{200b}x").is_ok_and(|text| !text.is_blank()));
+    }
+
+    #[test]
+    fn a_name_of_a_person_is_what_can_be_seen_of_it() {
+        for name in
+            ["alice ", " alice", "alice\u{200b}", "al\u{ad}ice", "alice\u{1d173}", "sam\u{202e}"]
+        {
+            assert!(OnBehalfOf::parse(name).is_err(), "{name:?}");
+        }
+        for name in ["sam\u{a0}smith", "علی\u{200c}رضا", "sam ⚠\u{fe0f}"] {
+            assert!(OnBehalfOf::parse(name).is_ok(), "{name:?}");
+        }
+    }
+
+    #[test]
+    fn a_principal_names_its_source() {
+        let principal = Principal::new("tokens", "spiffe://a:b").expect("well-formed");
+        assert_eq!((principal.authenticator(), principal.subject()), ("tokens", "spiffe://a:b"));
+        assert!(Principal::parse("alice").is_err());
+        assert!(Principal::new("tokens", "").is_err());
+    }
+}

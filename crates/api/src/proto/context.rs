@@ -1,0 +1,343 @@
+//! Converts contexts between protobuf and canonical JSON without a tree of values. Clients and the
+//! server hash the canonical form.
+
+use std::fmt;
+
+use prost::{
+    DecodeError,
+    encoding::{
+        DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
+    },
+};
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+
+use super::object::{MEMBERS, Struct};
+use crate::{
+    digest::{CONTEXT_BYTES, Context, TOO_LONG, check_level, check_name, check_number},
+    escape::Visible,
+};
+
+/// The fields of a member of a `google.protobuf.Struct`.
+const NAME: u32 = 1;
+const VALUE: u32 = 2;
+
+/// The fields of a `google.protobuf.Value`, of which one is set.
+const NULL: u32 = 1;
+const NUMBER: u32 = 2;
+const TEXT: u32 = 3;
+const BOOLEAN: u32 = 4;
+const OBJECT: u32 = 5;
+const LIST: u32 = 6;
+
+/// The field of a `google.protobuf.ListValue` that holds its items.
+const ITEMS: u32 = 1;
+
+/// Most characters of an error. Names are part of the path in it.
+const FAULT: usize = 400;
+
+/// The shortest member of an object in canonical JSON: `"":1,`.
+const LEAST_MEMBER: usize = 5;
+
+/// Reads the context of a protobuf object. The error names the mistake.
+///
+/// It checks the limits while it reads, so that a refused context uses no more memory than its
+/// request.
+pub fn context(object: &Struct) -> Result<Context, String> {
+    let mut form = Form(Vec::new());
+    let read = form.object(object.as_encoded(), 1);
+    read.map_err(|why| why.chars().take(FAULT).collect::<String>())?;
+    str::from_utf8(&form.0).map(Context::from_canonical).map_err(undecodable)
+}
+
+/// The protobuf object of a context. Fails if the context is not JSON, as a damaged database may
+/// have it.
+pub fn object(context: &Context) -> serde_json::Result<Struct> {
+    let mut bytes = Vec::new();
+    let mut json = serde_json::Deserializer::from_str(context.as_str());
+    json.deserialize_map(Members(&mut bytes))?;
+    json.end()?;
+    Ok(Struct::from_encoded(bytes))
+}
+
+/// Between a fault and the path of its value.
+const AT: &str = ", at ";
+
+/// Adds a step to the path of a fault: `holds a value that is not set, at items[2].name`.
+fn within(step: &str, why: &str) -> String {
+    match why.rsplit_once(AT) {
+        _ if why == TOO_LONG => why.to_owned(),
+        Some((why, rest)) if rest.starts_with('[') => format!("{why}{AT}{step}{rest}"),
+        Some((why, rest)) => format!("{why}{AT}{step}.{rest}"),
+        None => format!("{why}{AT}{step}"),
+    }
+}
+
+fn undecodable<E>(_: E) -> String {
+    "cannot be decoded".to_owned()
+}
+
+/// The canonical JSON (RFC 8785) of the context.
+struct Form(Vec<u8>);
+
+impl Form {
+    fn object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+        check_level(level)?;
+        let mut members: Vec<(&str, &[u8])> = Vec::new();
+        while !encoded.is_empty() {
+            if let (MEMBERS, WireType::LengthDelimited, content) = field(&mut encoded)? {
+                members.push(member(content)?);
+                check_name(members.last().map_or("", |(name, _)| name))?;
+            }
+            if members.len() > CONTEXT_BYTES / LEAST_MEMBER {
+                return Err(TOO_LONG.to_owned());
+            }
+        }
+        members
+            .sort_unstable_by(|(one, _), (other, _)| one.encode_utf16().cmp(other.encode_utf16()));
+        if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            return Err("holds two members of one name".to_owned());
+        }
+        self.between(b'{', b'}', members, |form, (name, value)| {
+            form.text(name)?;
+            form.0.push(b':');
+            form.value(value, level).map_err(|why| within(&Visible(name).to_string(), &why))
+        })
+    }
+
+    fn list(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+        check_level(level)?;
+        let mut index = 0;
+        let items = std::iter::from_fn(|| match encoded {
+            [] => None,
+            _ => Some(field(&mut encoded)),
+        });
+        let items = items.filter(|field| !matches!(field, Ok((tag, ..)) if *tag != ITEMS));
+        self.between(b'[', b']', items, |form, item| match item? {
+            (_, WireType::LengthDelimited, value) => {
+                index += 1;
+                form.value(value, level).map_err(|why| within(&format!("[{}]", index - 1), &why))
+            }
+            _ => Err(undecodable(())),
+        })
+    }
+
+    /// Writes items between brackets, with commas.
+    fn between<T>(
+        &mut self,
+        open: u8,
+        close: u8,
+        items: impl IntoIterator<Item = T>,
+        mut write: impl FnMut(&mut Self, T) -> Result<(), String>,
+    ) -> Result<(), String> {
+        self.0.push(open);
+        for (index, item) in items.into_iter().enumerate() {
+            if index > 0 {
+                self.0.push(b',');
+            }
+            write(self, item)?;
+        }
+        self.0.push(close);
+        self.check_length(0)
+    }
+
+    /// Writes a value inside an object or list of this depth.
+    fn value(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+        let mut value = None;
+        while !encoded.is_empty() {
+            let field = field(&mut encoded)?;
+            if (NULL..=LIST).contains(&field.0) && value.replace(field).is_some() {
+                return Err("holds a value that is set twice".to_owned());
+            }
+        }
+        match value {
+            Some((NULL, WireType::Varint, _)) => self.scalar(&()),
+            Some((NUMBER, WireType::SixtyFourBit, content)) => {
+                let number = f64::from_le_bytes(content.try_into().map_err(undecodable)?);
+                check_number(number, format_args!("{number:?}"))?;
+                self.scalar(&number)
+            }
+            Some((TEXT, WireType::LengthDelimited, content)) => {
+                self.text(str::from_utf8(content).map_err(undecodable)?)
+            }
+            Some((BOOLEAN, WireType::Varint, mut content)) => {
+                self.scalar(&(decode_varint(&mut content).map_err(undecodable)? != 0))
+            }
+            Some((OBJECT, WireType::LengthDelimited, content)) => self.object(content, level + 1),
+            Some((LIST, WireType::LengthDelimited, content)) => self.list(content, level + 1),
+            Some(_) => Err(undecodable(())),
+            None => Err("holds a value that is not set".to_owned()),
+        }
+    }
+
+    fn text(&mut self, text: &str) -> Result<(), String> {
+        self.check_length(text.len())?;
+        self.scalar(text)
+    }
+
+    fn scalar(&mut self, scalar: &(impl serde::Serialize + ?Sized)) -> Result<(), String> {
+        serde_json_canonicalizer::to_writer(&scalar, &mut self.0).map_err(undecodable)?;
+        self.check_length(0)
+    }
+
+    fn check_length(&self, more: usize) -> Result<(), String> {
+        match self.0.len() + more > CONTEXT_BYTES {
+            true => Err(TOO_LONG.to_owned()),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Reads the next field of a message: its number, type and content.
+fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), String> {
+    let read = |encoded: &mut &'a [u8]| {
+        let (tag, wire_type) = decode_key(encoded)?;
+        let mut content = *encoded;
+        skip_field(wire_type, tag, encoded, DecodeContext::default())?;
+        content = &content[..content.len() - encoded.len()];
+        if wire_type == WireType::LengthDelimited {
+            decode_varint(&mut content)?;
+        }
+        Ok::<_, DecodeError>((tag, wire_type, content))
+    };
+    read(encoded).map_err(undecodable)
+}
+
+/// Reads the name and the encoded value of a member.
+fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), String> {
+    let (mut name, mut value) = (None, None);
+    while !encoded.is_empty() {
+        let (tag, wire_type, content) = field(&mut encoded)?;
+        let part = match tag {
+            NAME => &mut name,
+            VALUE => &mut value,
+            _ => continue,
+        };
+        if wire_type != WireType::LengthDelimited || part.replace(content).is_some() {
+            return Err(undecodable(()));
+        }
+    }
+    let name = str::from_utf8(name.unwrap_or_default()).map_err(undecodable)?;
+    Ok((name, value.unwrap_or_default()))
+}
+
+/// Writes a field with its length.
+fn write_field<E>(
+    bytes: &mut Vec<u8>,
+    tag: u32,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+) -> Result<(), E> {
+    encode_key(tag, WireType::LengthDelimited, bytes);
+    let length_at = bytes.len();
+    bytes.push(0);
+    write(bytes)?;
+    let length = bytes.len() - length_at - 1;
+    match u8::try_from(length) {
+        // Most fields are short.
+        Ok(short @ ..0x80) => bytes[length_at] = short,
+        _ => {
+            let mut long = Vec::with_capacity(4);
+            encode_varint(length as u64, &mut long);
+            bytes.splice(length_at..=length_at, long);
+        }
+    }
+    Ok(())
+}
+
+fn write_text<E>(bytes: &mut Vec<u8>, tag: u32, text: &str) -> Result<(), E> {
+    write_field(bytes, tag, |bytes| {
+        bytes.extend_from_slice(text.as_bytes());
+        Ok(())
+    })
+}
+
+/// Reads a JSON object, and writes the members of a `google.protobuf.Struct`.
+struct Members<'a>(&'a mut Vec<u8>);
+
+impl<'de> Visitor<'de> for Members<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        while let Some(name) = members.next_key::<String>()? {
+            write_field(self.0, MEMBERS, |bytes| {
+                write_text(bytes, NAME, &name)?;
+                write_field(bytes, VALUE, |bytes| members.next_value_seed(Written(bytes)))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads a JSON value, and writes a `google.protobuf.Value`.
+struct Written<'a>(&'a mut Vec<u8>);
+
+impl<'de> DeserializeSeed<'de> for Written<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Written<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        encode_key(NULL, WireType::Varint, self.0);
+        self.0.push(0);
+        Ok(())
+    }
+
+    fn visit_bool<E>(self, boolean: bool) -> Result<(), E> {
+        encode_key(BOOLEAN, WireType::Varint, self.0);
+        self.0.push(boolean.into());
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<(), E> {
+        encode_key(NUMBER, WireType::SixtyFourBit, self.0);
+        self.0.extend(number.to_le_bytes());
+        Ok(())
+    }
+
+    // All numbers in a context are doubles.
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<(), E> {
+        self.visit_f64(number as f64)
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<(), E> {
+        self.visit_f64(number as f64)
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<(), E> {
+        write_text(self.0, TEXT, text)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        write_field(self.0, LIST, |bytes| {
+            loop {
+                let start = bytes.len();
+                let mut more = None;
+                write_field(bytes, ITEMS, |bytes| {
+                    more = items.next_element_seed(Written(bytes))?;
+                    Ok(())
+                })?;
+                if more.is_none() {
+                    bytes.truncate(start);
+                    return Ok(());
+                }
+            }
+        })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<(), A::Error> {
+        write_field(self.0, OBJECT, |bytes| Members(bytes).visit_map(members))
+    }
+}

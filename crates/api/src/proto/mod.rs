@@ -1,0 +1,17 @@
+//! The protobuf messages, generated from `proto/approvals/v1/approvals.proto`.
+
+pub mod context;
+mod namespaced;
+mod object;
+
+pub use messages::*;
+pub use namespaced::{NAMESPACE_KEY, Namespaced};
+pub use object::Struct;
+
+/// The contract's descriptors, for its form in JSON.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));
+
+#[allow(missing_docs, clippy::all, clippy::unwrap_used)]
+mod messages {
+    include!(concat!(env!("OUT_DIR"), "/approvals.v1.rs"));
+}

@@ -1,0 +1,347 @@
+//! Decides a batch of commands. This is the only entry to the rules that changes anything: the
+//! executor calls it with the rows that it has locked, and the model checker with a namespace in
+//! memory.
+//!
+//! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
+//! order within a batch, what counts towards limits and budgets, what a denial revokes, when an
+//! operation is blocked from budgets, and what a run makes stale.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Namespace, WorkspaceId},
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::{
+    Approval, ApprovalKey, Entry, Event, EventKind,
+    budget::{self, AllowedEvent, EarlierUse},
+    deadlines,
+    gate::{self, Allowance, Permission, Require, RequireInputs},
+    people::People,
+    series::{FirstRequest, Run, Series, SeriesKey},
+    transition::{self, Command, Outcome},
+};
+use crate::error::Error;
+
+/// The stored state that a batch depends on, read while nobody else can change it.
+#[derive(Debug)]
+pub struct Snapshot {
+    /// Every approval that a step names or may change, and these open ones:
+    ///
+    /// - for a denial, and for a call with a budget or a series: all with the same denial hash;
+    /// - for a call in a series: all of that series.
+    pub approvals: BTreeMap<ApprovalKey, Approval>,
+    /// The series of these approvals and of the calls. A missing one is empty.
+    pub series: BTreeMap<SeriesKey, Series>,
+    /// The time of all events of the batch.
+    pub now: Timestamp,
+}
+
+/// One command of a batch. `people` are those of the policy under which its caller was authorised.
+#[derive(Debug)]
+#[allow(missing_docs)]
+pub enum Step<'a> {
+    /// A call to the gate. `inputs` are from before the batch. `new_id` is the id of the request
+    /// that it makes, if it makes one.
+    Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
+    /// A command on an existing approval.
+    Command { key: ApprovalKey, command: &'a Command, people: &'a People },
+    /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
+    Deadlines { key: ApprovalKey, path: &'a [WorkspaceId] },
+}
+
+/// The result of one step.
+#[derive(Debug)]
+pub enum Answer {
+    /// For [`Step::Require`].
+    Gate(Result<Permission, Error>),
+    /// For the other steps: the approval afterwards.
+    Command(Result<Approval, Error>),
+    /// The call would make a request, but its inputs [lack the counts](RequireInputs::lacks_counts).
+    /// It changed nothing, and must be repeated.
+    NeedsCounts,
+}
+
+/// An operation of a namespace, by its denial hash.
+pub type BlockKey = (Namespace, RequestHash);
+
+/// Everything that a batch writes. It is empty if there are no entries.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The new entries of the logs, in order. The last event of an approval has its new row.
+    pub entries: Vec<(Namespace, Entry)>,
+    /// The [budget blocks](budget::block_start) to delete. Apply this before `started_blocks`.
+    pub ended_blocks: BTreeSet<BlockKey>,
+    /// The budget blocks to store, unless a later one is stored already.
+    pub started_blocks: BTreeMap<BlockKey, Timestamp>,
+    /// The series whose last run has changed.
+    pub last_runs: Vec<(SeriesKey, Arc<Run>)>,
+    /// The changed entries of [`Series::first_requests`]. `None`: delete it.
+    pub first_requests: Vec<(SeriesKey, RequestHash, Option<FirstRequest>)>,
+}
+
+/// Decides the steps. Each sees the effects of those before it. The answers are in the order of
+/// `steps`.
+///
+/// Calls to the gate are decided first, so that no call has to look for a denial in its own batch.
+pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes) {
+    let series_before = snapshot.series.clone();
+    let mut batch = Batch { state: snapshot, changes: Changes::default() };
+    let mut steps: Vec<(usize, Step<'_>)> = steps.into_iter().enumerate().collect();
+    steps.sort_by_key(|(_, step)| !matches!(step, Step::Require { .. }));
+    let mut answers: Vec<Answer> = steps.iter().map(|_| Answer::NeedsCounts).collect();
+    for (index, step) in steps {
+        answers[index] = match step {
+            Step::Require { call, inputs, people, new_id } => {
+                batch.require(call, *inputs, people, new_id)
+            }
+            Step::Command { key, command, people } => {
+                Answer::Command(batch.command(&key, command, people))
+            }
+            Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
+        };
+    }
+    (answers, batch.finish(&series_before))
+}
+
+/// The state after the steps so far, and their changes.
+struct Batch {
+    state: Snapshot,
+    changes: Changes,
+}
+
+impl Batch {
+    fn require(
+        &mut self,
+        call: &Require,
+        mut inputs: RequireInputs,
+        people: &People,
+        new_id: Uuid,
+    ) -> Answer {
+        self.update_inputs(call, &mut inputs);
+        let Outcome { events, answer } =
+            gate::require(call, &inputs, people, new_id, self.state.now);
+        let read_counts = events.iter().any(Event::is_request)
+            || matches!(answer, Err(Error::TooManyPending { .. }));
+        if read_counts && inputs.lacks_counts {
+            return Answer::NeedsCounts;
+        }
+        // A revoked approval may be from before a reload, and so unknown to the series.
+        let is_continued =
+            |event: &Event| matches!(event.kind, EventKind::Requested | EventKind::Revoked);
+        if let Some(membership) = &call.terms.series
+            && events.iter().any(is_continued)
+        {
+            let series = self.state.series.entry((call.namespace.clone(), membership.series));
+            series.or_default().record_request(
+                &call.operation,
+                inputs.continuation,
+                self.state.now,
+            );
+        }
+        self.record(events);
+        match &answer {
+            Ok(Permission::Approved { approval, replayed: false }) => {
+                if inputs.block_start.is_some() && call.operation.is_plain() {
+                    let block = (call.namespace.clone(), call.operation.denial_hash);
+                    self.changes.started_blocks.remove(&block);
+                    self.changes.ended_blocks.insert(block);
+                }
+                self.record_run(call, Some(approval.id()));
+            }
+            Ok(Permission::Allowed(Allowance::Used(event))) => {
+                let entry = Entry::Allowed((**event).clone());
+                self.changes.entries.push((call.namespace.clone(), entry));
+                self.record_run(call, None);
+            }
+            Ok(
+                Permission::Approved { replayed: true, .. }
+                | Permission::Allowed(Allowance::Replayed | Allowance::Unused)
+                | Permission::Pending(_)
+                | Permission::Unused(_)
+                | Permission::Denied { .. },
+            )
+            | Err(_) => {}
+        }
+        Answer::Gate(answer)
+    }
+
+    /// Adds the effects of earlier calls to the inputs of a call, and the inputs that depend on
+    /// other approvals.
+    fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
+        let Require { namespace, operation, terms, .. } = call;
+        for (_, entry) in self.changes.entries.iter().filter(|(other, _)| other == namespace) {
+            match entry {
+                Entry::Approval(event) => add_event(call, inputs, event),
+                Entry::Allowed(event) => add_use(call, inputs, event),
+                Entry::Workspace(_) | Entry::Stop(_) => {}
+            }
+        }
+        let block = (namespace.clone(), operation.denial_hash);
+        let stored = inputs.block_start.filter(|_| !self.changes.ended_blocks.contains(&block));
+        inputs.block_start = stored.max(self.changes.started_blocks.get(&block).copied());
+        if !call.reads_other_approvals() {
+            return;
+        }
+        let now = self.state.now;
+        let same: Vec<&Approval> = open_approvals(&self.state.approvals, namespace)
+            .filter(|open| open.request.operation.denial_hash == operation.denial_hash)
+            .collect();
+        inputs.has_other_request_over_budget = same.iter().any(|other| {
+            let request = &other.request;
+            request.excess.is_some()
+                && request.operation.requested_by == operation.requested_by
+                && !request.operation.is_same_as(operation)
+                && !other.has_expired(now)
+        });
+        inputs.continuation = terms.series.as_ref().and_then(|membership| {
+            let series = self.state.series.get(&(namespace.clone(), membership.series));
+            series.unwrap_or(&Series::default()).continuation(
+                membership.series,
+                operation,
+                &same,
+                now,
+            )
+        });
+    }
+
+    fn record_run(&mut self, call: &Require, approval_id: Option<Uuid>) {
+        let Some(membership) = &call.terms.series else { return };
+        let Snapshot { approvals, series, now } = &mut self.state;
+        let series = series.entry((call.namespace.clone(), membership.series)).or_default();
+        let open = open_approvals(approvals, &call.namespace)
+            .filter(|open| open.request.series == Some(membership.series));
+        let events = series.record_run(&call.operation, &membership.title, approval_id, open, *now);
+        self.record(events);
+    }
+
+    /// A denial also revokes the unused approvals for the same operation, whoever requested them.
+    fn command(
+        &mut self,
+        key: &ApprovalKey,
+        command: &Command,
+        people: &People,
+    ) -> Result<Approval, Error> {
+        let (approval, now) = (self.approval(key)?, self.state.now);
+        let Outcome { mut events, answer } = transition::apply(&approval, command, people, now);
+        if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
+            let revoked: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
+                .filter_map(|other| transition::revoke_denied(other, denial, now))
+                .collect();
+            events.extend(revoked);
+        }
+        self.record(events);
+        answer
+    }
+
+    fn apply_deadlines(
+        &mut self,
+        key: &ApprovalKey,
+        path: &[WorkspaceId],
+    ) -> Result<Approval, Error> {
+        let events = deadlines::apply(&self.approval(key)?, path, self.state.now);
+        self.record(events);
+        self.approval(key)
+    }
+
+    /// An approval as it is now, with the last run of its series.
+    fn approval(&self, key: &ApprovalKey) -> Result<Approval, Error> {
+        let approval = self.state.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
+        let series = approval.request.series.filter(|_| approval.state().is_open());
+        let last_run =
+            series.and_then(|hash| self.state.series.get(&(key.0.clone(), hash))?.last_run.clone());
+        Ok(Approval { last_run, ..approval.clone() })
+    }
+
+    fn record(&mut self, events: Vec<Event>) {
+        for event in events {
+            let request = &event.approval.request;
+            let namespace = request.namespace.clone();
+            if let Some(start) = budget::block_start(&event) {
+                let block = (namespace.clone(), request.operation.denial_hash);
+                let latest = self.changes.started_blocks.entry(block).or_insert(start);
+                *latest = start.max(*latest);
+            }
+            if let Some(hash) = request.series {
+                self.state
+                    .series
+                    .entry((namespace.clone(), hash))
+                    .or_default()
+                    .record_event(&event);
+            }
+            self.state.approvals.insert(event.approval.key(), event.approval.clone());
+            self.changes.entries.push((namespace, Entry::Approval(event)));
+        }
+    }
+
+    fn finish(self, before: &BTreeMap<SeriesKey, Series>) -> Changes {
+        let (mut changes, empty) = (self.changes, Series::default());
+        for (key, after) in self.state.series {
+            let before = before.get(&key).unwrap_or(&empty);
+            let operations: BTreeSet<&RequestHash> =
+                before.first_requests.keys().chain(after.first_requests.keys()).collect();
+            for operation in operations {
+                let first = after.first_requests.get(operation);
+                if first != before.first_requests.get(operation) {
+                    changes.first_requests.push((key.clone(), *operation, first.copied()));
+                }
+            }
+            if after.last_run != before.last_run {
+                changes.last_runs.extend(after.last_run.map(|run| (key, run)));
+            }
+        }
+        changes
+    }
+}
+
+fn open_approvals<'a>(
+    approvals: &'a BTreeMap<ApprovalKey, Approval>,
+    namespace: &Namespace,
+) -> impl Iterator<Item = &'a Approval> + use<'a> {
+    let all = (namespace.clone(), Uuid::nil())..=(namespace.clone(), Uuid::max());
+    approvals.range(all).map(|(_, approval)| approval).filter(|approval| approval.state().is_open())
+}
+
+/// Adds an earlier event of the batch to the inputs of a call in the same namespace.
+fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
+    let (approval, operation) = (&event.approval, &event.approval.request.operation);
+    if event.is_request() && operation.workspace_id == call.operation.workspace_id {
+        inputs.pending += 1;
+    }
+    if operation.is_same_as(&call.operation) {
+        inputs.open = approval.state().is_open().then(|| approval.clone());
+    }
+    if call.consumes.named() == Some(approval.id()) {
+        inputs.named = Some(approval.clone());
+    }
+    if let Some(consumption) = &approval.status.consumption
+        && call.key.is_some()
+        && (&consumption.by, &consumption.key) == (&call.operation.requested_by, &call.key)
+    {
+        inputs.consumed_with_key = Some(approval.clone());
+    }
+}
+
+/// Adds an earlier use of a budget in the batch to the inputs of a call in the same namespace.
+fn add_use(call: &Require, inputs: &mut RequireInputs, event: &AllowedEvent) {
+    let operation = &call.operation;
+    if event.actor != operation.requested_by {
+        return;
+    }
+    for (charge, usage) in call.terms.charges.iter().zip(&mut inputs.usages) {
+        if event.used.budget == charge.budget.name {
+            usage.add(event);
+        }
+    }
+    if call.key.is_some() && event.used.key == call.key {
+        let is_same_operation = event.used.request_hash == operation.request_hash.to_string()
+            && event.on_behalf_of == operation.on_behalf_of;
+        inputs.allowed_with_key = Some(EarlierUse { time: event.time, is_same_operation });
+    }
+}

@@ -1,0 +1,195 @@
+//! Budgets: a case allows operations up to a total, and approvers are asked beyond it.
+
+use approval_api::names::{Action, IdempotencyKey, OnBehalfOf, Principal, WorkspaceId};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub use self::amount::Amount;
+use super::{Event, EventKind, transition::after};
+
+mod amount;
+
+/// A [block](block_start) lasts at least this long, however short the budget's window is.
+const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
+
+/// The limits of one principal, over all workspaces of a namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Budget {
+    /// Cases with the same name share a total.
+    pub name: String,
+    /// The largest sum. `None`: only calls count.
+    pub up_to: Option<Amount>,
+    /// The most calls.
+    pub calls: u32,
+    /// How long each use counts.
+    pub within: SignedDuration,
+}
+
+/// The price of an operation in one budget.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Charge {
+    /// The budget.
+    pub budget: Budget,
+    /// 0 if only calls count.
+    pub amount: Amount,
+}
+
+/// The uses of a budget that still count.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Their sum.
+    pub sum: Amount,
+    /// Their number.
+    pub calls: u32,
+    /// The time of the oldest.
+    pub since: Option<Timestamp>,
+    /// When a backup was restored, if that was within the window. Nobody knows the lost uses.
+    pub restore_time: Option<Timestamp>,
+}
+
+/// The reason why a budget does not allow an operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Limit {
+    /// [`Budget::up_to`].
+    Sum,
+    /// [`Budget::calls`].
+    Calls,
+    /// The budget counts as used up after a restore.
+    Restore,
+    /// The operation was denied, revoked or ended by a stop: see [`block_start`].
+    Blocked,
+    /// The principal has another over-budget request for the operation.
+    OpenRequest,
+    /// The operation is [stale](super::series).
+    Stale,
+}
+
+/// Why an operation does not fit its budget, for approvers to read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Excess {
+    /// The name of the budget.
+    pub budget: String,
+    /// The limit. The three amounts are in its unit.
+    pub limit: Limit,
+    /// The total so far.
+    pub used: Amount,
+    /// The largest total.
+    pub up_to: Amount,
+    /// The share of this operation.
+    pub amount: Amount,
+    /// The time of the oldest use, or of the restore. `None`: nothing is used.
+    pub since: Option<Timestamp>,
+}
+
+/// The event `ALLOWED`: an operation has used a budget.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct AllowedEvent {
+    /// The workspace of the operation.
+    pub workspace_id: WorkspaceId,
+    /// The principal whose budget it was.
+    pub actor: Principal,
+    /// The person or agent that it acted for.
+    pub on_behalf_of: Option<OnBehalfOf>,
+    /// The time.
+    pub time: Timestamp,
+    /// The use.
+    pub used: Use,
+}
+
+/// A use of a budget. The schema reads its JSON form: see `remember_use()`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Use {
+    /// The name of the budget.
+    pub budget: String,
+    /// As in [`Charge`].
+    pub amount: Amount,
+    /// The action of the operation.
+    pub action: Action,
+    /// The request hash of the operation, in hex.
+    pub request_hash: String,
+    /// The attempt, if the caller named it.
+    pub key: Option<IdempotencyKey>,
+    /// When the use stops counting.
+    pub end_time: Timestamp,
+}
+
+/// An attempt that has used a budget.
+#[derive(Clone, Copy, Debug)]
+pub struct EarlierUse {
+    /// When.
+    pub time: Timestamp,
+    /// Whether its operation is the one that is asked for now.
+    pub is_same_operation: bool,
+}
+
+impl AllowedEvent {
+    /// The word for its kind in the database and in its leaf.
+    pub const WORD: &str = "ALLOWED";
+}
+
+impl Usage {
+    /// Counts a use that is newer than all others.
+    pub fn add(&mut self, event: &AllowedEvent) {
+        self.sum = &self.sum + &event.used.amount;
+        self.calls += 1;
+        self.since.get_or_insert(event.time);
+    }
+}
+
+impl Charge {
+    /// Why the budget has no room for it. `None`: it has.
+    pub fn excess(&self, usage: &Usage) -> Option<Excess> {
+        let Budget { name, up_to, calls, .. } = &self.budget;
+        let [calls, used_calls, one] = &[*calls, usage.calls, 1].map(Amount::from);
+        let limits = [
+            usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
+            up_to.as_ref().map(|up_to| (Limit::Sum, &usage.sum, &self.amount, up_to)),
+            Some((Limit::Calls, used_calls, one, calls)),
+        ];
+        let (limit, used, amount, up_to) = limits
+            .into_iter()
+            .flatten()
+            .find(|&(_, used, amount, up_to)| used + amount > *up_to)?;
+        let [used, amount, up_to] = [used, amount, up_to].map(Amount::clone);
+        let since = usage.restore_time.or(usage.since);
+        Some(Excess { budget: name.clone(), limit, used, up_to, amount, since })
+    }
+
+    /// Describes a reason that does not depend on the usage.
+    pub(super) fn refusal(&self, limit: Limit) -> Excess {
+        let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
+        Excess { budget, limit, used: zero(), up_to: zero(), amount: zero(), since: None }
+    }
+
+    /// Whether a block that counts from `start` is still in force.
+    pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
+        now < after(start, self.budget.within.max(MIN_BLOCK_DURATION))
+    }
+}
+
+/// Whether an event blocks its operation from all budgets, and from when the block counts.
+///
+/// Once somebody has refused an operation, only a person may allow it. The block ends when the
+/// operation consumes an approval, or one budget window after the returned time. That time is the
+/// end of the cooldown as it was set, so lifting a denial does not shorten the block.
+pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
+    match event.kind {
+        EventKind::Denied => event.approval.status.cooldown_end,
+        EventKind::Revoked => Some(event.time),
+        // A pending request that a stop ends is expired by the person who stopped it.
+        EventKind::Expired => event.actor.as_ref().map(|_| event.time),
+        EventKind::Requested
+        | EventKind::Escalated
+        | EventKind::Reviewed
+        | EventKind::Approved
+        | EventKind::Consumed
+        | EventKind::Withdrawn
+        | EventKind::ResultReported
+        | EventKind::ReasonAdded
+        | EventKind::DenialLifted
+        | EventKind::Replaced => None,
+    }
+}

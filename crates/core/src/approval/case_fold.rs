@@ -1,0 +1,96 @@
+//! Compares names and texts without regard to case, width and invisible characters.
+
+use approval_api::escape::is_invisible;
+use unicode_normalization::UnicodeNormalization;
+
+/// A text in one case and Unicode's normal form KC (UAX 15), without joiners and other invisible
+/// characters. So full-width letters and composed accents are equal to their plain forms.
+pub fn fold(text: &str) -> String {
+    // Most names are plain, and names are compared under the locks of a batch.
+    if text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
+        return text.to_ascii_lowercase();
+    }
+    // Upper case first: "ß" and "ss" are equal there.
+    let folded = text.nfkc().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
+    // The small letter of "İ" is an "i" with another dot. Fixed spaces are plain ones by now.
+    folded.filter(|c| *c != '\u{307}' && !is_invisible(*c)).nfkc().collect()
+}
+
+/// The words of a text, folded, with one space between them.
+pub(super) struct Words {
+    folded: String,
+    words: String,
+}
+
+impl Words {
+    pub(super) fn of(text: &str) -> Self {
+        let folded = fold(text);
+        let words = folded.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+        let words = words.collect::<Vec<_>>().join(" ");
+        Self { folded, words }
+    }
+
+    /// Whether a name stands in the text as whole words: as it is, or without its path, mail domain
+    /// or mail tag.
+    pub(super) fn mention(&self, name: &str) -> bool {
+        let subject = name.rsplit([':', '\\', '/', '|']).next().unwrap_or(name);
+        let mailbox = subject.split('@').next().unwrap_or(subject);
+        let untagged = mailbox.split('+').next().unwrap_or(mailbox);
+        [name, subject, mailbox, untagged].into_iter().any(|name| self.contain(&Self::of(name)))
+    }
+
+    fn contain(&self, name: &Self) -> bool {
+        if name.words.is_empty() {
+            // A name of symbols alone has no words.
+            return !name.folded.trim().is_empty() && self.folded.contains(name.folded.trim());
+        }
+        self.words.match_indices(&name.words).any(|(start, found)| {
+            let before = self.words[..start].chars().next_back();
+            let after = self.words[start + found.len()..].chars().next();
+            !is_one_word(before, found.chars().next())
+                && !is_one_word(found.chars().next_back(), after)
+        })
+    }
+}
+
+/// A name without the parts that many people share, such as a domain or a path: `sam` in
+/// `sam+ci@corp.example`, `spiffe://corp.example/people/sam`, `@sam:corp.example` and
+/// `sam.corp.example`.
+pub(super) fn personal_part(name: &str) -> &str {
+    if let Some((matrix_user, _server)) = name.strip_prefix('@').and_then(|id| id.split_once(':')) {
+        return matrix_user;
+    }
+    let is_filled = |part: &&str| !part.is_empty();
+    let mailbox = name.split('@').find(is_filled).unwrap_or(name);
+    let last = mailbox.rsplit([':', '\\', '/', '|']).find(is_filled).unwrap_or(mailbox);
+    let is_host_name = last == name && !name.contains(' ') && name.matches('.').count() > 1;
+    last.split(if is_host_name { '.' } else { '+' }).find(is_filled).unwrap_or(last)
+}
+
+/// A text in which each mail address has lost its tag and its domain.
+pub(super) fn without_mail_domains(text: &str) -> String {
+    let words = text.split_whitespace().map(|word| {
+        let mailbox = word.rsplit_once('@').and_then(|(mailbox, _)| mailbox.split('+').next());
+        // In `@sam` and `matrix:@sam:corp.example`, the name follows the `@`.
+        mailbox.filter(|mailbox| !mailbox.is_empty() && !mailbox.ends_with(':')).unwrap_or(word)
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Whether two neighbours belong to one word. Scripts without case, such as Chinese, are written
+/// without spaces, so that a name may begin anywhere in them.
+pub(super) fn is_one_word(left: Option<char>, right: Option<char>) -> bool {
+    let continues = |c: Option<char>| c.is_some_and(|c| c.is_lowercase() || c.is_numeric());
+    continues(left) && continues(right)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_names_are_folded_as_all_others() {
+        let plain: String = (b' '..=b'~').map(char::from).collect();
+        assert_eq!(fold(&format!("{plain}é")), fold(&plain) + "é");
+    }
+}

@@ -1,0 +1,82 @@
+//! The effect of time on an approval: it expires, or escalates to the next ancestor of its
+//! workspace. Where there is none, the same people are told again.
+
+use approval_api::names::WorkspaceId;
+use jiff::Timestamp;
+
+use super::{
+    Approval, Event, EventKind, Request, State,
+    transition::{after, change, expire},
+};
+
+/// Expires an approval that is overdue. Escalates a pending one, once for each step that has
+/// passed. But it reminds nobody twice at once.
+///
+/// `path` is the approval's workspace and its ancestors, nearest first, as the tree is now.
+pub fn apply(approval: &Approval, path: &[WorkspaceId], now: Timestamp) -> Vec<Event> {
+    if approval.has_expired(now) {
+        return vec![expire(approval, now)];
+    }
+    let mut events: Vec<Event> = Vec::new();
+    let mut applied = approval.clone();
+    applied.status.escalate_time = next_step(approval, now);
+    for _ in 0..steps_passed(approval, now) {
+        let next = next_workspace(&applied, path).clone();
+        if events.last().is_some_and(|event| event.workspace_id == next) {
+            break;
+        }
+        let escalated = escalate(&applied, &next, now);
+        applied = escalated.approval.clone();
+        events.push(escalated);
+    }
+    events
+}
+
+/// Escalates a pending approval to an ancestor, or reminds those of its own workspace. This changes
+/// neither its deadline nor its approvers.
+pub(super) fn escalate(approval: &Approval, to: &WorkspaceId, now: Timestamp) -> Event {
+    let mut escalated = change(approval, EventKind::Escalated, None, now, |status| {
+        status.escalated_to = Some(to.clone());
+    });
+    escalated.workspace_id = to.clone();
+    escalated
+}
+
+/// The time of a new request's first escalation.
+pub(super) fn first_step(request: &Request) -> Option<Timestamp> {
+    step_after(request, request.create_time)
+}
+
+fn next_step(approval: &Approval, now: Timestamp) -> Option<Timestamp> {
+    (approval.state() == State::Pending).then(|| step_after(&approval.request, now)).flatten()
+}
+
+fn step_after(request: &Request, now: Timestamp) -> Option<Timestamp> {
+    steps(request).find(|step| *step > now)
+}
+
+/// The number of steps from the one that was due until now.
+fn steps_passed(approval: &Approval, now: Timestamp) -> usize {
+    let Some(due) = approval.status.escalate_time else { return 0 };
+    if approval.state() != State::Pending {
+        return 0;
+    }
+    steps(&approval.request).filter(|step| (due..=now).contains(step)).count()
+}
+
+fn steps(request: &Request) -> impl Iterator<Item = Timestamp> {
+    request.escalate_after.iter().map(|step| after(request.create_time, *step))
+}
+
+/// The ancestor above the last one that was told. If the tree has changed and that one is no
+/// ancestor any more, escalation begins again at the parent. At the root, it is the root again.
+fn next_workspace<'a>(approval: &'a Approval, path: &'a [WorkspaceId]) -> &'a WorkspaceId {
+    let ancestors = path.get(1..).unwrap_or_default();
+    let told = approval.status.escalated_to.as_ref();
+    let above = told.and_then(|told| ancestors.iter().position(|ancestor| ancestor == told));
+    let next = ancestors.get(above.map_or(0, |told| told + 1)).or(ancestors.last());
+    next.unwrap_or(&approval.request.operation.workspace_id)
+}
+
+#[cfg(test)]
+mod tests;

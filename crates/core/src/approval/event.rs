@@ -1,0 +1,195 @@
+//! Events: the entries of a log.
+
+use approval_api::names::{Principal, Text, WorkspaceId};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Approval, State, Verdict, budget::AllowedEvent, stop::StopEvent, words,
+    workspace::WorkspaceEvent,
+};
+
+macro_rules! kinds {
+    ($($kind:ident = $word:literal, [$($from:ident)|*] -> $to:ident, $heading:literal, $deed:literal;)+) => {
+        words!(
+            /// The kinds of events about an approval.
+            EventKind { $(#[doc = concat!("Somebody ", $deed, ".")] $kind = $word),+ }
+        );
+
+        impl EventKind {
+            /// Whether it can lead from one state to another. `None`: there was no approval.
+            pub fn leads(self, before: Option<State>, after: State) -> bool {
+                let (from, to): (&[State], State) = match self {
+                    $(Self::$kind => (&[$(State::$from),*], State::$to)),+
+                };
+                after == to && before.map_or(from.is_empty(), |before| from.contains(&before))
+            }
+
+            /// The first words of a message about it.
+            pub fn heading(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $heading),+
+                }
+            }
+
+            /// Its sentence, after the name of the actor.
+            pub fn deed(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $deed),+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    Requested = "REQUESTED", [] -> Pending,
+        "Approval wanted", "requested an approval";
+    Escalated = "ESCALATED", [Pending] -> Pending,
+        "Approval wanted", "asked the approvers";
+    Reviewed = "REVIEWED", [Pending] -> Pending,
+        "Another approval wanted", "approved; more approvers were needed";
+    Approved = "APPROVED", [Pending] -> Approved,
+        "Approved", "approved; that was enough";
+    Denied = "DENIED", [Pending] -> Denied,
+        "Denied", "denied it";
+    Consumed = "CONSUMED", [Approved] -> Consumed,
+        "Consumed", "consumed the approval, to execute the operation once";
+    Expired = "EXPIRED", [Pending | Approved] -> Expired,
+        "Expired", "let the approval expire";
+    Withdrawn = "WITHDRAWN", [Pending] -> Withdrawn,
+        "Withdrawn", "withdrew the request";
+    Revoked = "REVOKED", [Approved] -> Revoked,
+        "Revoked", "revoked the approval";
+    ResultReported = "RESULT_REPORTED", [Consumed] -> Consumed,
+        "Result reported", "reported the operation's result";
+    ReasonAdded = "REASON_ADDED", [Pending] -> Pending,
+        "Another reason given", "gave another reason";
+    DenialLifted = "DENIAL_LIFTED", [Denied] -> Denied,
+        "Denial lifted", "ended the cooldown of the denial";
+    Replaced = "REPLACED", [Pending] -> Pending,
+        "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
+}
+
+impl EventKind {
+    /// Whether people can get a message about it. Programs get every event.
+    pub fn is_news(self) -> bool {
+        match self {
+            Self::ReasonAdded => false,
+            Self::Requested
+            | Self::Escalated
+            | Self::Reviewed
+            | Self::Approved
+            | Self::Denied
+            | Self::Consumed
+            | Self::Expired
+            | Self::Withdrawn
+            | Self::Revoked
+            | Self::ResultReported
+            | Self::DenialLifted
+            | Self::Replaced => true,
+        }
+    }
+}
+
+impl TryFrom<String> for EventKind {
+    type Error = String;
+
+    fn try_from(word: String) -> Result<Self, String> {
+        Self::parse(&word)
+    }
+}
+
+/// An event of an approval.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// The kind.
+    pub kind: EventKind,
+    /// The workspace it is addressed to: the approval's own, or the ancestor it was escalated to.
+    pub workspace_id: WorkspaceId,
+    /// The approval after the event.
+    pub approval: Approval,
+    /// The principal that caused it. None: the authority did.
+    pub actor: Option<Principal>,
+    /// The actor's reason, if no verdict holds it.
+    pub note: Option<Text>,
+    /// The time.
+    pub time: Timestamp,
+}
+
+impl Event {
+    /// Whether a request was made.
+    pub fn is_request(&self) -> bool {
+        self.kind == EventKind::Requested
+    }
+
+    /// The verdict that the event recorded.
+    pub fn verdict(&self) -> Option<&Verdict> {
+        match self.kind {
+            EventKind::Reviewed | EventKind::Approved | EventKind::Denied => {
+                self.approval.status.verdicts.last()
+            }
+            EventKind::Requested
+            | EventKind::Escalated
+            | EventKind::Consumed
+            | EventKind::Expired
+            | EventKind::Withdrawn
+            | EventKind::Revoked
+            | EventKind::ResultReported
+            | EventKind::ReasonAdded
+            | EventKind::DenialLifted
+            | EventKind::Replaced => None,
+        }
+    }
+
+    /// The actor's reason.
+    pub fn reason(&self) -> Option<&Text> {
+        self.note.as_ref().or(self.verdict().map(|verdict| &verdict.reason))
+    }
+}
+
+/// An event of any kind.
+#[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant)] // Nearly all are the large one.
+pub enum Entry {
+    /// About an approval.
+    Approval(Event),
+    /// About the tree of workspaces.
+    Workspace(WorkspaceEvent),
+    /// Somebody has stopped operations, or lets them go on.
+    Stop(StopEvent),
+    /// An operation has used a budget.
+    Allowed(AllowedEvent),
+}
+
+impl Entry {
+    /// The event, if it is about an approval.
+    pub fn of_approval(&self) -> Option<&Event> {
+        if let Self::Approval(event) = self { Some(event) } else { None }
+    }
+
+    /// The workspace that it is addressed to.
+    pub fn workspace_id(&self) -> &WorkspaceId {
+        match self {
+            Self::Approval(event) => &event.workspace_id,
+            Self::Workspace(event) => &event.workspace_id,
+            Self::Stop(event) => &event.workspace_id,
+            Self::Allowed(event) => &event.workspace_id,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schema_knows_each_kind() {
+        let schema = include_str!("../../../../migrations/V1__schema.sql");
+        let known =
+            schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_is_known"));
+        for kind in EventKind::ALL {
+            assert!(known.unwrap().contains(&format!("'{}'", kind.as_str())), "{kind:?}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! A call to the gate, the stored state that it depends on, and its answer.
+
+use approval_api::names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId};
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use super::Allowance;
+use crate::approval::{
+    Approval, Operation, Terms,
+    budget::{EarlierUse, Usage},
+    series::Continuation,
+    stop::Stop,
+};
+
+/// The approval that a call may consume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Consumes {
+    /// None. The call only asks approvers.
+    Nothing,
+    /// Any for the operation. Without one, it asks approvers.
+    #[default]
+    Any,
+    /// This one. If it has ended, nobody is asked again: the operation may have run already.
+    Only(Uuid),
+}
+
+impl Consumes {
+    /// The approval that the call names.
+    pub fn named(self) -> Option<Uuid> {
+        match self {
+            Self::Only(id) => Some(id),
+            Self::Nothing | Self::Any => None,
+        }
+    }
+}
+
+/// A call that asks for permission.
+#[derive(Clone, Debug)]
+pub struct Require {
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The operation and its requester.
+    pub operation: Operation,
+    /// The name that the requester's issuer vouches for.
+    pub requester_alias: Option<Alias>,
+    /// The reason, for approvers to read.
+    pub reason: Text,
+    /// The attempt.
+    pub key: Option<IdempotencyKey>,
+    /// The approval to consume.
+    pub consumes: Consumes,
+    /// The terms of the policy, for a new request.
+    pub terms: Terms,
+}
+
+impl Require {
+    /// Whether its answer or its effect depends on the open approvals of other callers.
+    pub fn reads_other_approvals(&self) -> bool {
+        !self.terms.charges.is_empty() || self.terms.series.is_some()
+    }
+}
+
+/// Everything in the database that bears on a call. [`require`](super::require) needs a copy that was read under
+/// locks; [`join`](super::join) does not.
+#[derive(Clone, Debug, Default)]
+pub struct RequireInputs {
+    /// The approval that this caller consumed with the same idempotency key.
+    pub consumed_with_key: Option<Approval>,
+    /// The latest denial of the same, whoever asked.
+    pub denial: Option<Approval>,
+    /// The open approval for the same operation.
+    pub open: Option<Approval>,
+    /// The approval that the call names.
+    pub named: Option<Approval>,
+    /// The stops that are about the workspace. Also those that are over, if `consumed_with_key` is
+    /// older.
+    pub stops: Vec<Stop>,
+    /// The workspace's parent.
+    pub parent: Option<WorkspaceId>,
+    /// Pending approvals in the workspace that have not expired. If that is far from the limit,
+    /// approved ones count, too.
+    pub pending: u32,
+    /// Denials of the same workspace and action in the last 24 hours.
+    pub recent_denials: u32,
+    /// Whether `parent`, `pending` and `recent_denials` were not read, because the call was
+    /// expected to consume an approval.
+    pub lacks_counts: bool,
+    /// The usage of each budget in [`Terms::charges`]. A budget without one allows nothing.
+    pub usages: Vec<Usage>,
+    /// The use of a budget by this caller with the same idempotency key.
+    pub allowed_with_key: Option<EarlierUse>,
+    /// The [start of the block](crate::approval::budget) that keeps budgets from allowing the
+    /// operation. The block may be over.
+    pub block_start: Option<Timestamp>,
+    /// Whether the principal has an open over-budget request with the same denial hash, other than
+    /// `open`. The batch derives this from its approvals.
+    pub has_other_request_over_budget: bool,
+    /// The earlier request of the series that a new one would continue. The batch derives this,
+    /// too.
+    pub continuation: Option<Continuation>,
+}
+
+impl RequireInputs {
+    /// Since when the operation is stale.
+    pub(super) fn replace_time(&self) -> Option<Timestamp> {
+        self.continuation?.replace_time
+    }
+}
+
+/// The answer to a call. A caller may execute on `Approved` and `Allowed` only.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Permission {
+    /// The approval was consumed for this attempt.
+    Approved {
+        /// The approval.
+        approval: Approval,
+        /// Whether this repeats a lost response.
+        replayed: bool,
+    },
+    /// A budget allows the operation.
+    Allowed(Allowance),
+    /// The request waits for a decision.
+    Pending(Approval),
+    /// There is an approval, and the call consumes nothing.
+    Unused(Approval),
+    /// The operation was denied. The cooldown is not over, or the call names the denied approval.
+    Denied {
+        /// The approval that was denied.
+        approval: Approval,
+        /// How long the cooldown lasts.
+        retry_after: SignedDuration,
+    },
+}

@@ -1,0 +1,348 @@
+//! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
+//! or makes a new request. The order of the checks is: key, closed named approval, stop, denial,
+//! open request, budget.
+
+use std::sync::Arc;
+
+use approval_api::names::Alias;
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+pub use self::{
+    allowance::Allowance,
+    call::{Consumes, Permission, Require, RequireInputs},
+};
+use super::{
+    Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
+    people::{Actor, People},
+    series::revoke_stale,
+    stop::Stop,
+    transition::{Outcome, after, change, end, expire, revoke_uncounted},
+};
+use crate::{
+    approval::deadlines::{escalate, first_step},
+    error::Error,
+};
+
+mod allowance;
+mod call;
+
+/// How long the attempt that consumed an approval can repeat its call. A key that is reused by
+/// mistake must not become a standing permission.
+pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
+
+/// Most reasons that are recorded for one request. Models write a new one with each attempt.
+const REASONS: usize = 5;
+
+/// Consumes, joins or creates. `new_id` is the id of the approval that is created, if one is.
+///
+/// Verdicts are counted again before an approval is consumed: since it was given, the policy may
+/// have said that two principals are one person, or that an approver is distrusted.
+pub fn require(
+    command: &Require,
+    found: &RequireInputs,
+    people: &People,
+    new_id: Uuid,
+    now: Timestamp,
+) -> Outcome<Permission> {
+    let alias = command.requester_alias.as_ref();
+    let is_in_force = |stop: &&Stop| !stop.is_lifted && concerns(stop, command, alias, people);
+    let stop = found.stops.iter().find(is_in_force);
+    if let Some(answer) = answer_for_key(command, found, people, now) {
+        return Outcome::unchanged(match (answer, stop) {
+            (Err(Error::IdempotencyKeyReused), Some(stop)) => Err(Error::stopped(stop)),
+            (answer, _) => answer,
+        });
+    }
+    if let Some(outcome) = answer_for_closed(command, found, now) {
+        return outcome;
+    }
+    if let Some(stop) = stop {
+        return Outcome::unchanged(Err(Error::stopped(stop)));
+    }
+    if let Some(refusal) = refusal(found, now) {
+        return Outcome::unchanged(Ok(refusal));
+    }
+    let mut events = Vec::new();
+    if let Some(open) = &found.open {
+        if open.has_expired(now) {
+            events.push(expire(open, now));
+        } else if let Some(stop) = found.stops.iter().find(|stop| ends(stop, open, command, people))
+        {
+            events.extend(end(open, Some(&stop.stopped_by), Some(&stop.reason), now));
+        } else if missed_a_run(command, open, found) {
+            events.push(revoke_stale(open, now));
+        } else {
+            match open.state() {
+                State::Pending => return join_pending(command, open, now),
+                State::Approved if open.is_approved_by_enough(people) => {
+                    return match command.consumes {
+                        Consumes::Nothing => {
+                            Outcome::unchanged(Ok(Permission::Unused(open.clone())))
+                        }
+                        Consumes::Any | Consumes::Only(_) => consume(command, open, now),
+                    };
+                }
+                State::Approved => events.push(revoke_uncounted(open, now)),
+                // Closed approvals do not matter here.
+                State::Denied
+                | State::Consumed
+                | State::Expired
+                | State::Withdrawn
+                | State::Revoked => {}
+            }
+        }
+    }
+    if command.consumes.named().is_some() {
+        // The approval has just ended.
+        let ended = events.last().map_or(State::Expired, |event| event.approval.state());
+        return Outcome { events, answer: Err(Error::NotApproved(ended)) };
+    }
+    if let Some(allowance) = allowance::allow(command, found, &events, now) {
+        return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
+    }
+    if found.pending >= command.terms.max_pending {
+        let limit = command.terms.max_pending;
+        return Outcome { events, answer: Err(Error::TooManyPending { limit }) };
+    }
+    ask(command, found, new_id, now, events)
+}
+
+/// Whether a stop refuses a call, or ends its approval.
+pub fn meets_stop(command: &Require, found: &RequireInputs, people: &People) -> bool {
+    let alias = command.requester_alias.as_ref();
+    found.stops.iter().any(|stop| {
+        !stop.is_lifted && concerns(stop, command, alias, people)
+            || found.open.as_ref().is_some_and(|open| ends(stop, open, command, people))
+    })
+}
+
+/// The answer to a call that changes nothing and meets no stop: the pending request it joins, or
+/// the denial it finds. None: the call needs [`require`], with locks held.
+pub fn join(command: &Require, found: &RequireInputs, now: Timestamp) -> Option<Permission> {
+    if found.consumed_with_key.is_some() || found.allowed_with_key.is_some() {
+        return None;
+    }
+    if let Some(outcome) = answer_for_closed(command, found, now) {
+        return outcome.answer.ok();
+    }
+    if let Some(refusal) = refusal(found, now) {
+        return Some(refusal);
+    }
+    let open = found.open.as_ref()?;
+    let is_pending = open.state() == State::Pending && !open.has_expired(now);
+    (is_pending && !adds_reason(command, open)).then(|| Permission::Pending(open.clone()))
+}
+
+/// Whether approvers should see the reason of a call for the same.
+fn adds_reason(command: &Require, pending: &Approval) -> bool {
+    let (first, further) = (&pending.request.reason, &pending.status.further_reasons);
+    !command.reason.is_blank()
+        && command.reason != *first
+        && further.len() + 1 < REASONS
+        && !further.contains(&command.reason)
+}
+
+fn join_pending(command: &Require, pending: &Approval, now: Timestamp) -> Outcome<Permission> {
+    if !adds_reason(command, pending) {
+        return Outcome::unchanged(Ok(Permission::Pending(pending.clone())));
+    }
+    let (requester, reason) = (&command.operation.requested_by, &command.reason);
+    let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
+        status.further_reasons.push(reason.clone());
+    });
+    let approval = event.approval.clone();
+    let event = Event { note: Some(reason.clone()), ..event };
+    Outcome { events: vec![event], answer: Ok(Permission::Pending(approval)) }
+}
+
+fn concerns(stop: &Stop, command: &Require, alias: Option<&Alias>, people: &People) -> bool {
+    let Operation { requested_by, on_behalf_of, .. } = &command.operation;
+    let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
+    stop.concerns(&requester, on_behalf_of.as_ref(), people)
+}
+
+/// Whether a stop ends the approval of a call.
+fn ends(stop: &Stop, open: &Approval, command: &Require, people: &People) -> bool {
+    stop.ends(open) && bears_on(stop, open, command, people)
+}
+
+/// Whether a stop concerns a call or its approval. The call may come without the alias with which
+/// the approval was requested.
+fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People) -> bool {
+    let aliases = [&approval.request.requester_alias, &command.requester_alias];
+    aliases.into_iter().any(|alias| concerns(stop, command, alias.as_ref(), people))
+}
+
+/// Whether an approval is stale without its approvers having been warned. Runs only mark the
+/// approvals of their series, and a reload may have changed the action's series since the request.
+fn missed_a_run(command: &Require, open: &Approval, found: &RequireInputs) -> bool {
+    let series = command.terms.series.as_ref().map(|membership| membership.series);
+    open.state() == State::Approved
+        && open.request.series != series
+        && found.replace_time().is_some()
+}
+
+/// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
+/// change the answer: a caller must be able to learn that its operation has run already.
+///
+/// `None`: the call names no approval, or the open one for its operation.
+fn answer_for_closed(
+    command: &Require,
+    found: &RequireInputs,
+    now: Timestamp,
+) -> Option<Outcome<Permission>> {
+    let id = command.consumes.named()?;
+    if let Some(open) = found.open.as_ref().filter(|open| open.id() == id) {
+        let answer = Err(Error::NotApproved(State::Expired));
+        return open.has_expired(now).then(|| Outcome { events: vec![expire(open, now)], answer });
+    }
+    let Some(named) = &found.named else {
+        return Some(Outcome::unchanged(Err(Error::ApprovalNotFound)));
+    };
+    let operation = &named.request.operation;
+    // During its cooldown a denial is shown to everybody who asks for the same, so they may name it.
+    let denial = in_cooldown(named, now);
+    let answer = match denial.filter(|_| operation.denial_hash == command.operation.denial_hash) {
+        Some(denial) => Ok(denial),
+        None if operation.requested_by != command.operation.requested_by => {
+            Err(Error::ApprovalNotFound)
+        }
+        None if !operation.is_same_as(&command.operation) => Err(Error::OtherOperation),
+        // A paused run can resume long after the cooldown, and must still get the reason.
+        None if named.state() == State::Denied => {
+            Ok(Permission::Denied { approval: named.clone(), retry_after: SignedDuration::ZERO })
+        }
+        None => Err(Error::NotApproved(named.state())),
+    };
+    Some(Outcome::unchanged(answer))
+}
+
+/// Answers a call whose idempotency key has consumed an approval or used a budget before.
+fn answer_for_key(
+    command: &Require,
+    found: &RequireInputs,
+    people: &People,
+    now: Timestamp,
+) -> Option<Result<Permission, Error>> {
+    if let Some(consumed) = &found.consumed_with_key {
+        return Some(replay(command, consumed, found, people, now));
+    }
+    let replayed = allowance::replay(command, found.allowed_with_key?, found, people, now);
+    Some(replayed.map(Permission::Allowed))
+}
+
+/// Answers an attempt that has consumed an approval already. A stop has ended all attempts before
+/// it, also once it is lifted.
+fn replay(
+    command: &Require,
+    consumed: &Approval,
+    found: &RequireInputs,
+    people: &People,
+    now: Timestamp,
+) -> Result<Permission, Error> {
+    let names_another = command.consumes.named().is_some_and(|id| id != consumed.id());
+    if names_another || !consumed.request.operation.is_same_as(&command.operation) {
+        return Err(Error::IdempotencyKeyReused);
+    }
+    let has_ended_it = |stop: &&Stop| {
+        (!stop.is_lifted || stop.is_newer_than(consumed))
+            && bears_on(stop, consumed, command, people)
+    };
+    if let Some(stop) = found.stops.iter().find(has_ended_it) {
+        return Err(Error::stopped_after_use(stop));
+    }
+    let Some(consumption) = &consumed.status.consumption else {
+        return Err(Error::IdempotencyKeySpent);
+    };
+    let over = consumption.time.checked_add(REPLAY_WINDOW).map_or(true, |end| end <= now);
+    if over || consumed.status.result.is_some() || consumed.state() != State::Consumed {
+        return Err(Error::IdempotencyKeySpent);
+    }
+    Ok(Permission::Approved { approval: consumed.clone(), replayed: true })
+}
+
+/// The denial that stands.
+///
+/// Behind a proxy, a denial covers more than the request that was denied. So an approver can
+/// approve another one after it.
+fn refusal(found: &RequireInputs, now: Timestamp) -> Option<Permission> {
+    let denial = found.denial.as_ref()?;
+    let is_exception = |open: &Approval| {
+        open.state() == State::Approved
+            && open.request.operation.own_denial_hash().is_some()
+            && open.status.decide_time > denial.status.decide_time
+    };
+    if found.open.as_ref().is_some_and(is_exception) {
+        return None;
+    }
+    in_cooldown(denial, now)
+}
+
+fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Permission> {
+    let retry_after = denial.status.cooldown_end?.duration_since(now);
+    retry_after.is_positive().then(|| Permission::Denied { approval: denial.clone(), retry_after })
+}
+
+fn consume(command: &Require, approved: &Approval, now: Timestamp) -> Outcome<Permission> {
+    let by = command.operation.requested_by.clone();
+    let event = change(approved, EventKind::Consumed, Some(&by), now, |status| {
+        status.state = State::Consumed;
+        status.consumption =
+            Some(Consumption { time: now, by: by.clone(), key: command.key.clone() });
+    });
+    let approval = event.approval.clone();
+    Outcome { events: vec![event], answer: Ok(Permission::Approved { approval, replayed: false }) }
+}
+
+fn ask(
+    command: &Require,
+    found: &RequireInputs,
+    new_id: Uuid,
+    now: Timestamp,
+    mut events: Vec<Event>,
+) -> Outcome<Permission> {
+    let terms = &command.terms;
+    let request = Request {
+        id: new_id,
+        namespace: command.namespace.clone(),
+        operation: command.operation.clone(),
+        requester_alias: command.requester_alias.clone(),
+        reason: command.reason.clone(),
+        approvals_required: terms.approvals_required,
+        approvers_from: terms.approvers_from.clone(),
+        condition: terms.condition.clone(),
+        approved_ttl: terms.approved_ttl,
+        deny_cooldown: terms.deny_cooldown,
+        escalate_after: terms.escalate_after.clone(),
+        self_approval: terms.self_approval,
+        policy_digest: terms.policy_digest.clone(),
+        recent_denials: found.recent_denials,
+        series: terms.series.as_ref().map(|membership| membership.series),
+        first_request_time: found.continuation.map(|earlier| earlier.first_request_time),
+        excess: allowance::excess(command, found, &events, now).map(Box::new),
+        create_time: now,
+    };
+    let escalate_time = first_step(&request);
+    let unborn = Approval {
+        request: Arc::new(request),
+        status: ApprovalStatus {
+            replace_time: found.replace_time(),
+            ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
+        },
+        last_run: None,
+    };
+    let requester = &command.operation.requested_by;
+    let requested = change(&unborn, EventKind::Requested, Some(requester), now, |_| {});
+    let mut approval = requested.approval.clone();
+    events.push(requested);
+    if let Some(parent) = &found.parent {
+        let escalated = escalate(&approval, parent, now);
+        approval = escalated.approval.clone();
+        events.push(escalated);
+    }
+    Outcome { events, answer: Ok(Permission::Pending(approval)) }
+}
+
+#[cfg(test)]
+mod tests;

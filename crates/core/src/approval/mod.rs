@@ -1,0 +1,440 @@
+//! Approvals: one request for human approval each, from its creation to its end.
+//!
+//! These types and [`batch::decide`], with the modules that it calls, are the rules. They do no I/O
+//! and read no clock.
+
+use std::sync::Arc;
+
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::{Action, Alias, IdempotencyKey, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+pub mod batch;
+pub mod budget;
+pub mod case_fold;
+pub mod deadlines;
+mod event;
+pub mod gate;
+pub mod people;
+pub mod quorum;
+pub mod series;
+pub mod stop;
+pub mod transition;
+pub mod workspace;
+
+#[cfg(test)]
+mod model_tests;
+
+pub use event::{Entry, Event, EventKind};
+
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        pub enum $name {
+            $($(#[$variant_doc])* #[serde(rename = $word)] $variant),+
+        }
+
+        impl $name {
+            /// Every value, in the order of the contract.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            /// The word in the contract and in the database.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word),+
+                }
+            }
+
+            /// Reads the word. An unknown word is an error, never a default.
+            pub fn parse(word: &str) -> Result<Self, String> {
+                match word {
+                    $($word => Ok(Self::$variant),)+
+                    _ => Err(format!("{word:?} is no {}", stringify!($name))),
+                }
+            }
+        }
+    };
+}
+
+use words;
+
+words!(
+    /// The state of an approval. The first two are open, all others final.
+    State {
+        /// Waiting for approvers.
+        Pending = "PENDING",
+        /// Approved and not yet consumed.
+        Approved = "APPROVED",
+        /// Denied by an approver.
+        Denied = "DENIED",
+        /// Consumed, once, by its operation.
+        Consumed = "CONSUMED",
+        /// Expired, undecided or unused.
+        Expired = "EXPIRED",
+        /// Withdrawn by its requester while pending.
+        Withdrawn = "WITHDRAWN",
+        /// Revoked before it was consumed.
+        Revoked = "REVOKED",
+    }
+);
+
+words!(
+    /// An approver's decision.
+    Decision {
+        /// The operation may run once.
+        Approve = "APPROVE",
+        /// The operation must not run.
+        Deny = "DENY",
+    }
+);
+
+words!(
+    /// The result of an operation that consumed its approval.
+    OperationResult {
+        /// It completed.
+        Succeeded = "SUCCEEDED",
+        /// It failed.
+        Failed = "FAILED",
+        /// The caller does not know.
+        Unknown = "UNKNOWN",
+    }
+);
+
+impl State {
+    /// Whether the approval can still change state.
+    pub fn is_open(self) -> bool {
+        match self {
+            Self::Pending | Self::Approved => true,
+            Self::Denied | Self::Consumed | Self::Expired | Self::Withdrawn | Self::Revoked => {
+                false
+            }
+        }
+    }
+}
+
+/// An operation and its requester. An approval for one operation never authorises another.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Operation {
+    /// The workspace it acts in.
+    pub workspace_id: WorkspaceId,
+    /// The action.
+    pub action: Action,
+    /// Its parameters.
+    pub context: Context,
+    /// Binds workspace, action and context together.
+    pub request_hash: RequestHash,
+    /// A denial holds for all operations with this hash. It is the request hash, unless a proxy
+    /// describes the operation: there, two spellings of one request differ in their context.
+    pub denial_hash: RequestHash,
+    /// For a request of a proxy: whether its route names all that the request says. If not, no case
+    /// of the policy allows it.
+    pub is_named_whole: bool,
+    /// The calling principal.
+    pub requested_by: Principal,
+    /// The person or agent it acts for.
+    pub on_behalf_of: Option<OnBehalfOf>,
+}
+
+impl Operation {
+    /// Makes an operation and computes its hash.
+    pub fn new(
+        workspace_id: WorkspaceId,
+        action: Action,
+        context: Context,
+        requested_by: Principal,
+        on_behalf_of: Option<OnBehalfOf>,
+    ) -> Self {
+        let request_hash = RequestHash::of(&workspace_id, &action, &context);
+        let denial_hash = request_hash;
+        Self {
+            workspace_id,
+            action,
+            context,
+            request_hash,
+            denial_hash,
+            is_named_whole: false,
+            requested_by,
+            on_behalf_of,
+        }
+    }
+
+    /// The denial hash, if it is another one than the request hash.
+    pub fn own_denial_hash(&self) -> Option<&RequestHash> {
+        Some(&self.denial_hash).filter(|hash| **hash != self.request_hash)
+    }
+
+    /// Whether it says nothing beyond what its denial hash covers. A proxied request with an
+    /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
+    /// of that.
+    pub fn is_plain(&self) -> bool {
+        self.is_named_whole || self.own_denial_hash().is_none()
+    }
+
+    /// Whether the two are the same operation.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.request_hash == other.request_hash && self.key() == other.key()
+    }
+
+    /// Identifies the operation. At most one approval is open for it.
+    pub fn key(&self) -> OperationKey {
+        OperationKey {
+            workspace_id: self.workspace_id.clone(),
+            action: self.action.clone(),
+            request_hash: self.request_hash,
+            requested_by: self.requested_by.clone(),
+            on_behalf_of: self.on_behalf_of.clone(),
+        }
+    }
+}
+
+/// The identity of an operation within its namespace.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct OperationKey {
+    workspace_id: WorkspaceId,
+    action: Action,
+    request_hash: RequestHash,
+    requested_by: Principal,
+    on_behalf_of: Option<OnBehalfOf>,
+}
+
+/// The terms of a request: the policy sets them when it is made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Terms {
+    /// Distinct approvers needed; at least 1.
+    pub approvals_required: u32,
+    /// Groups, of each of which at least one person must approve.
+    pub approvers_from: Arc<[Principal]>,
+    /// The condition that set these terms. `None`: they are those of the action.
+    pub condition: Option<Arc<str>>,
+    /// How long a request may wait for a decision.
+    pub pending_ttl: SignedDuration,
+    /// How long an approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When a pending request escalates to the next ancestor, counted from its creation; rising.
+    pub escalate_after: Arc<[SignedDuration]>,
+    /// Most pending approvals in the workspace.
+    pub max_pending: u32,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// The budgets that can allow the operation without a request, in the order of their cases.
+    pub charges: Vec<budget::Charge>,
+    /// `None`: the action has no `replaces`.
+    pub series: Option<Arc<series::Membership>>,
+    /// SHA-256 (hex) of the policy.
+    pub policy_digest: Arc<str>,
+}
+
+/// The part of an approval that never changes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Request {
+    /// UUIDv7, made from the database's clock.
+    pub id: Uuid,
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The operation.
+    pub operation: Operation,
+    /// The name that the requester's issuer vouches for.
+    pub requester_alias: Option<Alias>,
+    /// The requester's reason.
+    pub reason: Text,
+    /// Distinct approvers needed; at least 1.
+    pub approvals_required: u32,
+    /// Groups, of each of which at least one person must approve.
+    pub approvers_from: Arc<[Principal]>,
+    /// The condition of the policy that set the terms. `None`: they are those of the action.
+    pub condition: Option<Arc<str>>,
+    /// How long the approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When it escalates to the next ancestor while pending, counted from its creation; rising.
+    pub escalate_after: Arc<[SignedDuration]>,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// SHA-256 (hex) of the policy under which it was requested.
+    pub policy_digest: Arc<str>,
+    /// Denials of the same workspace and action in the 24 hours before.
+    pub recent_denials: u32,
+    /// Identifies its [`series`]. `None`: its action has no `replaces`.
+    pub series: Option<RequestHash>,
+    /// In a series: when the operation was first requested, if this request continues an earlier
+    /// one.
+    pub first_request_time: Option<Timestamp>,
+    /// Why no budget has allowed it. `None`: it has no budget.
+    pub excess: Option<Box<budget::Excess>>,
+    /// When it was requested.
+    pub create_time: Timestamp,
+}
+
+/// The part of an approval that changes. Events record all of it, except the consumer's key and the
+/// time of the next escalation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ApprovalStatus {
+    /// The state.
+    pub state: State,
+    /// The number of events so far.
+    pub version: u32,
+    /// One verdict for each approver, oldest first.
+    pub verdicts: Vec<Verdict>,
+    /// The other reasons that the requester gave for the same, oldest first. All differ.
+    pub further_reasons: Vec<Text>,
+    /// When it expires. Closed approvals keep the time at which they would have expired.
+    pub expire_time: Timestamp,
+    /// When it was approved or denied.
+    pub decide_time: Option<Timestamp>,
+    /// Its consumption.
+    pub consumption: Option<Consumption>,
+    /// Once denied: how long the same request is refused.
+    pub cooldown_end: Option<Timestamp>,
+    /// The operation's result, if it was reported.
+    pub result: Option<OperationResult>,
+    /// How it expired, or was withdrawn or revoked. [`Approval::closing`] has this for all closed
+    /// approvals.
+    pub closing: Option<Box<Closing>>,
+    /// The last workspace it was escalated to: an ancestor, or its own if that has none.
+    pub escalated_to: Option<WorkspaceId>,
+    /// While pending: the time of the next escalation.
+    pub escalate_time: Option<Timestamp>,
+    /// The [time of the run](series::Run::time) since which it is stale. It never clears.
+    pub replace_time: Option<Timestamp>,
+}
+
+impl ApprovalStatus {
+    /// A pending request before its first event.
+    pub(crate) fn new(expire_time: Timestamp, escalate_time: Option<Timestamp>) -> Self {
+        Self {
+            state: State::Pending,
+            version: 0,
+            verdicts: Vec::new(),
+            further_reasons: Vec::new(),
+            expire_time,
+            decide_time: None,
+            consumption: None,
+            cooldown_end: None,
+            result: None,
+            closing: None,
+            escalated_to: None,
+            escalate_time,
+            replace_time: None,
+        }
+    }
+}
+
+/// The consumption of an approval.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Consumption {
+    /// The time.
+    pub time: Timestamp,
+    /// The principal.
+    pub by: Principal,
+    /// The attempt, if the caller named it.
+    pub key: Option<IdempotencyKey>,
+}
+
+/// The end of an approval.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Closing {
+    /// The time.
+    pub time: Timestamp,
+    /// The principal that closed it. None: the authority did.
+    pub by: Option<Principal>,
+    /// That principal's reason.
+    pub reason: Option<Text>,
+}
+
+/// One approver's verdict.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Verdict {
+    /// The principal.
+    pub approver: Principal,
+    /// The name that the approver's issuer vouches for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias: Option<Alias>,
+    /// The decision.
+    pub decision: Decision,
+    /// The reason.
+    pub reason: Text,
+    /// The time.
+    pub time: Timestamp,
+    /// Why the approver could decide: the approval's workspace, its parent and so on, up to the
+    /// workspace that the role names. Empty if the role is for all workspaces.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub path: Vec<WorkspaceId>,
+    /// The approver's groups, of those that must approve.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Principal>,
+}
+
+/// Names an approval. Never use the id alone: anybody can send the id of another organisation's
+/// approval.
+pub type ApprovalKey = (Namespace, Uuid);
+
+/// One request for human approval, from its creation to its end. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Approval {
+    /// The part that never changes.
+    pub request: Arc<Request>,
+    /// The part that changes.
+    pub status: ApprovalStatus,
+    /// The last run of its series when it was read. Only an open approval has one, and the gate
+    /// does not read it.
+    pub last_run: Option<Arc<series::Run>>,
+}
+
+impl Approval {
+    /// The id.
+    pub fn id(&self) -> Uuid {
+        self.request.id
+    }
+
+    /// The namespace and the id.
+    pub fn key(&self) -> ApprovalKey {
+        (self.request.namespace.clone(), self.request.id)
+    }
+
+    /// The state.
+    pub fn state(&self) -> State {
+        self.status.state
+    }
+
+    /// Who closed it, when and why. None while it is open.
+    pub fn closing(&self) -> Option<Closing> {
+        match self.state() {
+            State::Pending | State::Approved => None,
+            State::Denied => self.status.verdicts.last().map(|denial| Closing {
+                time: denial.time,
+                by: Some(denial.approver.clone()),
+                reason: Some(denial.reason.clone()),
+            }),
+            State::Consumed => self.status.consumption.as_ref().map(|consumption| Closing {
+                time: consumption.time,
+                by: Some(consumption.by.clone()),
+                reason: None,
+            }),
+            State::Expired | State::Withdrawn | State::Revoked => {
+                self.status.closing.as_deref().cloned()
+            }
+        }
+    }
+
+    /// The length of the texts that people wrote, in bytes.
+    pub fn text_bytes(&self) -> usize {
+        let (request, status) = (&self.request, &self.status);
+        let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
+        let reasons = status.further_reasons.iter().chain(verdicts).chain([&request.reason]);
+        let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
+        request.operation.context.as_str().len() + reasons
+    }
+
+    /// Whether its time ran out while it was open.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.state().is_open() && self.status.expire_time <= now
+    }
+}

@@ -1,0 +1,192 @@
+//! Refunds that are exempt up to a budget, with keys, named approvals, a stop and a window that
+//! moves. The model checker tries every short order of steps, and a fuzz test long ones.
+
+use approval_api::digest::Context;
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use super::*;
+use crate::approval::{
+    budget::{Amount, Budget, Charge},
+    gate::Allowance,
+};
+
+/// The limits: a sum in tenths, which floating point would add up wrongly, and calls.
+const TENTHS: u32 = 3;
+const CALLS: u32 = 2;
+const WINDOW: SignedDuration = SignedDuration::from_mins(10);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Step {
+    Ask {
+        tenths: u32,
+        key: Option<&'static str>,
+        consumes: Consumes,
+    },
+    /// About the newest approval.
+    Decide(Decision),
+    Tick,
+    StopOrResume,
+}
+
+/// The world, and what callers were told.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Seen {
+    world: World,
+    /// The refunds that were executed without an approval.
+    executed: Vec<(Timestamp, u32, Option<&'static str>)>,
+    /// The first promise that was broken.
+    broken: Option<&'static str>,
+}
+
+fn steps() -> Vec<Step> {
+    let first = Consumes::Only(Uuid::from_u128(1));
+    let ways = [
+        (None, Consumes::Any),
+        (Some("k"), Consumes::Any),
+        (None, Consumes::Nothing),
+        (Some("k"), first),
+    ];
+    let asks = [1, 2]
+        .into_iter()
+        .flat_map(|tenths| ways.map(|(key, consumes)| Step::Ask { tenths, key, consumes }));
+    let decisions = Decision::ALL.iter().copied().map(Step::Decide);
+    asks.chain(decisions).chain([Step::Tick, Step::StopOrResume]).collect()
+}
+
+fn refund(tenths: u32, key: Option<&str>, consumes: Consumes) -> Require {
+    let amount = |tenths| Amount::of(f64::from(tenths) / 10.0).unwrap();
+    let mut call = call(1, REQUESTER, key);
+    let budget =
+        Budget { name: "small".into(), up_to: Some(amount(TENTHS)), calls: CALLS, within: WINDOW };
+    call.terms.charges = vec![Charge { budget, amount: amount(tenths) }];
+    let Operation { workspace_id, action, requested_by, .. } = call.operation;
+    let context = Context::from_canonical(&format!(r#"{{"amount":0.{tenths}}}"#));
+    let operation = Operation::new(workspace_id, action, context, requested_by, None);
+    Require { operation, consumes, ..call }
+}
+
+impl Seen {
+    fn new() -> Self {
+        Self { world: World::new(), executed: Vec::new(), broken: None }
+    }
+
+    fn after(mut self, step: Step) -> Self {
+        match (step, self.world.approvals.len()) {
+            (Step::Ask { tenths, key, consumes }, _) => self.ask(tenths, key, consumes),
+            (Step::Decide(_), 0) => {}
+            (Step::Decide(decision), count) => {
+                let verdict = Command::Decide {
+                    approver: Actor { principal: example_principal("alice"), alias: None },
+                    decision,
+                    reason: Text::empty(),
+                    request_hash: None,
+                    last_run: None,
+                    path: Vec::new(),
+                    groups: Vec::new(),
+                };
+                self.world.apply(count - 1, &verdict);
+            }
+            (Step::Tick, _) => self.world.now += TICK,
+            (Step::StopOrResume, _) => match &mut self.world.stop {
+                Some(stop) => stop.is_lifted = true,
+                None => self.world.stop = Some(stop_of_everything(self.world.now)),
+            },
+        }
+        self
+    }
+
+    fn ask(&mut self, tenths: u32, key: Option<&'static str>, consumes: Consumes) {
+        let (call, now) = (refund(tenths, key, consumes), self.world.now);
+        let recent = || self.executed.iter().filter(|(time, ..)| now < *time + WINDOW);
+        let sum: u32 = recent().map(|(_, tenths, _)| tenths).sum();
+        let has_room = sum + tenths <= TENTHS && recent().count() < CALLS as usize;
+        let earlier =
+            self.executed.iter().find(|(.., used)| key.is_some() && *used == key).copied();
+        let Outcome { answer, events } = self.world.require(&call);
+        let stop = self.world.stop.as_ref();
+        let is_before_people = self.world.approvals.iter().any(|approval| {
+            approval.request.operation == call.operation
+                && (approval.state().is_open() || approval.status.cooldown_end > Some(now))
+        });
+        // The model in `interactions` checks how long this matters.
+        let was_refused =
+            self.world.blocks.keys().any(|(_, hash)| *hash == call.operation.denial_hash);
+        let promises = match answer {
+            Ok(Permission::Allowed(Allowance::Replayed)) => vec![
+                (
+                    "only the same attempt is replayed, for a while",
+                    earlier
+                        .is_some_and(|(time, used, _)| used == tenths && now < time + TEN_MINUTES),
+                ),
+                (
+                    "a stop ends an attempt",
+                    stop.zip(earlier).is_none_or(|(stop, (time, ..))| stop.stop_time < time),
+                ),
+                ("a named approval answers alone", consumes == Consumes::Any),
+            ],
+            Ok(Permission::Allowed(_)) => {
+                self.executed.extend((consumes != Consumes::Nothing).then_some((now, tenths, key)));
+                vec![
+                    ("the budget holds", has_room),
+                    ("a key counts once", earlier.is_none()),
+                    ("a stop comes first", stop.is_none_or(|stop| stop.is_lifted)),
+                    ("a denial or an open request comes first", !is_before_people),
+                    ("a named approval answers alone", consumes.named().is_none()),
+                    ("only executions count", self.executed.len() == self.world.uses.len()),
+                ]
+            }
+            _ => vec![(
+                "nobody is asked within the budget",
+                !has_room || was_refused || !events.iter().any(|event| event.is_request()),
+            )],
+        };
+        self.broken =
+            self.broken.or(promises.iter().find(|(_, holds)| !holds).map(|(promise, _)| *promise));
+    }
+}
+
+struct Refunds;
+
+impl Model for Refunds {
+    type State = Seen;
+    type Action = Step;
+
+    fn init_states(&self) -> Vec<Seen> {
+        vec![Seen::new()]
+    }
+
+    fn actions(&self, _: &Seen, all: &mut Vec<Step>) {
+        all.extend(steps());
+    }
+
+    fn next_state(&self, before: &Seen, step: Step) -> Option<Seen> {
+        Some(before.clone().after(step)).filter(|after| after != before)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::<Self>::always("no promise is broken", |_, seen| seen.broken.is_none()),
+            Property::<Self>::sometimes("the window frees the budget", |_, seen| {
+                seen.executed.len() > CALLS as usize
+            }),
+            Property::<Self>::sometimes("a refund beyond it is approved and used", |_, seen| {
+                seen.world.approvals.iter().any(|approval| approval.state() == State::Consumed)
+            }),
+        ]
+    }
+}
+
+#[test]
+fn no_path_allows_more_than_the_budget() {
+    let checker = Refunds.checker().finish_when(HasDiscoveries::AnyFailures);
+    let explored = checker.target_max_depth(STEPS - 1).spawn_bfs().join();
+    println!("{} states", explored.unique_state_count());
+    explored.assert_properties();
+}
+
+proptest! {
+    #[test]
+    fn no_long_order_of_calls_allows_more_than_the_budget(order in vec(select(steps()), 0..150)) {
+        prop_assert_eq!(order.into_iter().fold(Seen::new(), Seen::after).broken, None);
+    }
+}

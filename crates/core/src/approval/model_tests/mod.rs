@@ -1,0 +1,466 @@
+//! Explores every sequence of steps up to a depth: one operation, two attempts to execute it, the
+//! logins of three people (one of them the requester), the keeper, a clock that passes every
+//! deadline, and lost responses. Each state is checked against the core.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering},
+};
+
+use approval_api::names::{IdempotencyKey, Namespace, Principal, Text};
+use jiff::{SignedDuration, Timestamp};
+use stateright::{Checker, HasDiscoveries, Model, Property};
+use uuid::Uuid;
+
+use self::world::{Input, World};
+use super::{
+    Approval, Decision, EventKind, Operation, OperationResult, State, Terms,
+    people::Actor,
+    stop::{Stop, everywhere},
+    transition::{Command, Outcome},
+};
+use crate::{
+    approval::gate::{Consumes, Permission, Require},
+    error::Error,
+    test_util::example_principal,
+};
+
+mod budgets;
+mod examples;
+mod interactions;
+mod observer;
+#[cfg(test)]
+mod world;
+
+use examples::{StepsLeft, call, group, stop_of_everything};
+
+/// The depth. One more step takes three times as long.
+const STEPS: usize = 9;
+
+const TICK: SignedDuration = SignedDuration::from_mins(5);
+const PENDING_TTL: SignedDuration = SignedDuration::from_mins(15);
+const APPROVED_TTL: SignedDuration = SignedDuration::from_mins(10);
+const COOLDOWN: SignedDuration = SignedDuration::from_mins(10);
+const TEN_MINUTES: SignedDuration = SignedDuration::from_mins(10);
+
+const REQUESTER: &str = "backend";
+const ATTEMPTS: &[&str] = &["attempt-1", "attempt-2"];
+
+/// The model.
+struct Approvals {
+    required: u32,
+    /// The principals that try to approve.
+    approvers: &'static [&'static str],
+    /// Whether somebody of a group must approve, in which only alice is.
+    needs_group: bool,
+    /// Whether somebody stops everything for a while, once.
+    stops: bool,
+    /// The call of each attempt.
+    calls: Vec<Require>,
+    /// Calls for the same operation, by other callers or without a key.
+    other_calls: Vec<Require>,
+    checked: AtomicUsize,
+}
+
+/// A state of the model.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Moment {
+    world: World,
+    /// The progress of each attempt.
+    attempts: [Attempt; 2],
+    /// The attempts that the gate has permitted, with their approvals, whether or not the response
+    /// arrived.
+    let_through: BTreeSet<(usize, Uuid)>,
+    /// The people who approved each approval.
+    approvers: BTreeSet<(Uuid, &'static str)>,
+    /// The state before everything was stopped.
+    before_stop: Option<BeforeStop>,
+    left: StepsLeft,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct BeforeStop {
+    let_through: BTreeSet<(usize, Uuid)>,
+    approvals: Vec<Uuid>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Attempt {
+    /// The attempt calls the gate until it is permitted.
+    Asks,
+    /// The attempt knows that it is permitted. `again` means that an earlier response was lost.
+    Runs { under: Uuid, again: bool },
+    /// The attempt has reported its result.
+    Ended,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Step {
+    Ask { attempt: usize, lost: bool },
+    Report { attempt: usize, lost: bool },
+    Decide { on: usize, approver: &'static str, decision: Decision },
+    Withdraw { on: usize },
+    Revoke { on: usize },
+    Keep { on: usize },
+    Tick,
+    Stop,
+    Resume,
+    Sweep { on: usize },
+}
+
+impl Approvals {
+    fn new(required: u32, approvers: &'static [&'static str], needs_group: bool) -> Self {
+        let call = |requester, key| {
+            let mut call = call(required, requester, key);
+            if needs_group {
+                call.terms.approvers_from = [group()].into();
+            }
+            call
+        };
+        let other_calls =
+            [(REQUESTER, None), (REQUESTER, Some("another")), ("other-backend", None)];
+        Self {
+            required,
+            approvers,
+            needs_group,
+            stops: false,
+            calls: ATTEMPTS.iter().map(|key| call(REQUESTER, Some(key))).collect(),
+            other_calls: other_calls.map(|(requester, key)| call(requester, key)).into(),
+            checked: AtomicUsize::new(0),
+        }
+    }
+
+    fn ask(&self, moment: &mut Moment, attempt: usize) -> Result<Permission, Error> {
+        moment.world.require(&self.calls[attempt]).answer
+    }
+
+    /// The answer that an attempt would get now.
+    fn would_be_told(&self, moment: &Moment, attempt: usize) -> Result<Permission, Error> {
+        self.ask(&mut moment.clone(), attempt)
+    }
+}
+
+impl Moment {
+    fn any(&self, state: State) -> bool {
+        self.world.approvals.iter().any(|approval| approval.state() == state)
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.world.stop.as_ref().is_some_and(|stop| !stop.is_lifted)
+    }
+
+    /// Whether everything was stopped after an approval was requested.
+    fn was_stopped(&self, id: Uuid) -> bool {
+        self.before_stop.as_ref().is_some_and(|before| before.approvals.contains(&id))
+    }
+
+    /// Whether the attempt that used an approval can still read its response.
+    fn may_read_again(&self, id: Uuid) -> bool {
+        self.world.approvals.iter().filter(|approval| approval.id() == id).any(|approval| {
+            let used = approval.status.consumption.as_ref().unwrap().time;
+            self.world.now < used + TEN_MINUTES && approval.status.result.is_none()
+        })
+    }
+}
+
+impl Model for Approvals {
+    type State = Moment;
+    type Action = Step;
+
+    fn init_states(&self) -> Vec<Moment> {
+        vec![Moment {
+            world: World::new(),
+            attempts: [Attempt::Asks; 2],
+            let_through: BTreeSet::new(),
+            approvers: BTreeSet::new(),
+            before_stop: None,
+            left: StepsLeft(if self.stops { STEPS - 1 } else { STEPS }),
+        }]
+    }
+
+    fn actions(&self, moment: &Moment, steps: &mut Vec<Step>) {
+        if moment.left.0 == 0 {
+            return;
+        }
+        for (attempt, stands) in moment.attempts.iter().enumerate() {
+            for lost in [false, true] {
+                match stands {
+                    Attempt::Asks => steps.push(Step::Ask { attempt, lost }),
+                    Attempt::Runs { .. } => steps.push(Step::Report { attempt, lost }),
+                    Attempt::Ended => {}
+                }
+            }
+        }
+        for on in 0..moment.world.approvals.len() {
+            for &approver in self.approvers {
+                for &decision in Decision::ALL {
+                    steps.push(Step::Decide { on, approver, decision });
+                }
+            }
+            steps.extend([Step::Withdraw { on }, Step::Revoke { on }, Step::Keep { on }]);
+        }
+        steps.push(Step::Tick);
+        match &moment.world.stop {
+            None if self.stops => steps.push(Step::Stop),
+            Some(stop) if !stop.is_lifted => steps.push(Step::Resume),
+            Some(_) | None => {}
+        }
+        if moment.world.stop.is_some() {
+            steps.extend((0..moment.world.approvals.len()).map(|on| Step::Sweep { on }));
+        }
+    }
+
+    fn next_state(&self, before: &Moment, step: Step) -> Option<Moment> {
+        let mut after = Moment { left: StepsLeft(before.left.0 - 1), ..before.clone() };
+        let reason = Text::empty();
+        match step {
+            Step::Ask { attempt, lost } => {
+                if let Ok(Permission::Approved { approval, replayed }) =
+                    self.ask(&mut after, attempt)
+                {
+                    let under = approval.id();
+                    after.let_through.insert((attempt, under));
+                    if !lost {
+                        after.attempts[attempt] = Attempt::Runs { under, again: replayed };
+                    }
+                }
+            }
+            Step::Report { attempt, lost } => {
+                let Attempt::Runs { under, .. } = before.attempts[attempt] else { return None };
+                let on = before.world.approvals.iter().position(|a| a.id() == under)?;
+                let consumer = example_principal(REQUESTER);
+                let result = OperationResult::Succeeded;
+                let report = Command::Report { reporter: consumer, result, detail: reason };
+                let reported = after.world.apply(on, &report);
+                if reported.answer.is_ok() && !lost {
+                    after.attempts[attempt] = Attempt::Ended;
+                }
+            }
+            Step::Decide { on, approver, decision } => {
+                let by = Actor { principal: Principal::parse(approver).unwrap(), alias: None };
+                let (request_hash, path) = (None, Vec::new());
+                let groups = if approver.ends_with("alice") { vec![group()] } else { vec![] };
+                let verdict = Command::Decide {
+                    approver: by,
+                    decision,
+                    reason,
+                    request_hash,
+                    last_run: None,
+                    path,
+                    groups,
+                };
+                let decided = after.world.apply(on, &verdict);
+                if let (Ok(approval), Decision::Approve) = (decided.answer, decision) {
+                    let (_, person) = approver.split_once(':').unwrap();
+                    after.approvers.insert((approval.id(), person));
+                }
+            }
+            Step::Withdraw { on } => {
+                let requester = example_principal(REQUESTER);
+                after.world.apply(on, &Command::Withdraw { requester, reason });
+            }
+            Step::Revoke { on } => {
+                let approver = example_principal("alice");
+                after.world.apply(on, &Command::Revoke { approver, reason });
+            }
+            Step::Keep { on } => {
+                after.world.commit(&[Input::Deadlines(on)]);
+            }
+            Step::Tick => after.world.now += TICK,
+            Step::Stop => {
+                let let_through = before.let_through.clone();
+                let approvals = before.world.approvals.iter().map(Approval::id).collect();
+                after.before_stop = Some(BeforeStop { let_through, approvals });
+                after.world.stop = Some(stop_of_everything(before.world.now));
+            }
+            Step::Resume => {
+                after.world.now += TICK;
+                after.world.stop.as_mut()?.is_lifted = true;
+            }
+            Step::Sweep { on } => {
+                let stop = before.world.stop.as_ref()?;
+                if stop.ends(&before.world.approvals[on]) {
+                    after.world.apply(on, &Command::End { by: None, reason: None });
+                }
+            }
+        }
+        (after != *before).then_some(after)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let always = Property::<Self>::always;
+        let sometimes = Property::<Self>::sometimes;
+        vec![
+            always("each state is counted", |model, _| {
+                model.checked.fetch_add(1, Ordering::Relaxed);
+                true
+            }),
+            always("an approval lets one attempt through at most", |_, moment| {
+                let ids: BTreeSet<Uuid> = moment.let_through.iter().map(|(_, id)| *id).collect();
+                ids.len() == moment.let_through.len()
+            }),
+            always("an attempt is let through under one approval", |_, moment| {
+                let attempts: BTreeSet<_> = moment.let_through.iter().map(|(n, _)| n).collect();
+                attempts.len() == moment.let_through.len()
+            }),
+            always("what lets through was approved by enough others", |model, moment| {
+                moment.let_through.iter().all(|(_, under)| {
+                    let others = moment
+                        .approvers
+                        .iter()
+                        .filter(|(id, who)| id == under && *who != REQUESTER);
+                    others.count() >= model.required as usize
+                })
+            }),
+            always("somebody of the group has approved what lets through", |model, moment| {
+                !model.needs_group
+                    || moment
+                        .let_through
+                        .iter()
+                        .all(|(_, under)| moment.approvers.contains(&(*under, "alice")))
+            }),
+            always("what lets through had not expired, and is used for ever", |_, moment| {
+                moment.let_through.iter().all(|(_, id)| {
+                    moment.world.approvals.iter().filter(|a| a.id() == *id).all(|approval| {
+                        let used = approval.status.consumption.as_ref().unwrap().time;
+                        approval.state() == State::Consumed && used < approval.status.expire_time
+                    })
+                })
+            }),
+            always("a stop holds, and what is older than it is never consumed", |_, moment| {
+                let Some(before) = &moment.before_stop else { return true };
+                let mut since = moment.let_through.difference(&before.let_through);
+                let is_lifted = moment.world.stop.as_ref().unwrap().is_lifted;
+                since.all(|(_, id)| is_lifted && !before.approvals.contains(id))
+            }),
+            always("an attempt reads its answer again, for a while", |model, moment| {
+                moment.let_through.iter().all(|(attempt, id)| {
+                    match model.would_be_told(moment, *attempt) {
+                        Err(Error::StoppedAfterUse { .. }) => {
+                            moment.is_stopped() || moment.was_stopped(*id)
+                        }
+                        Ok(Permission::Approved { approval, replayed }) => {
+                            replayed
+                                && approval.id() == *id
+                                && moment.may_read_again(*id)
+                                && !moment.was_stopped(*id)
+                        }
+                        told => {
+                            told == Err(Error::IdempotencyKeySpent) && !moment.may_read_again(*id)
+                        }
+                    }
+                })
+            }),
+            always("a denial holds for everybody", |model, moment| {
+                let stands = moment.world.approvals.iter().any(|approval| {
+                    approval.state() == State::Denied
+                        && moment.world.now < approval.status.decide_time.unwrap() + COOLDOWN
+                });
+                model.other_calls.iter().all(|call| {
+                    let told = moment.world.clone().require(call).answer;
+                    matches!(told, Err(Error::Stopped { .. }))
+                        || matches!(told, Ok(Permission::Denied { .. })) == stands
+                })
+            }),
+            always("whoever only asks consumes nothing", |model, moment| {
+                let asking =
+                    Require { consumes: Consumes::Nothing, ..model.other_calls[0].clone() };
+                let outcome = moment.world.clone().require(&asking);
+                outcome.events.iter().all(|event| event.kind != EventKind::Consumed)
+                    && !matches!(outcome.answer, Ok(Permission::Approved { .. }))
+            }),
+            always(
+                "an approval that a call names is consumed, or nobody is asked",
+                |model, moment| {
+                    // With the key of an attempt, which may have used another.
+                    moment.world.approvals.iter().all(|named| {
+                        let consumes = Consumes::Only(named.id());
+                        let call = Require { consumes, ..model.calls[0].clone() };
+                        let Outcome { events, answer } = moment.world.clone().require(&call);
+                        events.iter().all(|event| event.approval.id() == named.id())
+                            && match answer {
+                                Ok(Permission::Approved { approval, .. }) => {
+                                    approval.id() == named.id()
+                                }
+                                _ => true,
+                            }
+                    })
+                },
+            ),
+            always("one question at a time", |_, moment| {
+                moment.world.approvals.iter().filter(|a| a.state().is_open()).count() <= 1
+            }),
+            always("what is pending has fewer verdicts than it needs", |model, moment| {
+                let mut approvals = moment.world.approvals.iter();
+                approvals.all(|approval| {
+                    approval.state() != State::Pending
+                        || model.needs_group
+                        || approval.status.verdicts.len() < model.required as usize
+                })
+            }),
+            sometimes("an answer is read again", |_, moment| {
+                moment.attempts.iter().any(|a| matches!(a, Attempt::Runs { again: true, .. }))
+            }),
+            sometimes("a lost answer is lost for good", |_, moment| {
+                moment.let_through.iter().any(|(attempt, id)| {
+                    moment.attempts[*attempt] == Attempt::Asks && !moment.may_read_again(*id)
+                })
+            }),
+            sometimes("both attempts run, each under its own", |_, moment| {
+                moment.attempts.iter().all(|a| matches!(a, Attempt::Runs { .. }))
+            }),
+            sometimes("a result is reported", |_, moment| {
+                moment.attempts.contains(&Attempt::Ended)
+            }),
+            sometimes("denied", |_, moment| moment.any(State::Denied)),
+            sometimes("withdrawn", |_, moment| moment.any(State::Withdrawn)),
+            sometimes("revoked", |_, moment| moment.any(State::Revoked)),
+            sometimes("expired undecided", |_, moment| {
+                let approvals = moment.world.approvals.iter();
+                let mut expired = approvals.filter(|a| a.state() == State::Expired);
+                expired.any(|approval| approval.status.decide_time.is_none())
+            }),
+            sometimes("expired unused", |_, moment| {
+                let approvals = moment.world.approvals.iter();
+                let mut expired = approvals.filter(|a| a.state() == State::Expired);
+                expired.any(|approval| approval.status.decide_time.is_some())
+            }),
+            sometimes("asked anew after a denial", |_, moment| {
+                let approvals = &moment.world.approvals;
+                approvals.len() > 1 && approvals[0].state() == State::Denied
+            }),
+        ]
+    }
+}
+
+/// One thread, so that the search is breadth-first and misses no state within the depth.
+fn explore(model: Approvals) {
+    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures);
+    let explored = checker.spawn_bfs().join();
+    let checked = explored.model().checked.load(Ordering::Relaxed);
+    println!("{checked} states");
+    explored.assert_properties();
+}
+
+#[test]
+fn no_path_lets_through_what_one_approval_does_not_allow() {
+    // The requester has another login.
+    explore(Approvals::new(1, &["tokens:alice", "tokens:bob", "corp:backend"], false));
+}
+
+#[test]
+fn no_path_lets_through_what_two_have_not_approved() {
+    // One approver has two logins.
+    explore(Approvals::new(2, &["tokens:alice", "corp:alice", "tokens:bob"], false));
+}
+
+#[test]
+fn no_path_lets_through_what_the_group_has_not_approved() {
+    explore(Approvals::new(1, &["tokens:alice", "tokens:bob"], true));
+}
+
+#[test]
+fn no_path_lets_through_what_was_stopped() {
+    let model = Approvals { stops: true, ..Approvals::new(1, &["tokens:alice"], false) };
+    explore(model);
+}

@@ -1,0 +1,200 @@
+//! A namespace in memory, for tests. It stands in for the store: it reads the inputs of a batch and
+//! writes its changes. The rules are the real ones, in [`batch::decide`].
+
+use std::collections::BTreeMap;
+
+use approval_api::names::{Namespace, WorkspaceId};
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use crate::approval::{
+    Approval, Entry, State,
+    batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
+    budget::{AllowedEvent, Charge, EarlierUse, Usage},
+    gate::{Permission, Require, RequireInputs},
+    people::People,
+    series::{Series, SeriesKey},
+    stop::Stop,
+    transition::{Command, Outcome},
+};
+
+/// Workspaces and their parents. All others are roots.
+const TREE: &[(&str, &str)] = &[("leaf", "team"), ("team", "root")];
+
+/// The approvals in order of creation, and the time.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct World {
+    pub(super) now: Timestamp,
+    pub(super) approvals: Vec<Approval>,
+    pub(super) stop: Option<Stop>,
+    pub(super) uses: Vec<AllowedEvent>,
+    pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
+    pub(super) series: BTreeMap<SeriesKey, Series>,
+}
+
+/// A command. Approvals are named by their index in [`World::approvals`].
+pub(super) enum Input<'a> {
+    Require(&'a Require),
+    Command(usize, &'a Command),
+    Deadlines(usize),
+}
+
+impl World {
+    pub(super) fn new() -> Self {
+        Self {
+            now: "2026-03-01T12:00:00Z".parse().unwrap(),
+            approvals: Vec::new(),
+            stop: None,
+            uses: Vec::new(),
+            blocks: BTreeMap::new(),
+            series: BTreeMap::new(),
+        }
+    }
+
+    /// Decides and stores a batch. Returns the answers, and the new entries of the log.
+    pub(super) fn commit(&mut self, inputs: &[Input<'_>]) -> (Vec<Answer>, Vec<Entry>) {
+        let people = &People::default();
+        let key = |index: &usize| self.approvals[*index].key();
+        let paths = inputs.iter().map(|input| match input {
+            Input::Deadlines(index) => path(&self.approvals[*index].request.operation.workspace_id),
+            Input::Require(_) | Input::Command(..) => Vec::new(),
+        });
+        let paths: Vec<Vec<WorkspaceId>> = paths.collect();
+        let last_id = self.approvals.iter().map(|approval| approval.id().as_u128()).max();
+        let ids = (last_id.unwrap_or(0) + 1..).map(Uuid::from_u128);
+        let steps = inputs.iter().zip(&paths).zip(ids).map(|((input, path), new_id)| match input {
+            Input::Require(call) => {
+                Step::Require { call, inputs: Box::new(self.inputs(call)), people, new_id }
+            }
+            Input::Command(index, command) => Step::Command { key: key(index), command, people },
+            Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
+        });
+        let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
+        let snapshot =
+            Snapshot { approvals: approvals.collect(), series: self.series.clone(), now: self.now };
+        let (answers, changes) = batch::decide(snapshot, steps.collect());
+        (answers, self.write(changes))
+    }
+
+    pub(super) fn require(&mut self, call: &Require) -> Outcome<Permission> {
+        let (mut answers, entries) = self.commit(&[Input::Require(call)]);
+        let Some(Answer::Gate(answer)) = answers.pop() else { unreachable!("a call's answer") };
+        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
+    }
+
+    pub(super) fn apply(&mut self, index: usize, command: &Command) -> Outcome<Approval> {
+        let (mut answers, entries) = self.commit(&[Input::Command(index, command)]);
+        let Some(Answer::Command(answer)) = answers.pop() else { unreachable!("its answer") };
+        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
+    }
+
+    fn write(&mut self, changes: Changes) -> Vec<Entry> {
+        let Changes { entries, ended_blocks, started_blocks, last_runs, first_requests } = changes;
+        for (_, entry) in &entries {
+            match entry {
+                Entry::Approval(event) => {
+                    let new = Approval { last_run: None, ..event.approval.clone() };
+                    match self.approvals.iter_mut().find(|row| row.id() == new.id()) {
+                        Some(row) => *row = new,
+                        None => self.approvals.push(new),
+                    }
+                }
+                Entry::Allowed(event) => self.uses.push(event.clone()),
+                Entry::Workspace(_) | Entry::Stop(_) => unreachable!("not written by a batch"),
+            }
+        }
+        self.blocks.retain(|block, _| !ended_blocks.contains(block));
+        for (block, start) in started_blocks {
+            let stored = self.blocks.entry(block).or_insert(start);
+            *stored = start.max(*stored);
+        }
+        for (key, run) in last_runs {
+            self.series.entry(key).or_default().last_run = Some(run);
+        }
+        for (key, operation, first) in first_requests {
+            let stored = &mut self.series.entry(key).or_default().first_requests;
+            match first {
+                Some(first) => stored.insert(operation, first),
+                None => stored.remove(&operation),
+            };
+        }
+        entries.into_iter().map(|(_, entry)| entry).collect()
+    }
+
+    fn inputs(&self, call: &Require) -> RequireInputs {
+        let operation = &call.operation;
+        let of = |approval: &Approval| approval.request.operation.clone();
+        let denials = || self.approvals.iter().filter(|a| a.state() == State::Denied);
+        let since = self.now - SignedDuration::from_hours(24);
+        let used_in_this_attempt = |approval: &&Approval| {
+            approval.status.consumption.as_ref().is_some_and(|consumption| {
+                consumption.by == operation.requested_by
+                    && consumption.key.is_some()
+                    && consumption.key == call.key
+            })
+        };
+        let here = |approval: &Approval| of(approval).workspace_id == operation.workspace_id;
+        let uses = || self.uses.iter().filter(|event| event.actor == operation.requested_by);
+        let usage = |Charge { budget, .. }: &Charge| {
+            let mut usage = Usage::default();
+            let counts = |event: &&AllowedEvent| {
+                event.used.budget == budget.name && event.time > self.now - budget.within
+            };
+            uses().filter(counts).for_each(|event| usage.add(event));
+            usage
+        };
+        let earlier = uses().find(|event| call.key.is_some() && event.used.key == call.key);
+        RequireInputs {
+            usages: call.terms.charges.iter().map(usage).collect(),
+            allowed_with_key: earlier.map(|event| EarlierUse {
+                time: event.time,
+                is_same_operation: event.used.request_hash == operation.request_hash.to_string()
+                    && event.on_behalf_of == operation.on_behalf_of,
+            }),
+            block_start: self
+                .blocks
+                .get(&(Namespace::default_namespace(), operation.denial_hash))
+                .copied(),
+            consumed_with_key: self.approvals.iter().find(used_in_this_attempt).cloned(),
+            denial: denials()
+                .filter(|a| of(a).denial_hash == operation.denial_hash)
+                .max_by_key(|a| a.status.cooldown_end)
+                .cloned(),
+            open: self
+                .approvals
+                .iter()
+                .find(|a| a.state().is_open() && of(a).is_same_as(operation))
+                .cloned(),
+            named: self.approvals.iter().find(|a| Some(a.id()) == call.consumes.named()).cloned(),
+            stops: self.stop.iter().cloned().collect(),
+            parent: path(&operation.workspace_id).get(1).cloned(),
+            pending: self.pending_in(&operation.workspace_id),
+            recent_denials: denials()
+                .filter(|a| here(a) && of(a).action == operation.action)
+                .filter(|a| a.status.decide_time > Some(since))
+                .count() as u32,
+            ..RequireInputs::default()
+        }
+    }
+
+    /// Pending approvals in a workspace that have not expired.
+    fn pending_in(&self, workspace: &WorkspaceId) -> u32 {
+        let pending = self.approvals.iter().filter(|approval| {
+            approval.request.operation.workspace_id == *workspace
+                && approval.state() == State::Pending
+                && !approval.has_expired(self.now)
+        });
+        pending.count() as u32
+    }
+}
+
+/// A workspace and its ancestors, nearest first.
+fn path(workspace: &WorkspaceId) -> Vec<WorkspaceId> {
+    let mut path = vec![workspace.clone()];
+    while let Some((_, parent)) =
+        TREE.iter().find(|(child, _)| Some(*child) == path.last().map(WorkspaceId::as_str))
+    {
+        path.push(WorkspaceId::parse(parent).unwrap());
+    }
+    path
+}

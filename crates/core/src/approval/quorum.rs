@@ -1,0 +1,186 @@
+//! Whose approvals count. Quorums count people, and nobody approves their own request.
+
+use approval_api::names::Principal;
+
+use super::{
+    Approval, Decision, Request, Verdict,
+    people::{Actor, People},
+};
+use crate::error::Error;
+
+/// Checks that somebody may approve a request.
+///
+/// The person behind the calling principal never may. The person in `on_behalf_of` may only where
+/// the policy has said so (`self_approval`) when the request was made.
+pub(super) fn may_approve(
+    request: &Request,
+    approver: &Actor,
+    people: &People,
+) -> Result<(), Error> {
+    match is_not_the_requester(request, approver, people) {
+        Err(Error::RequestedForCaller) if request.self_approval => Ok(()),
+        checked => checked,
+    }
+}
+
+/// Checks that an approver is neither the person behind the calling principal, nor the one in
+/// `on_behalf_of`.
+pub(super) fn is_not_the_requester(
+    request: &Request,
+    approver: &Actor,
+    people: &People,
+) -> Result<(), Error> {
+    if people.distrusted.contains(&approver.principal) || people.is_contradictory(approver) {
+        return Err(Error::NotAnApprover);
+    }
+    let requester = Actor {
+        principal: request.operation.requested_by.clone(),
+        alias: request.requester_alias.clone(),
+    };
+    let mentions_approver = |text| people.mentions(text, approver);
+    if requester.principal == approver.principal {
+        Err(Error::SelfApproval)
+    } else if people.are_one(&requester, approver) {
+        Err(Error::SamePerson)
+    } else if request.operation.on_behalf_of.as_ref().is_some_and(mentions_approver) {
+        Err(Error::RequestedForCaller)
+    } else {
+        Ok(())
+    }
+}
+
+/// The approvals that a quorum still lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Missing {
+    /// How many more people must approve.
+    pub people: usize,
+    /// How many of them must be of groups that have nobody yet.
+    pub of_groups: usize,
+    /// These groups. One of them can have somebody already who could count for another.
+    pub groups: Vec<Principal>,
+}
+
+/// Whether enough people have approved, and at least one of each group that must.
+pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -> bool {
+    request.approvals_required > 0 && missing(request, verdicts, people).people == 0
+}
+
+fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {
+    let (approvers, groups): (Vec<Actor>, Vec<&[Principal]>) = verdicts
+        .iter()
+        .filter(|verdict| verdict.decision == Decision::Approve)
+        .map(|verdict| (verdict.actor(), &*verdict.groups))
+        .filter(|(approver, _)| may_approve(request, approver, people).is_ok())
+        .unzip();
+    let persons = people.persons(&approvers);
+    let groups_of = |person: &Vec<usize>| person.iter().flat_map(|index| groups[*index]).collect();
+    let groups_of_persons: Vec<Vec<&Principal>> = persons.iter().map(groups_of).collect();
+    let required = &request.approvers_from;
+    let filled = count_represented(required, &groups_of_persons);
+    let would_help = |group: &&Principal| {
+        let with_another = [&groups_of_persons[..], &[vec![*group]]].concat();
+        count_represented(required, &with_another) > filled
+    };
+    let of_groups = required.len() - filled;
+    Missing {
+        people: (request.approvals_required as usize).saturating_sub(persons.len()).max(of_groups),
+        of_groups,
+        groups: required.iter().filter(would_help).cloned().collect(),
+    }
+}
+
+/// How many groups have a person of their own. One person counts for one group, and the assignment
+/// that fills most groups counts.
+fn count_represented(groups: &[Principal], persons: &[Vec<&Principal>]) -> usize {
+    /// Finds a person for a group, if need be by moving others to another group.
+    fn assign<'a>(
+        group: &'a Principal,
+        persons: &[Vec<&Principal>],
+        assigned: &mut [Option<&'a Principal>],
+        tried: &mut [bool],
+    ) -> bool {
+        for (index, person) in persons.iter().enumerate() {
+            if tried[index] || !person.contains(&group) {
+                continue;
+            }
+            tried[index] = true;
+            let is_free = match assigned[index] {
+                Some(other) => assign(other, persons, assigned, tried),
+                None => true,
+            };
+            if is_free {
+                assigned[index] = Some(group);
+                return true;
+            }
+        }
+        false
+    }
+    let mut assigned = vec![None; persons.len()];
+    let mut fill = |group| assign(group, persons, &mut assigned, &mut vec![false; persons.len()]);
+    groups.iter().filter(|group| fill(group)).count()
+}
+
+impl Verdict {
+    /// The approver.
+    pub(super) fn actor(&self) -> Actor {
+        Actor { principal: self.approver.clone(), alias: self.alias.clone() }
+    }
+}
+
+impl Approval {
+    /// How many of some people can approve it, with those who have. Does not count beyond the
+    /// quorum.
+    pub fn count_able(&self, approvers: &[Actor], people: &People) -> usize {
+        let verdicts = self.status.verdicts.iter().map(Verdict::actor);
+        let mut able: Vec<Actor> = Vec::new();
+        for approver in verdicts.chain(approvers.iter().cloned()) {
+            if able.len() >= self.request.approvals_required as usize {
+                break;
+            }
+            if may_approve(&self.request, &approver, people).is_ok()
+                && !able.iter().any(|one| people.are_one(one, &approver))
+            {
+                able.push(approver);
+            }
+        }
+        able.len()
+    }
+
+    /// The approvals that it still lacks, by the people of the policy in force.
+    pub fn missing(&self, people: &People) -> Missing {
+        missing(&self.request, &self.status.verdicts, people)
+    }
+
+    /// Whether the approvals it was given count under the people of the policy now.
+    pub(super) fn is_approved_by_enough(&self, people: &People) -> bool {
+        is_met(&self.request, &self.status.verdicts, people)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_needs_a_person_of_its_own() {
+        let group = |name: &str| Principal::parse(format!("corp:{name}")).unwrap();
+        let [finance, security, legal] = ["finance", "security", "legal"].map(group);
+        let (both, all) = (
+            [finance.clone(), security.clone()],
+            [finance.clone(), security.clone(), legal.clone()],
+        );
+        for (groups, persons, expected) in [
+            (&[][..], vec![], true),
+            (&both, vec![vec![&finance], vec![&security]], true),
+            (&both, vec![vec![&finance, &security]], false),
+            (&both, vec![vec![&finance], vec![&finance]], false),
+            // The first person can stand for the other group.
+            (&both, vec![vec![&finance, &security], vec![&finance]], true),
+            (&all, vec![vec![&finance, &security], vec![&finance, &legal], vec![&finance]], true),
+            (&all, vec![vec![&finance, &security], vec![&legal], vec![&legal]], false),
+        ] {
+            let filled = count_represented(groups, &persons);
+            assert_eq!(filled == groups.len(), expected, "{groups:?} {persons:?}");
+        }
+    }
+}

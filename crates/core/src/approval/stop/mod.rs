@@ -1,0 +1,251 @@
+//! Stops: while one is in force, nothing that it concerns is allowed.
+
+use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use self::target::{Named, target};
+use super::{
+    Approval,
+    people::{Actor, People},
+};
+
+pub mod target;
+
+/// Stands for all workspaces of an organisation.
+const EVERYWHERE: &str = "*";
+
+/// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
+/// issuer may have this name.
+pub const OWNER_AUTHENTICATOR: &str = "database";
+
+/// A stop.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Stop {
+    /// The id.
+    pub id: Uuid,
+    /// The organisation.
+    pub namespace: Namespace,
+    /// The workspace, with all below it; or `*`.
+    pub workspace_id: WorkspaceId,
+    /// A principal, or a name in `on_behalf_of`. `None`: everybody.
+    pub requester: Option<OnBehalfOf>,
+    /// The principals that have used this name as an alias. Their tokens can leave it out.
+    pub users: Vec<Principal>,
+    /// The reason.
+    pub reason: Text,
+    /// The approver.
+    pub stopped_by: Principal,
+    /// When.
+    pub stop_time: Timestamp,
+    /// Whether it was lifted. Approvals that are older than it still end.
+    pub is_lifted: bool,
+}
+
+/// Somebody has stopped operations, or lets them go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StopEvent {
+    /// The stop.
+    pub stop_id: Uuid,
+    /// As in [`Stop::workspace_id`].
+    pub workspace_id: WorkspaceId,
+    /// As in [`Stop::requester`].
+    pub requester: Option<OnBehalfOf>,
+    /// The reason of this event.
+    pub reason: Text,
+    /// Whether operations go on.
+    pub resumes: bool,
+    /// The principal that did it.
+    pub actor: Principal,
+    /// The time.
+    pub time: Timestamp,
+}
+
+/// Whether a workspace stands for all.
+pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
+    workspace.as_str() == EVERYWHERE
+}
+
+/// The id that stands for all workspaces.
+pub fn everywhere() -> Result<WorkspaceId, String> {
+    WorkspaceId::parse(EVERYWHERE)
+}
+
+impl Stop {
+    /// The event of its beginning.
+    pub fn event(&self) -> StopEvent {
+        StopEvent {
+            stop_id: self.id,
+            workspace_id: self.workspace_id.clone(),
+            requester: self.requester.clone(),
+            reason: self.reason.clone(),
+            resumes: false,
+            actor: self.stopped_by.clone(),
+            time: self.stop_time,
+        }
+    }
+
+    /// Whether it is about all workspaces.
+    pub fn is_everywhere(&self) -> bool {
+        is_everywhere(&self.workspace_id)
+    }
+
+    /// Whether it is about one requester in all workspaces.
+    pub fn is_about_somebody_everywhere(&self) -> bool {
+        self.is_everywhere() && self.requester.is_some()
+    }
+
+    /// Whether it is about a requester: the calling principal, or the person in `on_behalf_of`.
+    pub fn concerns(
+        &self,
+        requester: &Actor,
+        on_behalf_of: Option<&OnBehalfOf>,
+        people: &People,
+    ) -> bool {
+        self.requester.as_ref().is_none_or(|name| {
+            self.users.contains(&requester.principal)
+                || Named::new(name, people).reaches(requester, on_behalf_of)
+        })
+    }
+
+    /// Whether it is about the requester of an approval.
+    pub fn concerns_request(&self, approval: &Approval, people: &People) -> bool {
+        let request = &approval.request;
+        let principal = request.operation.requested_by.clone();
+        let requester = Actor { principal, alias: request.requester_alias.clone() };
+        self.concerns(&requester, request.operation.on_behalf_of.as_ref(), people)
+    }
+
+    /// Whether it names an actor, as far as anybody can know. It may say so of too many.
+    pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
+        self.requester.as_ref().is_some_and(|name| {
+            people.may_mean(&target(name), actor) || self.concerns(actor, None, people)
+        })
+    }
+
+    /// Whether it ends an approval, which it concerns: the approval is older.
+    pub fn ends(&self, approval: &Approval) -> bool {
+        approval.state().is_open() && self.is_newer_than(approval)
+    }
+
+    /// Whether it began after the request. An approval that was used since then is newer: the stop
+    /// has ended all others.
+    pub fn is_newer_than(&self, approval: &Approval) -> bool {
+        approval.request.create_time <= self.stop_time
+    }
+}
+
+impl StopEvent {
+    const STOPPED: &str = "STOPPED";
+    const RESUMED: &str = "RESUMED";
+
+    /// The word for its kind in the database and in its leaf.
+    pub fn word(&self) -> &'static str {
+        if self.resumes { Self::RESUMED } else { Self::STOPPED }
+    }
+
+    /// Whether an event of a kind lifts a stop. None: it is not about a stop.
+    pub fn lifts(word: &str) -> Option<bool> {
+        match word {
+            Self::STOPPED => Some(false),
+            Self::RESUMED => Some(true),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::Alias;
+
+    use super::*;
+    use crate::approval::people::Person;
+
+    /// `corp:7 sam@corp.example` is a principal and the value of its `alias_claim`.
+    fn bars(people: &People, stopped: &str, actor: &str) -> bool {
+        let (principal, alias) = actor.split_once(' ').unwrap_or((actor, ""));
+        let principal = Principal::parse(principal).unwrap();
+        let stop = Stop {
+            id: Uuid::nil(),
+            namespace: Namespace::default_namespace(),
+            workspace_id: everywhere().unwrap(),
+            requester: Some(OnBehalfOf::parse(stopped).unwrap()),
+            users: Vec::new(),
+            reason: Text::empty(),
+            stopped_by: principal.clone(),
+            stop_time: Timestamp::UNIX_EPOCH,
+            is_lifted: false,
+        };
+        stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
+    }
+
+    const ALICE: [&str; 8] = [
+        "tokens:alice",
+        "corp:alice@acme.example",
+        "corp:7 alice+acme@acme.example",
+        "corp:7 Alice Smith",
+        "corp:ACME\\alice",
+        "mtls:alice.acme.example",
+        "mtls:spiffe://acme.example/people/alice",
+        "matrix:@alice:acme.example",
+    ];
+
+    #[test]
+    fn shared_domains_and_ignored_text_bar_nobody() {
+        for stopped in [
+            "tokens:acme",
+            "acme",
+            "example",
+            "people",
+            "bot@acme.example",
+            "bot@alice.example",
+            "bot+alice@acme.example",
+            "matrix:@bot:acme.example",
+            "backend (alice bob)",
+            "tokens:backend (alice bob)",
+            "Alice Bob <bot@acme.example>",
+            "Alice Bob (ci) <bot@acme.example>",
+        ] {
+            for actor in ALICE {
+                assert!(!bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_everybody_who_could_be_its_target() {
+        for stopped in [
+            "alice",
+            "tokens:alice",
+            "ALICE@acme.example",
+            "alice+ci@other.example",
+            "alice (via chat)",
+            "Somebody <alice@acme.example>",
+            "agent 7 of Alice",
+            "matrix:@alice:acme.example",
+        ] {
+            // A first name within a longer text does not mention "Alice Smith".
+            let is_partial = stopped.starts_with("agent") || stopped.starts_with("matrix");
+            for actor in ALICE.iter().filter(|actor| !(is_partial && actor.ends_with("Smith"))) {
+                assert!(bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_a_listed_person_by_each_name() {
+        let person = |name: &str, principal: &str| Person {
+            name: Alias::parse(name).unwrap(),
+            principals: vec![Principal::parse(principal).unwrap()],
+            aliases: Vec::new(),
+        };
+        let listed = vec![person("Sam Jones", "corp:00u1"), person("kim", "k8s:system:sa:x")];
+        let people = People::new(listed, Vec::new());
+        // `sam` reaches requests on behalf of "Sam Jones".
+        for stopped in ["corp:00u1", "sam jones", "sam"] {
+            assert!(bars(&people, stopped, "corp:00u1"), "{stopped}");
+            assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");
+        }
+        assert!(bars(&people, "system:sa:x", "corp:8 kim"));
+    }
+}

@@ -1,0 +1,360 @@
+//! Whom a stop reaches: those whom its name means.
+//!
+//! This is narrower than [`People::mentions`]. A stop of `sam` must not end the work of
+//! `sam.jones`. But if `sam.jones` approves a request for `sam`, they could be one person.
+
+use approval_api::names::{OnBehalfOf, Principal};
+
+use crate::approval::{
+    case_fold::{fold, is_one_word},
+    people::{Actor, People, Person},
+};
+
+/// Join the parts of one name, as in `sam.jones`.
+const JOINERS: [char; 3] = ['.', '-', '_'];
+
+/// Whom the name of a stop means.
+#[derive(Debug, Default)]
+pub struct Named {
+    /// Principals, folded. A subject with a colon looks like one, so each can also be a complete
+    /// subject, such as `system:serviceaccount:prod:agent-7`.
+    principals: Vec<String>,
+    /// Names and addresses that the stop has.
+    names: Vec<Name>,
+    /// Other names of the same listed people.
+    others: Vec<Name>,
+    /// Names that only match a complete string: subjects with a colon, and the subjects of listed
+    /// people, which can be as short as `7`.
+    subjects: Vec<Name>,
+}
+
+/// A name or a mail address, folded.
+#[derive(Debug, PartialEq, Eq)]
+struct Name {
+    /// The name, or the part before the `@`, without a tag.
+    mailbox: String,
+    /// The part after the `@`.
+    domain: Option<String>,
+}
+
+impl Named {
+    /// Whom a name means: a principal, or a name as it stands in `on_behalf_of`. If it is a name of
+    /// somebody whom the policy lists, it means their other names, too.
+    pub fn new(name: &OnBehalfOf, people: &People) -> Self {
+        let text = plain(name.as_str());
+        let mut named = Self::default();
+        for form in [Some(&*text), significant_part(&text)].into_iter().flatten() {
+            match Principal::parse(form) {
+                Ok(_) => {
+                    named.principals.push(form.to_owned());
+                    named.subjects.push(Name::of(form));
+                }
+                Err(_) => named.names.push(Name::of(form)),
+            }
+        }
+        let listed: Vec<&Person> = people.listed.iter().filter(|one| named.means(one)).collect();
+        for person in listed {
+            let names = person.aliases.iter().chain([&person.name]);
+            named.others.extend(names.map(|name| Name::of(&plain(name.as_str()))));
+            for principal in &person.principals {
+                named.principals.push(plain(principal.as_str()));
+                named.subjects.push(Name::of(&plain(principal.subject())));
+            }
+        }
+        named
+    }
+
+    fn means(&self, person: &Person) -> bool {
+        let principals = person.principals.iter().map(Principal::as_str);
+        let mut names = person.names().map(|name| Name::of(&plain(name)));
+        principals.chain(person.names()).any(|one| self.principals.contains(&plain(one)))
+            || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
+    }
+
+    /// Whether it means a requester: the calling principal, or the person in `on_behalf_of`.
+    pub fn reaches(&self, requester: &Actor, on_behalf_of: Option<&OnBehalfOf>) -> bool {
+        let subject = plain(requester.principal.subject());
+        // `auth0|sam`, `CORP\sam` and `spiffe://corp.example/people/sam`.
+        let last = subject.rsplit(['|', '\\', '/']).next().unwrap_or(&subject);
+        let own = [Name::of(&subject), Name::of(last)];
+        self.principals.contains(&plain(requester.principal.as_str()))
+            || self.principals.contains(&subject)
+            || self.names.iter().any(|name| own.iter().any(|own| own.is_same_as(name)))
+            || requester.aliases().any(|alias| self.has(&plain(alias)))
+            || on_behalf_of.is_some_and(|text| self.stands_in(&plain(text.as_str())))
+    }
+
+    /// All names, of whatever source.
+    fn all(&self) -> impl Iterator<Item = &Name> {
+        self.names.iter().chain(&self.others).chain(&self.subjects)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        let name = Name::of(name);
+        self.all().any(|own| own.is_same_as(&name))
+    }
+
+    fn stands_in(&self, text: &str) -> bool {
+        let is_around = |c: char| c.is_whitespace() || "<>()[]\"',;".contains(c);
+        let mut words = text.split(is_around).chain([text]);
+        self.has(text)
+            || words.any(|word| self.principals.iter().any(|principal| principal == word))
+            || self.names.iter().chain(&self.others).any(|name| name.stands_in(text))
+    }
+
+    /// The keys by which the subjects are found that have used an alias of this name. Two names are
+    /// the same if a key of one is among the [`alias_keys`] of the other.
+    pub fn keys(&self) -> Vec<String> {
+        let keys = |Name { mailbox, domain }: &Name| match domain {
+            Some(domain) => [mailbox.clone(), format!("{mailbox}@{domain}")],
+            None => [mailbox.clone(), format!("{mailbox}@")],
+        };
+        self.all().flat_map(keys).collect()
+    }
+}
+
+/// The part of a stop's name that decides whom the stop reaches, folded.
+pub(in crate::approval) fn target(name: &OnBehalfOf) -> String {
+    let text = plain(name.as_str());
+    significant_part(&text).unwrap_or(&text).to_owned()
+}
+
+/// The address in `Sam <sam@corp.example>`, or `sam` in `sam (via chat)`. `None` if the text has
+/// neither form.
+fn significant_part(text: &str) -> Option<&str> {
+    let address = text.split_once('<').and_then(|(_, rest)| rest.strip_suffix('>'));
+    address.or_else(|| text.split_once(" (").map(|(before, _)| before))
+}
+
+/// The keys of the aliases that somebody uses: the address, and the same with any domain.
+pub fn alias_keys(actor: &Actor) -> Vec<String> {
+    let names = actor.aliases().map(|alias| Name::of(&plain(alias)));
+    let keys = names.flat_map(|Name { mailbox, domain }| match domain {
+        Some(domain) => vec![format!("{mailbox}@{domain}"), format!("{mailbox}@")],
+        None => vec![mailbox],
+    });
+    keys.collect()
+}
+
+impl Name {
+    fn of(plain: &str) -> Self {
+        let (mailbox, domain) = match plain.rsplit_once('@') {
+            Some((mailbox, domain)) if !mailbox.is_empty() && !plain.contains(['<', ' ']) => {
+                (mailbox.split('+').next().unwrap_or(mailbox), Some(domain.to_owned()))
+            }
+            Some(_) | None => (plain.trim_start_matches('@'), None),
+        };
+        Self { mailbox: mailbox.to_owned(), domain }
+    }
+
+    /// Whether two names are the same. One of them may lack its domain.
+    fn is_same_as(&self, other: &Self) -> bool {
+        let is_missing = self.domain.is_none() || other.domain.is_none();
+        !self.mailbox.is_empty()
+            && self.mailbox == other.mailbox
+            && (is_missing || self.domain == other.domain)
+    }
+
+    /// Whether it stands in a text as a whole word, with or without its domain.
+    fn stands_in(&self, text: &str) -> bool {
+        !self.mailbox.is_empty()
+            && text.match_indices(&self.mailbox).any(|(start, found)| {
+                let (before, after) = (&text[..start], &text[start + found.len()..]);
+                let begins = !is_joined(found.chars().next(), before.chars().rev(), true);
+                begins
+                    && match domain(after) {
+                        Some(domain) => self.domain.as_deref().is_none_or(|own| own == domain),
+                        None => !is_joined(found.chars().next_back(), after.chars(), false),
+                    }
+            })
+    }
+}
+
+/// Whether a name goes on beyond one of its ends. `beyond` are the characters there, the nearest
+/// first.
+fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin: bool) -> bool {
+    let next = beyond.next();
+    let joins = next.is_some_and(|c| JOINERS.contains(&c) || is_begin && c == '@');
+    is_one_word(end, if joins { beyond.next() } else { next })
+}
+
+/// The domain of an address whose mailbox ends where a text begins, maybe with a tag.
+fn domain(text: &str) -> Option<&str> {
+    let (tag, rest) = text.split_once('@')?;
+    let is_tag = tag.is_empty() || tag.starts_with('+') && !tag.contains(char::is_whitespace);
+    let is_over = |c: char| !(c.is_alphanumeric() || c == '.' || c == '-');
+    let domain = rest.split(is_over).next().unwrap_or(rest).trim_end_matches('.');
+    (is_tag && !domain.is_empty()).then_some(domain)
+}
+
+/// A text, folded, with one space between its words.
+fn plain(text: &str) -> String {
+    fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::Alias;
+
+    use super::*;
+
+    /// `corp:7 sam@corp.example` is a principal and the value of its `alias_claim`.
+    fn reaches(people: &People, stopped: &str, principal: &str, on_behalf_of: &str) -> bool {
+        let (principal, alias) = principal.split_once(' ').unwrap_or((principal, ""));
+        let principal = Principal::parse(principal).unwrap();
+        let requester = Actor { principal, alias: Alias::parse(alias).ok() };
+        let on_behalf_of = OnBehalfOf::parse(on_behalf_of).ok();
+        Named::new(&OnBehalfOf::parse(stopped).unwrap(), people)
+            .reaches(&requester, on_behalf_of.as_ref())
+    }
+
+    #[test]
+    fn a_stop_reaches_whom_it_names_and_nobody_else() {
+        let prod = "corp:spiffe://x.example/ns/prod/sa/default";
+        // A stop, those whom it reaches, and those whom it does not.
+        let table: [(&str, &[&str], &[&str]); 9] = [
+            (
+                "system:serviceaccount:prod:agent-7",
+                &[
+                    "k8s:system:serviceaccount:prod:agent-7",
+                    "corp:7 system:serviceaccount:prod:agent-7",
+                    "for system:serviceaccount:prod:agent-7",
+                ],
+                &[
+                    "k8s:system:serviceaccount:prod:agent-70",
+                    "k8s:system:serviceaccount:staging:agent-7",
+                    "tokens:agent-7",
+                ],
+            ),
+            (
+                "tokens:backend-9",
+                &["tokens:backend-9", "for tokens:backend-9"],
+                &["tokens:backend", "tokens:backend-90", "corp:backend-9", "backend-9", "backend"],
+            ),
+            (
+                prod,
+                &[prod],
+                &["corp:spiffe://x.example/ns/staging/sa/default", "tokens:default", "default"],
+            ),
+            (
+                "sam@corp.example",
+                &[
+                    "sam@corp.example",
+                    "Sam <sam@corp.example>",
+                    "sam",
+                    "sam+ci@corp.example",
+                    "corp:sam@corp.example",
+                    "tokens:sam",
+                    "corp:7 sam@corp.example",
+                    "corp:7 kim@corp.example; sam@corp.example",
+                ],
+                &[
+                    "corp",
+                    "example",
+                    "kim@corp.example",
+                    "sam@other.example",
+                    "tokens:corp",
+                    "tokens:example",
+                    "corp:kim",
+                    "corp:7 sam@other.example",
+                    "jo.sam@corp.example",
+                ],
+            ),
+            (
+                "sam",
+                &[
+                    "sam",
+                    "Sam",
+                    "@sam",
+                    "sam@corp.example",
+                    "agent 7 of Sam",
+                    "agent 7 of Sam.",
+                    "sam (via chat)",
+                    "CORP\\sam",
+                    "tokens:sam",
+                    "corp:auth0|sam",
+                    "corp:sam@corp.example",
+                    "corp:7 sam@corp.example",
+                ],
+                &[
+                    "sam.jones",
+                    "jo-sam",
+                    "samuel",
+                    "kim@sam.example",
+                    "kim@sam",
+                    "tokens:sam.jones",
+                    "corp:7 sam.jones@corp.example",
+                    "sam:kim",
+                ],
+            ),
+            ("sam.jones", &["sam.jones", "tokens:sam.jones"], &["sam", "tokens:sam", "jones"]),
+            (
+                "Sam Jones <sam@corp.example>",
+                &["Sam Jones <sam@corp.example>", "sam@corp.example"],
+                &["jones", "kim jones"],
+            ),
+            ("agent 7 of Sam (via chat)", &["Agent  7 of sam"], &["sam", "7", "agent 7 of kim"]),
+            ("山田太郎", &["山田太郎さん"], &["山田"]),
+        ];
+        for (stopped, reached, others) in table {
+            for (who, expected) in
+                reached.iter().map(|one| (one, true)).chain(others.iter().map(|one| (one, false)))
+            {
+                let is_principal = who.contains(':') && !who.starts_with("for ");
+                let (requester, text) = if is_principal { (*who, "") } else { ("x:y", *who) };
+                let told = reaches(&People::default(), stopped, requester, text);
+                assert_eq!(told, expected, "{stopped}: {who}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_reaches_the_person_that_the_policy_lists() {
+        let sam = Person {
+            name: Alias::parse("Samantha Jones").unwrap(),
+            principals: ["tokens:sam", "corp:00u1"]
+                .map(|one| Principal::parse(one).unwrap())
+                .into(),
+            aliases: vec![Alias::parse("sj@corp.example").unwrap()],
+        };
+        let people = People::new(vec![sam], Vec::new());
+        for stopped in ["tokens:sam", "corp:00u1", "samantha jones", "sj", "00u1"] {
+            for (requester, on_behalf_of, expected) in [
+                ("tokens:sam", "", true),
+                ("corp:00u1", "", true),
+                ("corp:8 sj@corp.example", "", true),
+                ("tokens:backend", "agent of Samantha Jones", true),
+                ("tokens:backend", "sj@corp.example", true),
+                ("tokens:backend", "sam", true),
+                ("tokens:backend", "samantha", false),
+                ("tokens:samantha", "kim", false),
+            ] {
+                let told = reaches(&people, stopped, requester, on_behalf_of);
+                assert_eq!(told, expected, "{stopped}: {requester} {on_behalf_of}");
+            }
+        }
+        assert!(!reaches(&people, "sj", "tokens:backend", "agent 00u1 of kim"));
+    }
+
+    #[test]
+    fn keys_find_the_aliases_that_a_stop_reaches() {
+        for (stopped, alias) in [
+            ("sam@corp.example", "sam@corp.example"),
+            ("sam@corp.example", "SAM"),
+            ("sam", "sam@corp.example"),
+            ("sam", "sam"),
+            ("Sam <sam@corp.example>", "kim; sam+x@corp.example"),
+            ("sam@corp.example", "sam@other.example"),
+            ("sam", "sam.jones@corp.example"),
+            ("corp:7", "7"),
+            ("spiffe://x.example/sa/agent", "spiffe://x.example/sa/agent"),
+        ] {
+            let named = Named::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
+            let principal = Principal::parse("corp:9").unwrap();
+            let actor = Actor { principal, alias: Alias::parse(alias).ok() };
+            let keys = named.keys();
+            let is_found = alias_keys(&actor).iter().any(|key| keys.contains(key));
+            assert_eq!(is_found, named.reaches(&actor, None), "{stopped}: {alias}");
+        }
+    }
+}

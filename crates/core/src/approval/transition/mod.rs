@@ -1,0 +1,455 @@
+//! The effect of each command on an approval: pure functions that return events. Approvals change
+//! in no other way.
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Principal, Text, WorkspaceId},
+};
+use jiff::{SignedDuration, Timestamp};
+
+use super::{
+    Approval, ApprovalStatus, Closing, Decision, Event, EventKind, OperationResult, State, Verdict,
+    people::{Actor, People},
+    quorum,
+};
+use crate::error::Error;
+
+/// A command on an approval that exists.
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// An approver's verdict.
+    Decide {
+        /// The approver.
+        approver: Actor,
+        /// The decision.
+        decision: Decision,
+        /// The reason.
+        reason: Text,
+        /// The hash of the request that the approver was shown. If given, it must be the
+        /// approval's.
+        request_hash: Option<RequestHash>,
+        /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed to
+        /// approve a stale request.
+        last_run: Option<Timestamp>,
+        /// Why the approver can decide, as in [`Verdict::path`].
+        path: Vec<WorkspaceId>,
+        /// The approver's groups.
+        groups: Vec<Principal>,
+    },
+    /// The requester withdraws a pending request.
+    Withdraw {
+        /// The requester.
+        requester: Principal,
+        /// The reason.
+        reason: Text,
+    },
+    /// An approver revokes an unused approval.
+    Revoke {
+        /// The approver.
+        approver: Principal,
+        /// The reason.
+        reason: Text,
+    },
+    /// An approver ends the cooldown of a denial, so that the same can be requested again.
+    LiftDenial {
+        /// The approver.
+        approver: Actor,
+        /// The reason.
+        reason: Text,
+    },
+    /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
+    Report {
+        /// The consumer, or an approver of the action.
+        reporter: Principal,
+        /// The result.
+        result: OperationResult,
+        /// Details.
+        detail: Text,
+    },
+    /// Ends an open approval.
+    End {
+        /// The approver who stopped it. `None`: the database was restored.
+        by: Option<Principal>,
+        /// The reason.
+        reason: Option<Text>,
+    },
+    /// Counts the verdicts again, because the policy has changed.
+    Recount,
+}
+
+impl Command {
+    /// Whether it needs the confirmation that the policy demands for a decision.
+    pub fn needs_confirmation(&self) -> bool {
+        match self {
+            Self::Decide { .. } | Self::LiftDenial { .. } => true,
+            Self::Withdraw { .. }
+            | Self::Revoke { .. }
+            | Self::Report { .. }
+            | Self::End { .. }
+            | Self::Recount => false,
+        }
+    }
+
+    /// Whether it can lead to a permission. Then the service must know which person gives it, and
+    /// its rule must refuse the requester.
+    pub fn can_permit(&self) -> bool {
+        match self {
+            Self::Decide { decision: Decision::Approve, .. } | Self::LiftDenial { .. } => true,
+            Self::Decide { decision: Decision::Deny, .. }
+            | Self::Withdraw { .. }
+            | Self::Revoke { .. }
+            | Self::Report { .. }
+            | Self::End { .. }
+            | Self::Recount => false,
+        }
+    }
+}
+
+/// The effect of a command. The events are written even if the command is refused: a verdict on an
+/// expired request is refused, and the expiry is recorded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome<T> {
+    /// The events, in order.
+    pub events: Vec<Event>,
+    /// The response to the caller.
+    pub answer: Result<T, Error>,
+}
+
+impl<T> Outcome<T> {
+    pub(super) fn unchanged(answer: Result<T, Error>) -> Self {
+        Self { events: Vec::new(), answer }
+    }
+}
+
+/// Applies a command to an approval, by the people of the policy in force.
+pub fn apply(
+    approval: &Approval,
+    command: &Command,
+    people: &People,
+    now: Timestamp,
+) -> Outcome<Approval> {
+    if approval.has_expired(now) {
+        let expired = expire(approval, now);
+        let after = apply(&expired.approval, command, people, now);
+        let events = [vec![expired], after.events].concat();
+        return Outcome { events, answer: after.answer };
+    }
+    let changed = match command {
+        Command::Decide { approver, decision, reason, request_hash, last_run, path, groups } => {
+            let Actor { principal, alias } = approver.clone();
+            // Somebody's credentials can name different groups. All that they have shown count.
+            let earlier = approval.status.verdicts.iter();
+            let shown = earlier
+                .filter(|verdict| verdict.approver == principal && verdict.decision == *decision)
+                .flat_map(|verdict| &verdict.groups)
+                .chain(groups);
+            let shown: Vec<&Principal> = shown.collect();
+            let needed = approval.request.approvers_from.iter();
+            let verdict = Verdict {
+                approver: principal,
+                alias,
+                decision: *decision,
+                reason: reason.clone(),
+                time: now,
+                path: path.clone(),
+                groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
+            };
+            decide(approval, verdict, *request_hash, *last_run, people)
+        }
+        Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
+        Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
+        Command::LiftDenial { approver, reason } => {
+            lift_denial(approval, approver, reason, people, now)
+        }
+        Command::Report { reporter, result, detail } => {
+            report(approval, reporter, *result, detail, now)
+        }
+        Command::End { by, reason } => Ok(end(approval, by.as_ref(), reason.as_ref(), now)),
+        Command::Recount => Ok(recount(approval, people, now)),
+    };
+    match changed {
+        Ok(None) => Outcome::unchanged(Ok(approval.clone())),
+        Ok(Some(event)) => {
+            let answer = Ok(event.approval.clone());
+            Outcome { events: vec![event], answer }
+        }
+        Err(error) => Outcome::unchanged(Err(error)),
+    }
+}
+
+/// Records a verdict. Everybody who may decide may deny, also their own request.
+fn decide(
+    approval: &Approval,
+    verdict: Verdict,
+    request_hash: Option<RequestHash>,
+    last_run: Option<Timestamp>,
+    people: &People,
+) -> Result<Option<Event>, Error> {
+    let request = &approval.request;
+    let (approver, decision, now) = (verdict.actor(), verdict.decision, verdict.time);
+    if decision == Decision::Approve {
+        quorum::may_approve(request, &approver, people)?;
+    }
+    if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
+        return Err(Error::HashMismatch);
+    }
+    if repeats(approval, &verdict, people) {
+        return Ok(None);
+    }
+    if approval.state() != State::Pending {
+        return Err(Error::NotPending(approval.state()));
+    }
+    if decision == Decision::Approve {
+        check_last_run(approval, last_run)?;
+    }
+    let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
+    let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
+    let is_approved = quorum::is_met(request, &verdicts, people);
+    let kind = match decision {
+        Decision::Deny => EventKind::Denied,
+        Decision::Approve if is_approved => EventKind::Approved,
+        Decision::Approve => EventKind::Reviewed,
+    };
+    Ok(Some(change(approval, kind, Some(&approver.principal), now, |status| {
+        status.verdicts = verdicts;
+        match decision {
+            Decision::Deny => {
+                status.state = State::Denied;
+                status.decide_time = Some(now);
+                status.cooldown_end = Some(after(now, request.deny_cooldown));
+            }
+            Decision::Approve if is_approved => {
+                status.state = State::Approved;
+                status.decide_time = Some(now);
+                status.expire_time = after(now, request.approved_ttl);
+            }
+            Decision::Approve => {}
+        }
+    })))
+}
+
+/// Checks that the approver of a stale request knew what ran. `seen` is the time of the
+/// last run that they were shown.
+///
+/// It must not be older than the run that made the request stale, because the approver then saw no
+/// warning. Later runs on a budget do not matter.
+fn check_last_run(approval: &Approval, seen: Option<Timestamp>) -> Result<(), Error> {
+    let Some(stale_since) = approval.status.replace_time else { return Ok(()) };
+    let is_current = approval.last_run.as_ref().zip(seen).is_some_and(|(last, seen)| {
+        stale_since <= seen && last.last_consume_time <= Some(seen) && seen <= last.time
+    });
+    if is_current { Ok(()) } else { Err(Error::Stale) }
+}
+
+/// Whether the same person has given the same verdict before, it still counts, and the new one adds
+/// no group that must approve.
+fn repeats(approval: &Approval, new: &Verdict, people: &People) -> bool {
+    let counts = |verdict: &Verdict| {
+        new.decision == Decision::Deny
+            || quorum::may_approve(&approval.request, &verdict.actor(), people).is_ok()
+    };
+    let earlier = approval.status.verdicts.iter().filter(|verdict| {
+        verdict.decision == new.decision
+            && people.are_one(&verdict.actor(), &new.actor())
+            && counts(verdict)
+    });
+    let earlier: Vec<&Verdict> = earlier.collect();
+    let is_new = |group: &Principal| !earlier.iter().any(|verdict| verdict.groups.contains(group));
+    let mut needed = approval.request.approvers_from.iter();
+    let adds_group = approval.state() == State::Pending
+        && needed.any(|group| new.groups.contains(group) && is_new(group));
+    !earlier.is_empty() && !adds_group
+}
+
+fn withdraw(
+    approval: &Approval,
+    requester: &Principal,
+    reason: &Text,
+    now: Timestamp,
+) -> Result<Option<Event>, Error> {
+    if approval.request.operation.requested_by != *requester {
+        return Err(Error::RoleMissing);
+    }
+    if approval.state() != State::Pending {
+        return Err(Error::NotPending(approval.state()));
+    }
+    Ok(Some(close(
+        approval,
+        EventKind::Withdrawn,
+        State::Withdrawn,
+        Some(requester),
+        Some(reason),
+        now,
+    )))
+}
+
+fn revoke(
+    approval: &Approval,
+    approver: &Principal,
+    reason: &Text,
+    now: Timestamp,
+) -> Result<Option<Event>, Error> {
+    if approval.state() != State::Approved {
+        return Err(Error::NotApproved(approval.state()));
+    }
+    Ok(Some(revoke_by(approval, Some(approver), Some(reason), now)))
+}
+
+/// The requester, and the person it asked for, cannot do this: they would ask again at once.
+fn lift_denial(
+    approval: &Approval,
+    approver: &Actor,
+    reason: &Text,
+    people: &People,
+    now: Timestamp,
+) -> Result<Option<Event>, Error> {
+    quorum::is_not_the_requester(&approval.request, approver, people)?;
+    match (approval.state(), approval.status.cooldown_end) {
+        (State::Denied, Some(end)) if now < end => {
+            let by = Some(&approver.principal);
+            let event = change(approval, EventKind::DenialLifted, by, now, |status| {
+                status.cooldown_end = Some(now);
+            });
+            Ok(Some(Event { note: Some(reason.clone()), ..event }))
+        }
+        (State::Denied, _) => Ok(None),
+        (state, _) => Err(Error::NotDenied(state)),
+    }
+}
+
+fn report(
+    approval: &Approval,
+    reporter: &Principal,
+    result: OperationResult,
+    detail: &Text,
+    now: Timestamp,
+) -> Result<Option<Event>, Error> {
+    let Some(consumption) = &approval.status.consumption else {
+        return Err(Error::NotConsumed(approval.state()));
+    };
+    match approval.status.result {
+        None if consumption.by == *reporter => {}
+        None => return Err(Error::RoleMissing),
+        Some(recorded) if recorded == result => return Ok(None),
+        Some(OperationResult::Unknown) => {}
+        Some(recorded @ (OperationResult::Succeeded | OperationResult::Failed)) => {
+            return Err(Error::ResultRecorded(recorded));
+        }
+    }
+    let mut event = change(approval, EventKind::ResultReported, Some(reporter), now, |status| {
+        status.result = Some(result);
+    });
+    event.note = Some(detail.clone());
+    Ok(Some(event))
+}
+
+/// Ends an open approval, because somebody has stopped it. Also after a restore: approvals may be
+/// open again that were used since the backup. Callers ask again.
+pub(super) fn end(
+    approval: &Approval,
+    by: Option<&Principal>,
+    reason: Option<&Text>,
+    now: Timestamp,
+) -> Option<Event> {
+    match approval.state() {
+        State::Pending => {
+            Some(close(approval, EventKind::Expired, State::Expired, by, reason, now))
+        }
+        State::Approved => Some(revoke_by(approval, by, reason, now)),
+        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
+            None
+        }
+    }
+}
+
+/// Revokes an unused approval because somebody has denied the same. None: the denial does not
+/// concern this approval.
+pub(super) fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
+    let hash = |approval: &Approval| approval.request.operation.denial_hash;
+    let is_same = hash(approval) == hash(&denial.approval) && approval.id() != denial.approval.id();
+    if !is_same || approval.state() != State::Approved {
+        return None;
+    }
+    if approval.has_expired(now) {
+        return Some(expire(approval, now));
+    }
+    let reason = denial.verdict().map(|verdict| &verdict.reason);
+    Some(revoke_by(approval, denial.actor.as_ref(), reason, now))
+}
+
+fn recount(approval: &Approval, people: &People, now: Timestamp) -> Option<Event> {
+    let is_short = approval.state() == State::Approved && !approval.is_approved_by_enough(people);
+    is_short.then(|| revoke_uncounted(approval, now))
+}
+
+/// Revokes an approval because too few of its verdicts count under the policy now.
+pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
+    revoke_by(approval, None, None, now)
+}
+
+/// Expires an approval.
+pub(super) fn expire(approval: &Approval, now: Timestamp) -> Event {
+    close(approval, EventKind::Expired, State::Expired, None, None, now)
+}
+
+/// Revokes an unused approval.
+pub(super) fn revoke_by(
+    approval: &Approval,
+    by: Option<&Principal>,
+    reason: Option<&Text>,
+    now: Timestamp,
+) -> Event {
+    close(approval, EventKind::Revoked, State::Revoked, by, reason, now)
+}
+
+/// Ends an approval that was neither denied nor consumed.
+fn close(
+    approval: &Approval,
+    kind: EventKind,
+    state: State,
+    by: Option<&Principal>,
+    reason: Option<&Text>,
+    now: Timestamp,
+) -> Event {
+    let event = change(approval, kind, by, now, |status| {
+        status.state = state;
+        status.closing =
+            Some(Box::new(Closing { time: now, by: by.cloned(), reason: reason.cloned() }));
+    });
+    Event { note: reason.cloned(), ..event }
+}
+
+/// Changes an approval: one version on, with the event that tells of it.
+pub(super) fn change(
+    approval: &Approval,
+    kind: EventKind,
+    actor: Option<&Principal>,
+    now: Timestamp,
+    alter: impl FnOnce(&mut ApprovalStatus),
+) -> Event {
+    let mut after = approval.clone();
+    after.status.version += 1;
+    alter(&mut after.status);
+    if after.state() != State::Pending {
+        after.status.escalate_time = None;
+    }
+    if !after.state().is_open() {
+        after.last_run = None;
+    }
+    Event {
+        kind,
+        workspace_id: approval.request.operation.workspace_id.clone(),
+        approval: after,
+        actor: actor.cloned(),
+        note: None,
+        time: now,
+    }
+}
+
+/// A deadline. It is never later than the last possible time, in the year 9999.
+pub(super) fn after(now: Timestamp, duration: SignedDuration) -> Timestamp {
+    now.checked_add(duration).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! Denials, and the end of their cooldown.
+
+use super::*;
+
+#[test]
+fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
+    let denied = Approval::example_in(State::Denied).with_request(|request| {
+        request.operation.on_behalf_of = Some(OnBehalfOf::parse("carol").unwrap());
+        request.self_approval = true;
+    });
+    let now = denied.status.cooldown_end.unwrap() - 1.second();
+    // Bob has denied it.
+    for approver in ["alice", "bob"] {
+        let outcome = apply(&denied, &lift(approver), &People::default(), now);
+        let event = outcome.only_event();
+        assert_eq!((event.kind, event.approval.state()), (EventKind::DenialLifted, State::Denied));
+        assert_eq!(event.approval.status.cooldown_end, Some(now));
+        assert_eq!(event.reason(), Some(&text("A mistake")));
+        let again = apply(&event.approval, &lift(approver), &People::default(), now);
+        assert_eq!((again.kinds(), again.answer.is_ok()), (vec![], true), "it is over");
+    }
+    for (approver, error) in
+        [("backend", Error::SelfApproval), ("carol", Error::RequestedForCaller)]
+    {
+        let outcome = apply(&denied, &lift(approver), &People::default(), now);
+        assert_eq!((outcome.kinds(), outcome.answer), (vec![], Err(error)), "{approver}");
+    }
+}
+
+#[test]
+fn a_denial_starts_the_cooldown() {
+    let pending = Approval::example();
+    let now = pending.last_moment();
+    let denied = apply(&pending, &deny("alice"), &People::default(), now).answer.unwrap();
+    assert_eq!(denied.status.decide_time, Some(now));
+    assert_eq!(denied.status.cooldown_end, Some(now + 15.minutes()));
+    assert_eq!(denied.deadline(), pending.deadline());
+}
+
+#[test]
+fn one_denial_settles_whatever_the_others_said() {
+    let denied = after_all(requiring(3), &[approve("alice"), deny("bob")]);
+    assert_eq!(denied.state(), State::Denied);
+    assert_eq!(denied.status.verdicts.len(), 2);
+}
+
+#[test]
+fn a_denial_replaces_the_approvers_own_approval() {
+    let denied = after_all(requiring(2), &[approve("alice"), deny("alice")]);
+    assert_eq!(denied.state(), State::Denied);
+    let [verdict] = denied.status.verdicts.as_slice() else {
+        panic!("{:?}", denied.status.verdicts);
+    };
+    assert_eq!(verdict.decision, Decision::Deny);
+}
+
+#[test]
+fn a_denial_takes_back_unused_approvals_for_the_same() {
+    let mut other = Approval::example();
+    other.request = Arc::new(Request { id: Uuid::from_u128(9), ..(*other.request).clone() });
+    let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
+    for &state in State::ALL {
+        let approval = Approval::example_in(state);
+        let revoked = revoke_denied(&approval, &denial, approval.last_moment());
+        assert_eq!(revoked.is_some(), state == State::Approved, "{state:?}");
+        if let Some(event) = revoked {
+            assert_eq!((event.kind, event.approval.state()), (EventKind::Revoked, State::Revoked));
+            assert_eq!(
+                (event.actor, event.note),
+                (denial.actor.clone(), Some(text("Looks right")))
+            );
+        }
+    }
+    let approved = Approval::example_in(State::Approved);
+    let late = revoke_denied(&approved, &denial, approved.deadline()).unwrap();
+    assert_eq!(late.kind, EventKind::Expired);
+    let elsewhere = approved.with_request(|request| {
+        request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
+    });
+    assert_eq!(revoke_denied(&elsewhere, &denial, elsewhere.last_moment()), None);
+}

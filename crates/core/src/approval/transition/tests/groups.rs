@@ -1,0 +1,52 @@
+//! Approvals that must come from groups.
+
+use super::*;
+
+/// An approval by a login that is in these groups.
+fn approve_in(login: &str, groups: &[&str]) -> Command {
+    let principal = |name: &str| Principal::parse(name).unwrap();
+    Command::Decide {
+        approver: Actor { principal: principal(login), alias: None },
+        decision: Decision::Approve,
+        reason: Text::empty(),
+        request_hash: None,
+        last_run: None,
+        path: Vec::new(),
+        groups: groups.iter().map(|group| principal(group)).collect(),
+    }
+}
+
+/// Alice's token is in no group, or she joins the group after her first verdict.
+#[test]
+fn a_person_approves_again_to_count_for_a_group() {
+    let finance = "corp:finance";
+    let pending = Approval::example().with_request(|request| {
+        request.approvers_from = [Principal::parse(finance).unwrap()].into();
+    });
+    for again in ["corp:alice", "tokens:alice"] {
+        let first = [approve_in("tokens:alice", &[]), approve_in(again, &["corp:legal"])];
+        let reviewed = after_all(pending.clone(), &first);
+        assert_eq!((reviewed.state(), reviewed.status.verdicts.len()), (State::Pending, 1));
+        let approved = after_all(reviewed, &[approve_in(again, &[finance])]);
+        assert_eq!(approved.state(), State::Approved);
+        assert_eq!(after_all(approved.clone(), &[approve_in(again, &[finance])]), approved);
+    }
+}
+
+/// Alice approves with a credential in finance, and then with one in security. The next approver
+/// may be in either.
+#[test]
+fn a_person_counts_for_every_group_that_they_have_shown() {
+    let groups = ["corp:finance", "corp:security"];
+    let pending = Approval::example().with_request(|request| {
+        request.approvals_required = 2;
+        request.approvers_from = groups.map(|group| Principal::parse(group).unwrap()).into();
+    });
+    let shown = groups.map(|group| approve_in("tokens:alice", &[group]));
+    let reviewed = after_all(pending, &shown);
+    assert_eq!((reviewed.state(), reviewed.status.verdicts.len()), (State::Pending, 1));
+    for group in groups {
+        let approved = after_all(reviewed.clone(), &[approve_in("tokens:bob", &[group])]);
+        assert_eq!(approved.state(), State::Approved, "{group}");
+    }
+}

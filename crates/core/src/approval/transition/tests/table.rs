@@ -1,0 +1,126 @@
+//! Every command on every state.
+
+use super::*;
+
+fn commands() -> [Command; 8] {
+    [
+        approve("alice"),
+        deny("alice"),
+        withdraw("backend"),
+        revoke("alice"),
+        lift("alice"),
+        report("backend", OperationResult::Succeeded),
+        Command::End { by: None, reason: None },
+        Command::Recount,
+    ]
+}
+
+/// The state after a command, the events it makes, and whether it is carried out.
+type Row = (State, Vec<EventKind>, Result<(), Error>);
+
+/// The table of states, for an approval that has not expired and needs one approver.
+fn in_time(state: State, command: &Command) -> Row {
+    use Decision::{Approve, Deny};
+    use State::{Approved, Consumed, Denied, Expired, Pending, Revoked, Withdrawn};
+    let moves = |state, kind| (state, vec![kind], Ok(()));
+    let refused = |error| (state, vec![], Err(error));
+    match (command, state) {
+        (Command::Decide { decision, .. }, Pending) => match decision {
+            Approve => moves(Approved, EventKind::Approved),
+            Deny => moves(Denied, EventKind::Denied),
+        },
+        (Command::Decide { .. }, Approved | Denied | Consumed | Expired | Withdrawn | Revoked) => {
+            refused(Error::NotPending(state))
+        }
+        (Command::Withdraw { .. }, Pending) => moves(Withdrawn, EventKind::Withdrawn),
+        (
+            Command::Withdraw { .. },
+            Approved | Denied | Consumed | Expired | Withdrawn | Revoked,
+        ) => refused(Error::NotPending(state)),
+        (Command::Revoke { .. }, Approved) => moves(Revoked, EventKind::Revoked),
+        (Command::Revoke { .. }, Pending | Denied | Consumed | Expired | Withdrawn | Revoked) => {
+            refused(Error::NotApproved(state))
+        }
+        // Its cooldown is over.
+        (Command::LiftDenial { .. }, Denied) => (state, vec![], Ok(())),
+        (
+            Command::LiftDenial { .. },
+            Pending | Approved | Consumed | Expired | Withdrawn | Revoked,
+        ) => refused(Error::NotDenied(state)),
+        (Command::Report { .. }, Consumed) => moves(Consumed, EventKind::ResultReported),
+        (Command::Report { .. }, Pending | Approved | Denied | Expired | Withdrawn | Revoked) => {
+            refused(Error::NotConsumed(state))
+        }
+        (Command::End { .. }, Pending) => moves(Expired, EventKind::Expired),
+        (Command::End { .. }, Approved) => moves(Revoked, EventKind::Revoked),
+        (Command::End { .. }, Denied | Consumed | Expired | Withdrawn | Revoked)
+        | (Command::Recount, _) => (state, vec![], Ok(())),
+    }
+}
+
+/// The same at its deadline. An open approval expires first, and then meets the command.
+fn at_the_deadline(state: State, command: &Command) -> Row {
+    match state {
+        State::Pending | State::Approved => {
+            let (after, events, answer) = in_time(State::Expired, command);
+            (after, [vec![EventKind::Expired], events].concat(), answer)
+        }
+        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
+            in_time(state, command)
+        }
+    }
+}
+
+fn row(approval: &Approval, outcome: &Outcome<Approval>) -> Row {
+    let after = outcome.events.last().map_or(approval, |e| &e.approval);
+    if let Ok(answer) = &outcome.answer {
+        assert_eq!(answer, after);
+    }
+    let answer = outcome.answer.clone().map(|_| ());
+    (after.state(), outcome.kinds(), answer)
+}
+
+#[test]
+fn every_command_does_to_every_state_what_the_table_says() {
+    for &state in State::ALL {
+        let approval = Approval::example_in(state);
+        for command in commands() {
+            let early = apply(&approval, &command, &People::default(), approval.last_moment());
+            let late = apply(&approval, &command, &People::default(), approval.deadline());
+            let told = format!("{command:?} on {state:?}");
+            assert_eq!(row(&approval, &early), in_time(state, &command), "{told}");
+            assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{told}, expired");
+        }
+    }
+}
+
+/// Clients and the terminal repeat a call after a lost response.
+#[test]
+fn a_repeated_command_changes_nothing() {
+    for &state in State::ALL {
+        let approval = Approval::example_in(state);
+        for command in commands() {
+            let Ok(changed) = apply_in_time(&approval, &command).answer else { continue };
+            let again = apply(&changed, &command, &People::default(), approval.last_moment());
+            assert_eq!(again.kinds(), [], "{command:?} on {state:?}");
+        }
+    }
+}
+
+#[test]
+fn every_event_is_one_version_on_and_leaves_the_request_alone() {
+    for &state in State::ALL {
+        let approval = Approval::example_in(state);
+        for command in commands() {
+            for now in [approval.last_moment(), approval.deadline()] {
+                let outcome = apply(&approval, &command, &People::default(), now);
+                for (event, version) in outcome.events.iter().zip(approval.status.version + 1..) {
+                    assert_eq!(event.approval.status.version, version);
+                    assert_eq!(event.approval.request, approval.request);
+                    assert_eq!(event.workspace_id, approval.request.operation.workspace_id);
+                    assert_eq!(event.time, now);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Errors in the words of the domain. One table has the message, the kind and the reason of each.
+
+use approval_api::names::{Principal, Text};
+
+use crate::approval::{OperationResult, State, stop::Stop};
+
+/// A field of a request that is missing, malformed or over its limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The path of the field, as in the contract: `context`, `workspace.id`.
+    pub field: String,
+    /// The fault.
+    pub description: String,
+}
+
+/// The kinds of errors. They have the names and meanings of gRPC's status codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    InvalidArgument,
+    Unauthenticated,
+    PermissionDenied,
+    NotFound,
+    FailedPrecondition,
+    Aborted,
+    OutOfRange,
+    ResourceExhausted,
+    Unavailable,
+    Internal,
+}
+
+macro_rules! errors {
+    (#![$derive:meta] $($(#[$about:meta])* $name:ident $(($value:ty))? $({ $($fields:tt)* })? => $kind:ident, $reason:literal;)+) => {
+        /// The reason for refusing a call. No variant lets a caller proceed.
+        #[$derive]
+        pub enum Error {
+            $($(#[$about])* $name $(($value))? $({ $($fields)* })?),+
+        }
+
+        impl Error {
+            /// The kind, and the word of `ErrorReason` in the contract.
+            pub fn kind_and_reason(&self) -> (Kind, &'static str) {
+                match self {
+                    $(Self::$name { .. } => (Kind::$kind, $reason)),+
+                }
+            }
+        }
+    };
+}
+
+errors! {
+    #![derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+
+    /// Fields of the request are wrong. All are named.
+    #[error("the request is invalid: {}", describe(.0))]
+    Invalid(Vec<Violation>) => InvalidArgument, "FIELD_INVALID";
+    /// No credential, or one that is unknown, expired or not yet valid.
+    #[error("a valid credential is required")]
+    Unauthenticated => Unauthenticated, "UNAUTHENTICATED";
+    /// No role of the caller allows the call here.
+    #[error("no role of yours allows this call here")]
+    RoleMissing => PermissionDenied, "ROLE_MISSING";
+    /// The caller holds no approver role for this workspace and action.
+    #[error("you hold no approver role for this workspace and action")]
+    NotAnApprover => PermissionDenied, "NOT_AN_APPROVER";
+    /// The caller cannot approve: it is the requester.
+    #[error("nobody approves what they asked for")]
+    SelfApproval => PermissionDenied, "SELF_APPROVAL";
+    /// The caller cannot approve: another principal requested it, and shares a name with the
+    /// caller.
+    #[error("by name, the requester could be you; if you are two people, list both in the policy")]
+    SamePerson => PermissionDenied, "SELF_APPROVAL";
+    /// The caller cannot approve: `on_behalf_of` mentions it.
+    #[error("on_behalf_of could mean you; if it means somebody else, list both in the policy")]
+    RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
+    /// The action needs a login of the last minutes for each decision.
+    #[error("each decision on this action needs a login of the last five minutes")]
+    LoginRequired => PermissionDenied, "LOGIN_REQUIRED";
+    /// No such approval, or the caller may not see it.
+    #[error("no such approval")]
+    ApprovalNotFound => NotFound, "APPROVAL_NOT_FOUND";
+    /// The approval is not pending any more.
+    #[error("the approval is not pending; it is {}", .0.as_str())]
+    NotPending(State) => FailedPrecondition, "NOT_PENDING";
+    /// There is no unused approval to revoke.
+    #[error("the approval is not approved and unused; it is {}", .0.as_str())]
+    NotApproved(State) => FailedPrecondition, "NOT_APPROVED";
+    /// There is no denial to lift.
+    #[error("the approval was not denied; it is {}", .0.as_str())]
+    NotDenied(State) => FailedPrecondition, "NOT_DENIED";
+    /// Nothing was executed under the approval.
+    #[error("the approval was not consumed; it is {}", .0.as_str())]
+    NotConsumed(State) => FailedPrecondition, "NOT_CONSUMED";
+    /// Another result is on record.
+    #[error("another result is on record: {}", .0.as_str())]
+    ResultRecorded(OperationResult) => FailedPrecondition, "RESULT_RECORDED";
+    /// The approver was shown another request than this one.
+    #[error("request_hash is not that of this approval")]
+    HashMismatch => Aborted, "HASH_MISMATCH";
+    /// The request is stale, and the approver has not seen the run that matters.
+    #[error("another operation of this series ran; review the request again with its last run")]
+    Stale => Aborted, "HASH_MISMATCH";
+    /// The approval that a call to the gate names is for another operation.
+    #[error("the approval is for another operation")]
+    OtherOperation => Aborted, "HASH_MISMATCH";
+    /// Somebody has stopped the operation.
+    #[error("stopped by {by}: {reason}")]
+    Stopped {
+        /// Who.
+        by: Principal,
+        /// Why.
+        reason: Text,
+    } => FailedPrecondition, "STOPPED";
+    /// The call's idempotency key was allowed once, and a stop keeps it from being replayed. The
+    /// operation may have run.
+    #[error("stopped by {by}: {reason}")]
+    StoppedAfterUse {
+        /// Who.
+        by: Principal,
+        /// Why.
+        reason: Text,
+    } => FailedPrecondition, "STOPPED";
+    /// The caller is stopped itself.
+    #[error("nobody lifts a stop of themselves")]
+    OwnStop => PermissionDenied, "SELF_APPROVAL";
+    /// No such stop, or it is not in force any more.
+    #[error("no such stop is in force")]
+    StopNotFound => NotFound, "STOP_NOT_FOUND";
+    /// A change of the stops still waits for the log. The server goes on with it for a while.
+    #[error(
+        "this waits for the organisation's log, which another server may have locked; look at the stops, or repeat it"
+    )]
+    LogLocked => Unavailable, "STORE_UNAVAILABLE";
+    /// The idempotency key was used for another operation, or under another approval.
+    #[error("the idempotency key was used for another operation or approval")]
+    IdempotencyKeyReused => Aborted, "IDEMPOTENCY_KEY_REUSED";
+    /// The attempt of the idempotency key is over.
+    #[error("the attempt of this idempotency key is over")]
+    IdempotencyKeySpent => Aborted, "IDEMPOTENCY_KEY_SPENT";
+    /// The workspace has too many pending approvals.
+    #[error("the workspace has {limit} pending approvals, as many as the policy allows")]
+    TooManyPending {
+        /// The policy's limit.
+        limit: u32,
+    } => ResourceExhausted, "TOO_MANY_PENDING";
+    /// The policy refuses actions that it does not list.
+    #[error("the policy does not know this action and refuses it")]
+    ActionUnknown => FailedPrecondition, "ACTION_UNKNOWN";
+    /// The cursor is damaged, or of another namespace.
+    #[error("after_cursor is not a cursor of this namespace")]
+    CursorInvalid => InvalidArgument, "CURSOR_INVALID";
+    /// The log no longer reaches back to the cursor.
+    #[error("the log no longer reaches back to after_cursor; start again with START_PENDING")]
+    CursorExpired => OutOfRange, "CURSOR_EXPIRED";
+    /// The cursor is of another log, or ahead of this one.
+    #[error("after_cursor is of another history; start again with START_PENDING")]
+    HistoryChanged => FailedPrecondition, "HISTORY_CHANGED";
+    /// No such workspace.
+    #[error("no such workspace")]
+    WorkspaceNotFound => NotFound, "WORKSPACE_NOT_FOUND";
+    /// The parent does not exist.
+    #[error("the parent does not exist in this namespace")]
+    ParentNotFound => FailedPrecondition, "PARENT_NOT_FOUND";
+    /// The parent is the workspace itself or one of its descendants.
+    #[error("the parent is the workspace itself or one of its descendants")]
+    WorkspaceCycle => InvalidArgument, "WORKSPACE_CYCLE";
+    /// The database cannot be reached; nothing was decided.
+    #[error("the database cannot be reached; nothing was decided")]
+    StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
+    /// The database has no space left; nothing was decided.
+    #[error("the database has no space left; nothing was decided")]
+    StoreFull => Unavailable, "STORE_UNAVAILABLE";
+    /// The database did not confirm a COMMIT, and its outcome could not be found.
+    #[error("the database did not confirm the change; the outcome is unknown")]
+    OutcomeUnknown => Unavailable, "STORE_UNAVAILABLE";
+    /// Policy and tokens were read again after the caller's rights were checked. Nothing was done.
+    #[error("the policy was read again meanwhile and nothing was done; try again")]
+    RightsChanged => Unavailable, "STORE_UNAVAILABLE";
+    /// The server has too much to do.
+    #[error("the server has too much to do; try again later, or another server")]
+    Overloaded => Unavailable, "OVERLOADED";
+    /// One principal, or one connection without a credential, has too many calls in progress.
+    #[error("too many calls or streams of yours are in progress; let some end first")]
+    TooManyCalls => ResourceExhausted, "OVERLOADED";
+    /// The server is shutting down.
+    #[error("the server is shutting down; try another")]
+    Draining => Unavailable, "DRAINING";
+    /// The stream was read too slowly.
+    #[error("the stream was read too slowly; resume from the last cursor")]
+    SubscriberTooSlow => Unavailable, "SUBSCRIBER_TOO_SLOW";
+    /// A fault of this service. Only the log may show it. The contract has no reason for it, and
+    /// this one also means that nothing was decided.
+    #[error("internal error: {0}")]
+    Internal(String) => Internal, "STORE_UNAVAILABLE";
+}
+
+impl Error {
+    /// A fact for programs, with its name.
+    pub fn metadata(&self) -> Option<(&'static str, String)> {
+        match self {
+            Self::NotPending(state)
+            | Self::NotApproved(state)
+            | Self::NotDenied(state)
+            | Self::NotConsumed(state) => Some(("state", state.as_str().to_owned())),
+            Self::ResultRecorded(result) => Some(("result", result.as_str().to_owned())),
+            Self::TooManyPending { limit } => Some(("limit", limit.to_string())),
+            _ => None,
+        }
+    }
+
+    /// One wrong field.
+    pub fn invalid(field: &str, description: impl Into<String>) -> Self {
+        Self::Invalid(vec![Violation { field: field.to_owned(), description: description.into() }])
+    }
+
+    /// A stop.
+    pub fn stopped(stop: &Stop) -> Self {
+        Self::Stopped { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+    }
+
+    /// A stop that came after the attempt was allowed.
+    pub fn stopped_after_use(stop: &Stop) -> Self {
+        Self::StoppedAfterUse { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
+    }
+
+    /// A fault of this service.
+    pub fn internal(fault: impl std::fmt::Display) -> Self {
+        Self::Internal(fault.to_string())
+    }
+}
+
+/// The first few. The details of the status have all.
+fn describe(violations: &[Violation]) -> String {
+    let each: Vec<String> =
+        violations.iter().take(8).map(|v| format!("{} {}", v.field, v.description)).collect();
+    let more = if violations.len() > 8 { "; and more" } else { "" };
+    format!("{}{more}", each.join("; "))
+}

@@ -1,0 +1,384 @@
+//! Checks a whole log: each event against its leaf in the tree, the tree against its signed head,
+//! and each approval against its events.
+
+use std::sync::Arc;
+
+use approval_api::names::{Principal, Text, WorkspaceId};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::{
+    VerifyError,
+    checkpoint::Checkpoint,
+    counts::Counts,
+    leaf::{Leaf, PlainLeaf, Private, StoredVerdict, Texts},
+    tree::{self, Hash, TILE_WIDTH, root_of},
+};
+use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
+
+/// An event as the database has it. The first event of an approval holds the request, which is
+/// stored with the approval.
+#[derive(Debug)]
+pub struct StoredEvent<'a> {
+    /// The revision.
+    pub revision: u64,
+    /// The leaf. Its `private` is still empty.
+    pub leaf: Leaf<'a>,
+    /// The private part.
+    pub private: Private<'a>,
+    /// The hash of the private part, if that was erased.
+    pub private_hash: Option<Hash>,
+    /// The hash that was stored with it. None: the event was written without `[evidence]`.
+    pub leaf_hash: Option<Hash>,
+}
+
+impl StoredEvent<'_> {
+    /// The texts of its leaf.
+    pub fn texts(&mut self) -> Result<Texts, serde_json::Error> {
+        match self.private_hash {
+            Some(private_hash) => Texts::erased(&mut self.leaf, private_hash),
+            None => Texts::write(&mut self.leaf, &self.private),
+        }
+    }
+}
+
+/// An event without an approval as the database has it.
+#[derive(Debug)]
+pub struct StoredPlainEvent<'a> {
+    /// The revision.
+    pub revision: u64,
+    /// The leaf.
+    pub leaf: PlainLeaf<'a>,
+    /// The hash that was stored with it. None: the event was written without `[evidence]`.
+    pub leaf_hash: Option<Hash>,
+}
+
+/// Events that are not signed after this time are late. Also the most by which the database's clock
+/// goes back, for example after a failover.
+const MINUTE: i64 = 60_000_000;
+
+/// The place of faults in approvals: they are told if all events are as they were.
+const AFTER_EVENTS: u64 = u64::MAX;
+
+/// The tree and the ends of a log. An audit reads them before the events.
+#[derive(Debug)]
+pub struct Log {
+    /// The hashes of the leaves, as they are stored in the tree.
+    pub leaves: Vec<Hash>,
+    /// The roots of full tiles of leaves, as they are stored above them.
+    pub roots: Vec<Hash>,
+    /// The last revision that retention has deleted.
+    pub floor: u64,
+    /// The newest revision.
+    pub newest: u64,
+    /// The time of the oldest event that is left. None: there is none.
+    pub oldest_time: Option<i64>,
+    /// The database's time.
+    pub time: i64,
+}
+
+impl Log {
+    /// Whether retention can have deleted events of an approval. It deletes the oldest first, and
+    /// stops at the first event of an open approval.
+    fn may_lack_events(&self, approval: &Approval) -> bool {
+        let oldest = self.oldest_time.map_or(i64::MAX, |time| time.saturating_add(MINUTE));
+        self.floor > 0
+            && !approval.state().is_open()
+            && approval.request.create_time.as_microsecond() <= oldest
+    }
+
+    /// Checks that the tree has the root of a signed head. `proven`: the size of an older head that
+    /// was right.
+    ///
+    /// If events were altered together with the tree, their hashes are lost. But if the roots above
+    /// them still lead to the signed one, they tell which tile has changed.
+    fn check(&self, head: &Checkpoint, proven: u64) -> Result<(), VerifyError> {
+        let Checkpoint { size, root, .. } = head;
+        let leaves = self.leaves.get(..*size as usize).unwrap_or_default();
+        let tiles: Vec<Hash> = leaves.chunks(TILE_WIDTH).map(root_of).collect();
+        if leaves.len() as u64 == *size && root_of(&tiles) == *root {
+            return Ok(());
+        }
+        let full = (leaves.len() / TILE_WIDTH).min(self.roots.len());
+        let stored = [&self.roots[..full], &tiles[full..]].concat();
+        let is_right = root_of(&stored) == *root;
+        let changed = (0..full).find(|tile| is_right && stored[*tile] != tiles[*tile]);
+        let (first, last) = changed.map_or((0, *size), |tile| {
+            let first = (tile * TILE_WIDTH) as u64;
+            (first, first + TILE_WIDTH as u64)
+        });
+        let first = first.max(proven) + 1;
+        Err(VerifyError::Altered(format!(
+            "an event from revision {first} to {last} was altered together with the tree, which does not match the head signed at revision {size}"
+        )))
+    }
+}
+
+/// An audit in progress, or the part of it that one reader does.
+#[derive(Debug)]
+pub struct Audit {
+    log: Arc<Log>,
+    /// Which of the leaves after the floor have an event.
+    seen: Vec<bool>,
+    counts: Counts,
+    /// The fault at the lowest revision.
+    first: Option<(u64, String)>,
+}
+
+impl Audit {
+    /// Begins an audit.
+    pub fn new(log: Arc<Log>) -> Self {
+        let seen = vec![false; log.leaves.len().saturating_sub(log.floor as usize)];
+        Self { log, seen, counts: Counts::default(), first: None }
+    }
+
+    /// Adds what another reader has checked.
+    pub fn add(&mut self, part: Self) {
+        self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
+        self.counts += part.counts;
+        if let Some((revision, why)) = part.first {
+            self.fault(revision, || why);
+        }
+    }
+
+    /// Notes a value that the service does not write. `revision` is that of the event, if it is
+    /// one.
+    pub fn unreadable(&mut self, revision: Option<u64>, why: &str) {
+        match revision {
+            Some(revision) => {
+                self.fault(revision, || format!("revision {revision} was altered: {why}"))
+            }
+            None => self.fault(AFTER_EVENTS, || format!("an approval was altered: {why}")),
+        }
+    }
+
+    fn fault(&mut self, revision: u64, why: impl FnOnce() -> String) {
+        if self.first.as_ref().is_none_or(|(first, _)| revision < *first) {
+            self.first = Some((revision, why()));
+        }
+    }
+
+    /// Checks an approval and all its events, oldest first.
+    pub fn check(&mut self, approval: Option<&Approval>, events: &mut [StoredEvent<'_>]) {
+        events.iter_mut().for_each(|event| self.check_leaf(event));
+        match (approval, events.first()) {
+            (None, None) => {}
+            (None, Some(event)) => self.fault(AFTER_EVENTS, || {
+                format!("approval {} is missing, and its events are there", event.leaf.approval_id)
+            }),
+            // Retention deletes an approval with its last event.
+            (Some(approval), None) => self.fault(AFTER_EVENTS, || {
+                format!("approval {} was added: it has no events", approval.id())
+            }),
+            (Some(approval), Some(_)) => self.replay(approval, events),
+        }
+    }
+
+    /// Checks an event without an approval.
+    pub fn check_plain_event(&mut self, event: &StoredPlainEvent<'_>) {
+        let StoredPlainEvent { revision, leaf, leaf_hash } = event;
+        let name = || format!("revision {revision}, {}", leaf.r#type);
+        self.check_hash(
+            *revision,
+            name,
+            leaf.event_time.as_microsecond(),
+            leaf.hash().ok(),
+            *leaf_hash,
+        );
+    }
+
+    fn check_leaf(&mut self, event: &mut StoredEvent<'_>) {
+        let (revision, kind, id) = (event.revision, event.leaf.r#type, event.leaf.approval_id);
+        let name = || format!("revision {revision}, {} of approval {id}", kind.as_str());
+        // Else anybody could write other names, and say that the old ones were erased.
+        let is_forged = event.private_hash.is_some() && !event.private.is_erased();
+        let texts = if is_forged { None } else { event.texts().ok() };
+        let hash = texts.map(|texts| texts.hash());
+        self.check_hash(revision, name, event.leaf.event_time, hash, event.leaf_hash);
+        self.counts.erased += u64::from(event.private_hash.is_some());
+    }
+
+    /// Compares the hash of a leaf with the one that was stored with its event, and with the tree.
+    fn check_hash(
+        &mut self,
+        revision: u64,
+        name: impl Fn() -> String,
+        event_time: i64,
+        hash: Option<Hash>,
+        leaf_hash: Option<Hash>,
+    ) {
+        let Some(place) = revision.checked_sub(self.log.floor + 1) else {
+            return self.fault(revision, || format!("{} was added", name()));
+        };
+        if let Some(seen) = self.seen.get_mut(place as usize) {
+            *seen = true;
+        }
+        let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
+        let in_tree = self.log.leaves.get(revision as usize - 1).copied();
+        let is_same = |stored: Option<Hash>| stored.is_none() || stored == hash;
+        if !is_same(in_tree) || !is_same(leaf_hash) {
+            return self.fault(revision, || format!("{} was altered, or its approval was", name()));
+        }
+        match (in_tree, leaf_hash) {
+            (None, _) if event_time < self.log.time - MINUTE => self.counts.late += 1,
+            (None, _) => self.counts.unsigned += 1,
+            (Some(_), None) => self.counts.without_leaf += 1,
+            (Some(_), Some(_)) => self.counts.verified += 1,
+        }
+    }
+
+    /// Replays the states of an approval, and compares the last one with its row.
+    fn replay(&mut self, approval: &Approval, events: &[StoredEvent<'_>]) {
+        let mut before = None;
+        for StoredEvent { revision, leaf, private, .. } in events {
+            let follows = match before {
+                // Retention may have deleted the events before.
+                None => {
+                    leaf.version == 1 && leaf.r#type.leads(None, leaf.state)
+                        || self.log.floor > 0 && leaf.version > 1
+                }
+                Some((version, state)) => {
+                    leaf.version == version + 1 && leaf.r#type.leads(Some(state), leaf.state)
+                }
+            };
+            if !follows {
+                let (kind, id) = (leaf.r#type.as_str(), approval.id());
+                self.fault(*revision, || format!("revision {revision}, {kind}, cannot follow the event before it of approval {id}"));
+            }
+            if leaf.r#type == EventKind::Approved && !has_enough_verdicts(events, private) {
+                let id = approval.id();
+                self.fault(*revision, || {
+                    format!("revision {revision} approves {id} with too few verdicts")
+                });
+            }
+            before = Some((leaf.version, leaf.state));
+        }
+        let is_whole = events.first().is_some_and(|event| event.leaf.version == 1);
+        self.counts.partial += u64::from(!is_whole);
+        if !is_whole && !self.log.may_lack_events(approval) {
+            let id = approval.id();
+            self.fault(AFTER_EVENTS, || format!("the first events of approval {id} are missing"));
+        }
+        if let Some(why) = difference(&approval.status, events, is_whole) {
+            self.fault(AFTER_EVENTS, || format!("approval {} was altered: {why}", approval.id()));
+        }
+        if !escalates_in_time(approval, events) {
+            let id = approval.id();
+            self.fault(AFTER_EVENTS, || {
+                format!("approval {id} was altered: its escalate_time is not its next step")
+            });
+        }
+    }
+
+    /// Ends the audit, after all parts were added. The tree must have the root of each signed head.
+    /// It is computed from the hashes that the events were compared with.
+    pub fn end(mut self, heads: &[Checkpoint]) -> Result<Counts, VerifyError> {
+        if let Some(missing) = self.seen.iter().position(|seen| !seen) {
+            let revision = self.log.floor + 1 + missing as u64;
+            self.fault(revision, || format!("revision {revision} is missing"));
+        }
+        let signed = self.log.floor.max(self.log.leaves.len() as u64);
+        let newest = self.log.newest;
+        self.counts.deleted = self.log.floor;
+        if signed + self.counts.unsigned + self.counts.late < newest {
+            self.fault(newest, || format!("a revision between {signed} and {newest} is missing"));
+        }
+        if let Some((_, why)) = self.first {
+            return Err(VerifyError::Altered(why));
+        }
+        let mut heads: Vec<&Checkpoint> = heads.iter().collect();
+        heads.sort_by_key(|head| head.size);
+        let mut proven = 0;
+        for head in heads {
+            self.log.check(head, proven)?;
+            proven = head.size;
+        }
+        Ok(self.counts)
+    }
+}
+
+/// The first column of an approval that differs from its events. `is_whole`: retention has deleted
+/// none of them.
+fn difference(
+    status: &ApprovalStatus,
+    events: &[StoredEvent<'_>],
+    is_whole: bool,
+) -> Option<String> {
+    macro_rules! compare {
+        ($($column:ident: $is:expr, $was:expr;)+) => {$(
+            let (is, was) = (&$is, &$was);
+            if is != was {
+                let (name, is, was) = (stringify!($column), json!(is), json!(was));
+                return Some(format!("its {name} is {is}, and its events say {was}"));
+            }
+        )+};
+    }
+    // Each field by its name, so that the compiler asks for a new one.
+    let ApprovalStatus {
+        state,
+        version,
+        verdicts,
+        further_reasons,
+        expire_time,
+        decide_time,
+        consumption,
+        cooldown_end,
+        result,
+        closing,
+        escalated_to,
+        escalate_time: _,
+        replace_time,
+    } = status;
+    let StoredEvent { leaf, private, .. } = events.last()?;
+    let (consumption, closing) = (consumption.as_ref(), closing.as_deref());
+    let closes = matches!(leaf.state, State::Expired | State::Withdrawn | State::Revoked);
+    let of_kind = |kind| events.iter().filter(move |event| event.leaf.r#type == kind);
+    let escalated =
+        of_kind(EventKind::Escalated).next_back().map(|event| &*event.leaf.workspace_id);
+    let added = of_kind(EventKind::ReasonAdded).filter_map(|event| event.private.note.as_deref());
+    let reasons: Vec<&str> = further_reasons.iter().map(Text::as_str).collect();
+    let escalated_to = escalated_to.as_ref().map(WorkspaceId::as_str);
+    compare! {
+        state: *state, leaf.state;
+        version: *version, leaf.version;
+        verdicts: verdicts.iter().map(StoredVerdict::from).collect::<Vec<_>>(), private.verdicts;
+        further_reasons: reasons, if is_whole { added.collect() } else { reasons.clone() };
+        expire_time: expire_time.as_microsecond(), leaf.expire_time;
+        decide_time: decide_time.map(Timestamp::as_microsecond), leaf.decide_time;
+        consume_time: consumption.map(|used| used.time.as_microsecond()), leaf.consume_time;
+        consumed_by: consumption.map(|used| used.by.as_str()), private.consumed_by.as_deref();
+        cooldown_end: cooldown_end.map(Timestamp::as_microsecond), leaf.cooldown_end;
+        result: *result, leaf.result;
+        replace_time: replace_time.map(Timestamp::as_microsecond), leaf.replace_time;
+        close_time: closing.map(|end| end.time.as_microsecond()), closes.then_some(leaf.event_time);
+        closed_by: closing.and_then(|end| end.by.as_ref()).map(Principal::as_str),
+            private.actor.as_deref().filter(|_| closes);
+        close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
+            private.note.as_deref().filter(|_| closes);
+        escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_whole));
+    }
+    None
+}
+
+/// Whether as many have approved as the request asks for. The first event has the request, unless
+/// retention has deleted it.
+fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
+    let given = approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve);
+    let request = events.first().and_then(|event| event.leaf.request.as_ref());
+    request.is_none_or(|terms| given.count() >= terms.approvals_required as usize)
+}
+
+/// Whether an approval has the right time of its next escalation: the first step after the last one
+/// that has an event.
+fn escalates_in_time(approval: &Approval, events: &[StoredEvent<'_>]) -> bool {
+    if approval.state() != State::Pending {
+        return approval.status.escalate_time.is_none();
+    }
+    let Some(terms) = &events[0].leaf.request else { return true };
+    let escalated = events.iter().rfind(|event| event.leaf.r#type == EventKind::Escalated);
+    let last = escalated.map_or(terms.create_time, |event| event.leaf.event_time);
+    let steps = terms.escalate_after_ms.iter();
+    let mut steps =
+        steps.map(|after| terms.create_time.saturating_add(after.saturating_mul(1_000)));
+    approval.status.escalate_time.map(Timestamp::as_microsecond) == steps.find(|step| *step > last)
+}

@@ -1,0 +1,105 @@
+//! Heads of a log's tree, as in C2SP tlog-checkpoint, and proofs that a leaf is below one, as in
+//! C2SP tlog-proof.
+
+use std::fmt;
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+
+use super::{
+    VerifyError,
+    note::{self, PublicKey},
+    tree::{Hash, root_by},
+};
+
+/// The first line of a proof.
+const PROOF: &str = "c2sp.org/tlog-proof@v1";
+
+/// The size and the root of a log's tree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// The log: the key's name, the namespace and the epoch, with slashes between them.
+    pub origin: String,
+    /// The number of leaves, which is the revision of the last one.
+    pub size: u64,
+    /// The root.
+    pub root: Hash,
+}
+
+impl fmt::Display for Checkpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}\n{}\n{}", self.origin, self.size, BASE64_STANDARD.encode(self.root))
+    }
+}
+
+impl Checkpoint {
+    /// Reads a head that one of the keys has signed. A key signs only heads of logs that have its
+    /// name: the key of a test system proves nothing about others.
+    pub fn verify(note: &str, keys: &[PublicKey]) -> Result<Self, VerifyError> {
+        let origin = note.lines().next().unwrap_or_default();
+        let name = origin.rsplitn(3, '/').nth(2);
+        let keys = keys.iter().filter(|key| Some(key.name()) == name);
+        let text = note::verify(note, &keys.cloned().collect::<Vec<_>>())?;
+        Self::parse(text)
+            .ok_or_else(|| VerifyError::Altered("a signed head is malformed".to_owned()))
+    }
+
+    /// Reads a head whose signature does not matter, such as one that this server has stored.
+    pub fn of_note(note: &str) -> Option<Self> {
+        let (text, _) = note.split_once("\n\n")?;
+        Self::parse(&format!("{text}\n"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut lines = text.lines();
+        let (origin, size, root) = (lines.next()?, lines.next()?, lines.next()?);
+        let root = BASE64_STANDARD.decode(root).ok()?.try_into().ok()?;
+        let head = Self { origin: origin.to_owned(), size: size.parse().ok()?, root };
+        (head.to_string() == text).then_some(head)
+    }
+}
+
+/// A proof that a leaf is in a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InclusionProof {
+    /// The position of the leaf, from 0.
+    pub index: u64,
+    /// The hash of each sibling, from the leaf to the root.
+    pub path: Vec<Hash>,
+    /// The signed head.
+    pub head: String,
+}
+
+impl fmt::Display for InclusionProof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{PROOF}\nindex {}", self.index)?;
+        for hash in &self.path {
+            writeln!(f, "{}", BASE64_STANDARD.encode(hash))?;
+        }
+        write!(f, "\n{}", self.head)
+    }
+}
+
+impl InclusionProof {
+    /// Reads a proof. Returns None unless it is written as [`Display`](fmt::Display) writes it.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (proof, head) = text.split_once("\n\n")?;
+        let mut lines = proof.lines().skip(1);
+        let index = lines.next()?.strip_prefix("index ")?.parse().ok()?;
+        let path = lines.map(|line| BASE64_STANDARD.decode(line).ok()?.try_into().ok());
+        let proof = Self { index, path: path.collect::<Option<_>>()?, head: head.to_owned() };
+        (proof.to_string() == text).then_some(proof)
+    }
+
+    /// The head that one of the keys has signed and that the leaf is below.
+    pub fn verify(&self, leaf: Hash, keys: &[PublicKey]) -> Result<Checkpoint, VerifyError> {
+        let head = Checkpoint::verify(&self.head, keys)?;
+        if root_by(leaf, self.index, head.size, &self.path) == Some(head.root) {
+            return Ok(head);
+        }
+        let place = self.index.saturating_add(1);
+        Err(VerifyError::Altered(format!(
+            "the event is not the one at revision {place} of {}",
+            head.origin
+        )))
+    }
+}

@@ -1,0 +1,434 @@
+//! The leaf of an event: a JSON text with all that the event says.
+//!
+//! Names, reasons and the context are in a text of their own, the private part. The leaf holds its
+//! SHA-256. The private part begins with random bytes, so nobody can guess it from the hash, and it
+//! can be erased without a change to the leaf.
+//!
+//! The fields have the names of the database's columns. Times are microseconds since 1970.
+
+use std::borrow::Cow;
+
+use approval_api::names::{Alias, IdempotencyKey, OnBehalfOf, Principal, Text};
+use jiff::Timestamp;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use super::tree::{Hash, leaf_hash};
+use crate::approval::{
+    Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
+    budget::{AllowedEvent, Excess, Use},
+};
+
+/// In the place of names that were erased.
+pub const ERASED: &str = "erased:";
+
+/// The random bytes of a private part.
+pub type Salt = [u8; 32];
+
+/// An event without its names, reasons and context.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Leaf<'a> {
+    /// The kind of the event.
+    pub r#type: EventKind,
+    /// The approval.
+    pub approval_id: Uuid,
+    /// The number of this event among those of its approval.
+    pub version: u32,
+    /// The approval's state after it.
+    pub state: State,
+    /// The workspace it is addressed to.
+    pub workspace_id: Cow<'a, str>,
+    /// When it happened.
+    pub event_time: i64,
+    /// When the approval expires while it is open.
+    pub expire_time: i64,
+    /// When the approval was decided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decide_time: Option<i64>,
+    /// When it was consumed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consume_time: Option<i64>,
+    /// How long a denial refuses the same request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cooldown_end: Option<i64>,
+    /// The operation's result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<OperationResult>,
+    /// Since when the request is stale.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace_time: Option<i64>,
+    /// The transaction that wrote it.
+    pub batch_id: Uuid,
+    /// The request, in the first event of an approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<Terms<'a>>,
+    /// The SHA-256 of the private part.
+    pub private: Hex,
+}
+
+/// 32 bytes, which JSON has in hex.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Hex(pub [u8; 32]);
+
+impl Serialize for Hex {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut digits = [0; 64];
+        hex::encode_to_slice(self.0, &mut digits).map_err(ser::Error::custom)?;
+        serializer.serialize_str(str::from_utf8(&digits).map_err(ser::Error::custom)?)
+    }
+}
+
+impl<'de> Deserialize<'de> for Hex {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (digits, mut bytes) = (Cow::<str>::deserialize(deserializer)?, [0; 32]);
+        hex::decode_to_slice(&*digits, &mut bytes).map_err(de::Error::custom)?;
+        Ok(Self(bytes))
+    }
+}
+
+/// The operation and the terms of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs)] // As the columns of `approvals`.
+pub struct Terms<'a> {
+    pub workspace_id: Cow<'a, str>,
+    pub action: Cow<'a, str>,
+    pub approvals_required: u32,
+    pub self_approval: bool,
+    pub approved_ttl_ms: i64,
+    pub deny_cooldown_ms: i64,
+    pub escalate_after_ms: Vec<i64>,
+    pub policy_digest: Cow<'a, str>,
+    pub recent_denials: u32,
+    pub create_time: i64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approvers_from: Vec<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_request_time: Option<i64>,
+}
+
+/// The private part of an event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Private<'a> {
+    /// Random bytes. None: they were erased.
+    pub salt: Option<Hex>,
+    /// The principal that caused the event. None: the authority did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub actor: Option<Cow<'a, str>>,
+    /// The actor's reason, where no verdict holds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<Cow<'a, str>>,
+    /// The principal that consumed the approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumed_by: Option<Cow<'a, str>>,
+    /// The idempotency key of that call, in the event of the consumption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consumed_key: Option<Cow<'a, str>>,
+    /// All verdicts after the event, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub verdicts: Vec<StoredVerdict<'a>>,
+    /// The private part of the request, in the first event of an approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<PrivateRequest<'a>>,
+}
+
+impl Private<'_> {
+    /// Whether it says nothing: everything is as `erase` leaves it.
+    pub fn is_erased(&self) -> bool {
+        let is_erased = |name: &str| name.starts_with(ERASED);
+        let Self { salt, actor, note, consumed_by, consumed_key, verdicts, request } = self;
+        let names = [actor, consumed_by].into_iter().flatten();
+        salt.is_none()
+            && note.is_none()
+            && consumed_key.is_none()
+            && names.into_iter().all(|name| is_erased(name))
+            && verdicts.iter().all(|verdict| {
+                is_erased(&verdict.approver)
+                    && verdict.approver_alias.is_none()
+                    && verdict.reason.is_empty()
+                    && verdict.path.is_empty()
+                    && verdict.groups.is_empty()
+            })
+            && request.as_ref().is_none_or(|asked| {
+                is_erased(&asked.requested_by)
+                    && asked.requester_alias.is_none()
+                    && [&asked.on_behalf_of, &asked.reason].into_iter().all(|text| text.is_empty())
+                    && asked.context == "{}"
+                    && asked.request_hash == Hex::default()
+                    && asked.denial_hash.is_none()
+                    && asked.series_hash.is_none()
+                    && asked.budget_excess.is_none()
+            })
+    }
+}
+
+/// A verdict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs)] // As the columns of `verdicts`.
+pub struct StoredVerdict<'a> {
+    pub approver: Cow<'a, str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approver_alias: Option<Cow<'a, str>>,
+    pub decision: Decision,
+    pub reason: Cow<'a, str>,
+    pub verdict_time: i64,
+    /// The approval's workspace and its ancestors, up to the one that the approver's role names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub path: Vec<Cow<'a, str>>,
+    /// The approver's groups, of those that must approve.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Cow<'a, str>>,
+}
+
+/// The private part of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs)] // As the columns of `approvals`.
+pub struct PrivateRequest<'a> {
+    pub requested_by: Cow<'a, str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requester_alias: Option<Cow<'a, str>>,
+    pub on_behalf_of: Cow<'a, str>,
+    pub reason: Cow<'a, str>,
+    pub context: Cow<'a, str>,
+    pub request_hash: Hex,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denial_hash: Option<Hex>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series_hash: Option<Hex>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget_excess: Option<Box<Excess>>,
+}
+
+/// The leaf of an event without an approval. It has no private part: nobody can erase that
+/// they moved a workspace, stopped something, or used a budget.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[allow(missing_docs)] // As the columns of `events`.
+pub struct PlainLeaf<'a> {
+    pub r#type: &'a str,
+    pub workspace_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_from: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_id: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requester: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget_use: Option<Box<Use>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<&'a str>,
+    #[serde(serialize_with = "jiff::fmt::serde::timestamp::microsecond::required::serialize")]
+    pub event_time: Timestamp,
+    pub actor: Option<&'a str>,
+    pub batch_id: Uuid,
+}
+
+impl<'a> PlainLeaf<'a> {
+    /// These columns of a new event. The event of an approval has more, and another leaf.
+    pub fn of(entry: &'a Entry, batch_id: Uuid) -> Self {
+        let plain = |r#type, actor: Option<&'a Principal>, event_time| Self {
+            r#type,
+            workspace_id: entry.workspace_id().as_str(),
+            actor: actor.map(Principal::as_str),
+            event_time,
+            batch_id,
+            ..Self::default()
+        };
+        match entry {
+            Entry::Approval(event) => Self {
+                note: event.note.as_ref().map(Text::as_str),
+                ..plain(event.kind.as_str(), event.actor.as_ref(), event.time)
+            },
+            Entry::Workspace(event) => Self {
+                parent_id: event.parent_id.as_ref().map(|parent| parent.as_str()),
+                moved_from: event.moved_from.as_ref().map(|parent| parent.as_str()),
+                ..plain(event.word(), Some(&event.actor), event.time)
+            },
+            Entry::Allowed(event) => Self {
+                requester: event.on_behalf_of.as_ref().map(OnBehalfOf::as_str),
+                budget_use: Some(Box::new(event.used.clone())),
+                ..plain(AllowedEvent::WORD, Some(&event.actor), event.time)
+            },
+            Entry::Stop(event) => Self {
+                stop_id: Some(event.stop_id),
+                requester: event.requester.as_ref().map(OnBehalfOf::as_str),
+                note: Some(event.reason.as_str()),
+                ..plain(event.word(), Some(&event.actor), event.time)
+            },
+        }
+    }
+
+    /// The hash of the leaf.
+    pub fn hash(&self) -> Result<Hash, serde_json::Error> {
+        Ok(leaf_hash(serde_json::to_string(self)?.as_bytes()))
+    }
+}
+
+/// What is stored with a new event.
+#[derive(Clone, Copy, Debug)]
+pub struct Seal {
+    /// The random bytes of its private part, if it has one.
+    pub salt: Option<Salt>,
+    /// The hash of its leaf.
+    pub leaf_hash: Hash,
+}
+
+impl Seal {
+    /// The seals of the events that one transaction writes.
+    pub fn all<'a>(
+        entries: impl ExactSizeIterator<Item = &'a Entry>,
+        batch_id: Uuid,
+    ) -> Result<Vec<Self>, String> {
+        let mut salts = vec![[0; 32]; entries.len()];
+        aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| "no random numbers")?;
+        let seal = |(entry, salt): (&Entry, Salt)| {
+            Ok(match entry.of_approval() {
+                Some(event) => {
+                    Self { salt: Some(salt), leaf_hash: Texts::of(event, batch_id, &salt)?.hash() }
+                }
+                None => Self { salt: None, leaf_hash: PlainLeaf::of(entry, batch_id).hash()? },
+            })
+        };
+        entries
+            .zip(salts)
+            .map(seal)
+            .collect::<serde_json::Result<_>>()
+            .map_err(|why| why.to_string())
+    }
+}
+
+/// The two texts of an event, whose bytes are hashed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Texts {
+    /// The leaf.
+    pub leaf: String,
+    /// The private part. None if it was erased.
+    pub private: Option<String>,
+    /// The hash of the private part.
+    pub private_hash: Hash,
+}
+
+impl Texts {
+    /// Writes the texts. The private part's hash is put into the leaf.
+    pub fn write(leaf: &mut Leaf<'_>, private: &Private<'_>) -> Result<Self, serde_json::Error> {
+        let private = serde_json::to_string(private)?;
+        let hash = Sha256::digest(&private).into();
+        Ok(Self { private: Some(private), ..Self::erased(leaf, hash)? })
+    }
+
+    /// Writes the leaf of an event whose private part was erased, except for its hash.
+    pub fn erased(leaf: &mut Leaf<'_>, private_hash: Hash) -> Result<Self, serde_json::Error> {
+        leaf.private = Hex(private_hash);
+        Ok(Self { leaf: serde_json::to_string(leaf)?, private_hash, private: None })
+    }
+
+    /// The texts of a new event.
+    pub fn of(event: &Event, batch_id: Uuid, salt: &Salt) -> Result<Self, serde_json::Error> {
+        Self::write(&mut leaf(event, batch_id), &private(event, salt))
+    }
+
+    /// The hash of the leaf.
+    pub fn hash(&self) -> Hash {
+        leaf_hash(self.leaf.as_bytes())
+    }
+}
+
+fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
+    let status = &event.approval.status;
+    Leaf {
+        r#type: event.kind,
+        approval_id: event.approval.id(),
+        version: status.version,
+        state: status.state,
+        workspace_id: event.workspace_id.as_str().into(),
+        event_time: event.time.as_microsecond(),
+        expire_time: status.expire_time.as_microsecond(),
+        decide_time: status.decide_time.map(Timestamp::as_microsecond),
+        consume_time: status.consumption.as_ref().map(|by| by.time.as_microsecond()),
+        cooldown_end: status.cooldown_end.map(Timestamp::as_microsecond),
+        result: status.result,
+        replace_time: status.replace_time.map(Timestamp::as_microsecond),
+        batch_id,
+        request: event.is_request().then(|| Terms::from(&*event.approval.request)),
+        private: Hex::default(),
+    }
+}
+
+fn private<'a>(event: &'a Event, salt: &Salt) -> Private<'a> {
+    let status = &event.approval.status;
+    let consumption = status.consumption.as_ref();
+    let key = consumption.and_then(|by| by.key.as_ref());
+    Private {
+        salt: Some(Hex(*salt)),
+        actor: event.actor.as_ref().map(|actor| actor.as_str().into()),
+        note: event.note.as_ref().map(|note| note.as_str().into()),
+        consumed_by: consumption.map(|by| by.by.as_str().into()),
+        consumed_key: key
+            .filter(|_| event.kind == EventKind::Consumed)
+            .map(|key| IdempotencyKey::as_str(key).into()),
+        verdicts: status.verdicts.iter().map(StoredVerdict::from).collect(),
+        request: event.is_request().then(|| PrivateRequest::from(&*event.approval.request)),
+    }
+}
+
+impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
+    fn from(verdict: &'a Verdict) -> Self {
+        Self {
+            approver: Principal::as_str(&verdict.approver).into(),
+            approver_alias: verdict.alias.as_ref().map(|alias| Alias::as_str(alias).into()),
+            decision: verdict.decision,
+            reason: Text::as_str(&verdict.reason).into(),
+            verdict_time: verdict.time.as_microsecond(),
+            path: verdict.path.iter().map(|workspace| workspace.as_str().into()).collect(),
+            groups: verdict.groups.iter().map(|group| Principal::as_str(group).into()).collect(),
+        }
+    }
+}
+
+impl<'a> From<&'a Request> for Terms<'a> {
+    fn from(request: &'a Request) -> Self {
+        // Policies allow a year at most.
+        let milliseconds =
+            |time: jiff::SignedDuration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        Self {
+            workspace_id: request.operation.workspace_id.as_str().into(),
+            action: request.operation.action.as_str().into(),
+            approvals_required: request.approvals_required,
+            self_approval: request.self_approval,
+            approved_ttl_ms: milliseconds(request.approved_ttl),
+            deny_cooldown_ms: milliseconds(request.deny_cooldown),
+            escalate_after_ms: request.escalate_after.iter().copied().map(milliseconds).collect(),
+            policy_digest: (&*request.policy_digest).into(),
+            recent_denials: request.recent_denials,
+            create_time: request.create_time.as_microsecond(),
+            approvers_from: request.approvers_from.iter().map(|one| one.as_str().into()).collect(),
+            condition: request.condition.as_deref().map(Cow::Borrowed),
+            first_request_time: request.first_request_time.map(Timestamp::as_microsecond),
+        }
+    }
+}
+
+impl<'a> From<&'a Request> for PrivateRequest<'a> {
+    fn from(request: &'a Request) -> Self {
+        let operation = &request.operation;
+        Self {
+            requested_by: operation.requested_by.as_str().into(),
+            requester_alias: request.requester_alias.as_ref().map(|alias| alias.as_str().into()),
+            on_behalf_of: operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str).into(),
+            reason: request.reason.as_str().into(),
+            context: operation.context.as_str().into(),
+            request_hash: Hex(*operation.request_hash.as_bytes()),
+            denial_hash: operation.own_denial_hash().map(|hash| Hex(*hash.as_bytes())),
+            series_hash: request.series.map(|hash| Hex(*hash.as_bytes())),
+            budget_excess: request.excess.clone(),
+        }
+    }
+}

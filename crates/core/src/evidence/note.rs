@@ -1,0 +1,137 @@
+//! Signed notes and their keys, as in C2SP signed-note: text with Ed25519 signatures below it.
+
+use std::fmt;
+
+use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use sha2::{Digest, Sha256};
+
+use super::VerifyError;
+
+/// The signature type of Ed25519.
+const TYPE: u8 = 1;
+
+/// Begins a private key, as Go's `sumdb/note` writes it.
+const PRIVATE: &str = "PRIVATE+KEY+";
+
+/// A public key: `approvals.example.com+1a2b3c4d+AbC...=`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublicKey {
+    name: String,
+    id: [u8; 4],
+    key: Vec<u8>,
+}
+
+impl PublicKey {
+    fn new(name: &str, key: &[u8]) -> Self {
+        let id = Sha256::new().chain_update(name).chain_update([b'\n', TYPE]).chain_update(key);
+        let [a, b, c, d, ..] = <[u8; 32]>::from(id.finalize());
+        Self { name: name.to_owned(), id: [a, b, c, d], key: key.to_vec() }
+    }
+
+    /// The name of the key and of its logs.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Reads a key.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let wrong =
+            || format!("{text:?} is no public key such as approvals.example.com+1a2b3c4d+AbC...=");
+        let (name, rest) = text.split_once('+').ok_or_else(wrong)?;
+        let (_, encoded) = rest.split_once('+').ok_or_else(wrong)?;
+        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| wrong())?;
+        let key = match bytes.split_first() {
+            Some((&TYPE, key)) if key.len() == 32 => Self::new(name, key),
+            _ => return Err(wrong()),
+        };
+        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(wrong()) }
+    }
+}
+
+impl fmt::Display for PublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = BASE64_STANDARD.encode([&[TYPE], &self.key[..]].concat());
+        write!(f, "{}+{}+{key}", self.name, hex::encode(self.id))
+    }
+}
+
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && !name.chars().any(|c| c.is_whitespace() || c.is_control() || c == '+')
+}
+
+/// A private key.
+pub struct PrivateKey {
+    public: PublicKey,
+    pair: Ed25519KeyPair,
+}
+
+impl fmt::Debug for PrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the private key of {}", self.public)
+    }
+}
+
+impl PrivateKey {
+    /// Makes a key and the text for its file. The name says whose log it signs.
+    pub fn new(name: &str, seed: &[u8; 32]) -> Result<(Self, String), String> {
+        if !is_name(name) {
+            return Err(
+                "a key's name must not be empty and must not contain spaces or \"+\"".to_owned()
+            );
+        }
+        let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|why| why.to_string())?;
+        let public = PublicKey::new(name, pair.public_key().as_ref());
+        let secret = BASE64_STANDARD.encode([&[TYPE], &seed[..]].concat());
+        let text = format!("{PRIVATE}{name}+{}+{secret}", hex::encode(public.id));
+        Ok((Self { public, pair }, text))
+    }
+
+    /// Reads the text of a key's file. The error does not repeat it.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let wrong = || "is no private key; `approval-authority key new` makes one".to_owned();
+        let rest = text.trim().strip_prefix(PRIVATE).ok_or_else(wrong)?;
+        let (name, rest) = rest.split_once('+').ok_or_else(wrong)?;
+        let (_, secret) = rest.split_once('+').ok_or_else(wrong)?;
+        let secret = BASE64_STANDARD.decode(secret).map_err(|_| wrong())?;
+        let seed = secret.strip_prefix(&[TYPE]).and_then(|seed| seed.try_into().ok());
+        let (key, again) = Self::new(name, seed.ok_or_else(wrong)?)?;
+        if again == text.trim() { Ok(key) } else { Err(wrong()) }
+    }
+
+    /// The public half.
+    pub fn public(&self) -> &PublicKey {
+        &self.public
+    }
+
+    /// Signs a text that ends with a newline.
+    pub fn sign(&self, text: &str) -> String {
+        let signature = [&self.public.id, self.pair.sign(text.as_bytes()).as_ref()].concat();
+        format!("{text}\n\u{2014} {} {}\n", self.public.name, BASE64_STANDARD.encode(signature))
+    }
+}
+
+/// The text of a note that one of the keys has signed. Signatures of unknown keys do not count.
+pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyError> {
+    let malformed = || VerifyError::Altered("a signed head is malformed".to_owned());
+    let (before, signatures) = note.rsplit_once("\n\n").ok_or_else(malformed)?;
+    let text = &note[..=before.len()];
+    let mut is_signed = false;
+    for line in signatures.strip_suffix('\n').ok_or_else(malformed)?.split('\n') {
+        let (name, signature) =
+            line.strip_prefix("\u{2014} ").and_then(|l| l.split_once(' ')).ok_or_else(malformed)?;
+        let signature = BASE64_STANDARD.decode(signature).map_err(|_| malformed())?;
+        let (id, signature) = signature.split_first_chunk::<4>().ok_or_else(malformed)?;
+        if let Some(key) = keys.iter().find(|key| key.name == name && key.id == *id) {
+            let checked =
+                UnparsedPublicKey::new(&ED25519, &key.key).verify(text.as_bytes(), signature);
+            checked
+                .map_err(|_| VerifyError::Altered(format!("the signature of {name} is wrong")))?;
+            is_signed = true;
+        }
+    }
+    if is_signed {
+        return Ok(text);
+    }
+    Err(VerifyError::CannotVerify("no key that you trust has signed the head".to_owned()))
+}

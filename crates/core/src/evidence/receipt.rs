@@ -1,0 +1,130 @@
+//! Receipts: everything that one approval's events say, with a proof for each. A file that anybody
+//! can check offline.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{
+    VerifyError,
+    checkpoint::{Checkpoint, InclusionProof},
+    leaf::{Leaf, Private, Texts},
+    note::PublicKey,
+    replay::Replay,
+    tree::leaf_hash,
+};
+
+/// The first member of a receipt.
+const FORMAT: &str = "approval-authority-receipt/1";
+
+/// What a receipt does not prove.
+pub const LIMITS: [&str; 3] = [
+    "The authority vouches for the login of each person, not for who used it.",
+    "Events after the signed head are not part of this receipt.",
+    "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
+];
+
+/// A receipt.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Receipt {
+    format: String,
+    limits: Vec<String>,
+    events: Vec<Entry>,
+}
+
+/// An event in a receipt. The texts are those that were hashed.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    leaf: String,
+    /// Null if it was erased, or is not in this file.
+    private: Option<String>,
+    /// As in C2SP tlog-proof.
+    proof: String,
+}
+
+/// What a verified receipt tells.
+#[derive(Debug)]
+pub struct Checked {
+    /// The signed head that its events are below.
+    pub head: Checkpoint,
+    /// The events. The private part is None if the file lacks it.
+    pub events: Vec<(Leaf<'static>, Option<Private<'static>>)>,
+}
+
+impl Receipt {
+    /// Makes a receipt of the texts of all events of an approval, oldest first, and their proofs.
+    pub fn new(events: impl IntoIterator<Item = (Texts, InclusionProof)>) -> Self {
+        let entry = |(texts, proof): (Texts, InclusionProof)| Entry {
+            leaf: texts.leaf,
+            private: texts.private,
+            proof: proof.to_string(),
+        };
+        Self {
+            format: FORMAT.to_owned(),
+            limits: LIMITS.map(str::to_owned).to_vec(),
+            events: events.into_iter().map(entry).collect(),
+        }
+    }
+
+    /// The text of its file.
+    pub fn text(&self) -> Result<String, serde_json::Error> {
+        serde_json::to_string_pretty(self).map(|text| text + "\n")
+    }
+
+    /// Checks the text of a file. All its events must be below one head that a key has signed.
+    pub fn check(text: &str, keys: &[PublicKey]) -> Result<Checked, VerifyError> {
+        let receipt: Self = serde_json::from_str(text)
+            .map_err(|why| VerifyError::CannotVerify(format!("the file is no receipt: {why}")))?;
+        if receipt.format != FORMAT {
+            return Err(VerifyError::CannotVerify(format!(
+                "the receipt is not of the format {FORMAT}"
+            )));
+        }
+        if receipt.limits != LIMITS {
+            return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
+        }
+        let mut head: Option<Checkpoint> = None;
+        let mut replay = Replay::default();
+        let mut events = Vec::new();
+        for entry in &receipt.events {
+            let (below, index, leaf, private) = entry.check(keys)?;
+            if head.get_or_insert_with(|| below.clone()) != &below {
+                return Err(VerifyError::Altered(
+                    "the events are below different heads".to_owned(),
+                ));
+            }
+            replay.add(index, &leaf).map_err(VerifyError::Altered)?;
+            events.push((leaf, private));
+        }
+        let head =
+            head.ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
+        Ok(Checked { head, events })
+    }
+}
+
+impl Entry {
+    #[allow(clippy::type_complexity)]
+    fn check(
+        &self,
+        keys: &[PublicKey],
+    ) -> Result<(Checkpoint, u64, Leaf<'static>, Option<Private<'static>>), VerifyError> {
+        let proof = InclusionProof::parse(&self.proof)
+            .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
+        let head = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
+        let unreadable =
+            |why| VerifyError::CannotVerify(format!("an event is of a newer format: {why}"));
+        let leaf: Leaf<'static> = serde_json::from_str(&self.leaf).map_err(unreadable)?;
+        let private = match &self.private {
+            Some(text) if *Sha256::digest(text) != leaf.private.0 => {
+                let event = leaf.r#type.as_str();
+                return Err(VerifyError::Altered(format!(
+                    "the private part of the event {event} was changed"
+                )));
+            }
+            Some(text) => Some(serde_json::from_str(text).map_err(unreadable)?),
+            None => None,
+        };
+        Ok((head, proof.index, leaf, private))
+    }
+}

@@ -1,0 +1,335 @@
+//! Receipts of a small log: the vectors in `examples/receipts.json`, and the same checks by
+//! `signed_note` and `tlog_tiles`.
+
+use std::sync::Arc;
+
+use approval_api::{
+    digest::Context,
+    names::{Action, IdempotencyKey, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+use signed_note::{Note, StandardVerifier, VerifierList};
+use uuid::Uuid;
+
+use super::{
+    VerifyError,
+    audit::{Audit, Log as Stored},
+    checkpoint::{Checkpoint, InclusionProof},
+    leaf::Texts,
+    note::{PrivateKey, PublicKey},
+    origin,
+    receipt::Receipt,
+    tree::{Frontier, Hash, Tiles, leaf_hash, root_of},
+};
+use crate::approval::{
+    Approval, ApprovalStatus, Consumption, Decision, Event, EventKind, Operation, OperationResult,
+    Request, State, Verdict,
+};
+
+const VECTORS: &str = include_str!("../../../../examples/receipts.json");
+
+/// Where the events of the approval are in the log of 700 leaves.
+const PLACES: [u64; 4] = [3, 255, 256, 698];
+
+fn principal(name: &str) -> Principal {
+    Principal::parse(name).expect("a principal")
+}
+
+fn text(text: &str) -> Text {
+    Text::parse(text).expect("a text")
+}
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_microsecond(1_766_000_000_123_456 + seconds * 1_000_000).expect("a time")
+}
+
+/// An approval that was requested, approved, consumed and reported.
+fn events() -> Vec<Event> {
+    let workspace_id = WorkspaceId::parse("payments-staging").expect("a name");
+    let context = json!({"with_backups": true, "name": "L\u{f6}we \"\\\n"});
+    let context = Context::new(context.as_object().expect("an object").clone()).expect("a context");
+    let person = OnBehalfOf::parse("sam@example.com").expect("a name");
+    let action = Action::parse("delete_workspace").expect("an action");
+    let request = Request {
+        id: Uuid::from_u128(0x0198_0000_0000_7000_8000_0000_0000_0001),
+        namespace: Namespace::default_namespace(),
+        operation: Operation::new(
+            workspace_id.clone(),
+            action,
+            context,
+            principal("tokens:backend"),
+            Some(person),
+        ),
+        requester_alias: None,
+        reason: text("nobody has used it since May\n\u{1b}[2J"),
+        approvals_required: 1,
+        approvers_from: [].into(),
+        condition: None,
+        approved_ttl: SignedDuration::from_mins(15),
+        deny_cooldown: SignedDuration::from_hours(1),
+        escalate_after: [SignedDuration::from_hours(4)].into(),
+        self_approval: false,
+        policy_digest: "00ff".into(),
+        recent_denials: 0,
+        series: None,
+        first_request_time: None,
+        excess: None,
+        create_time: at(0),
+    };
+    let mut status = ApprovalStatus { version: 1, ..ApprovalStatus::new(at(3600), None) };
+    let request = Arc::new(request);
+    let event = |kind, actor: &str, seconds, status: &ApprovalStatus| Event {
+        kind,
+        workspace_id: workspace_id.clone(),
+        approval: Approval { request: request.clone(), status: status.clone(), last_run: None },
+        actor: Some(principal(actor)),
+        note: None,
+        time: at(seconds),
+    };
+    let requested = event(EventKind::Requested, "tokens:backend", 0, &status);
+    let (approver, reason) = (principal("corp:alice"), text("as discussed"));
+    let (decision, time, path, groups) = (Decision::Approve, at(60), Vec::new(), Vec::new());
+    let verdict = Verdict { approver, alias: None, decision, reason, time, path, groups };
+    status.verdicts.push(verdict);
+    (status.state, status.version, status.decide_time) = (State::Approved, 2, Some(at(60)));
+    let approved = event(EventKind::Approved, "corp:alice", 60, &status);
+    let key = IdempotencyKey::parse("attempt-1").ok();
+    status.consumption = Some(Consumption { time: at(61), by: principal("tokens:backend"), key });
+    (status.state, status.version) = (State::Consumed, 3);
+    let consumed = event(EventKind::Consumed, "tokens:backend", 61, &status);
+    (status.version, status.result) = (4, Some(OperationResult::Succeeded));
+    let reported = event(EventKind::ResultReported, "tokens:backend", 70, &status);
+    vec![requested, approved, consumed, reported]
+}
+
+/// A log with the events at their places, and its tree.
+struct Log {
+    texts: Vec<Texts>,
+    leaves: Vec<Hash>,
+    tiles: Tiles,
+    key: PrivateKey,
+    head: Checkpoint,
+}
+
+fn log() -> Log {
+    let texts = events().into_iter().zip(1..).map(|(event, n)| {
+        Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts")
+    });
+    let texts: Vec<Texts> = texts.collect();
+    let mut leaves: Vec<Hash> = (0_u64..700).map(|n| leaf_hash(&n.to_be_bytes())).collect();
+    for (place, texts) in PLACES.into_iter().zip(&texts) {
+        leaves[place as usize] = texts.hash();
+    }
+    let mut edge = Frontier::default();
+    let tiles = edge.append(leaves.iter().copied());
+    let (key, _) = PrivateKey::new("approvals.example.com", &[7; 32]).expect("a key");
+    let head = Checkpoint {
+        origin: origin(key.public().name(), "default", Uuid::nil()),
+        size: 700,
+        root: edge.root(),
+    };
+    Log { texts, leaves, tiles, key, head }
+}
+
+impl Log {
+    fn receipt(&self) -> Receipt {
+        let head = self.key.sign(&self.head.to_string());
+        let entries = PLACES.into_iter().zip(&self.texts).map(|(index, texts)| {
+            let path = self.tiles.proof(index, 700).expect("all tiles are there");
+            (texts.clone(), InclusionProof { index, path, head: head.clone() })
+        });
+        Receipt::new(entries)
+    }
+}
+
+/// The vectors: a receipt, and what the checks must say of it and of altered copies.
+fn vectors() -> Value {
+    let log = log();
+    let good = serde_json::to_value(log.receipt()).expect("JSON");
+    let (stranger, _) = PrivateKey::new("approvals.example.com", &[8; 32]).expect("a key");
+    let strangers = Log { key: stranger, ..self::log() }.receipt();
+    let mut of_another_log = self::log();
+    of_another_log.head.origin = origin("approvals.example.com/eu", "default", Uuid::nil());
+    let of_another_log = of_another_log.receipt();
+    let with = |change: &dyn Fn(&mut Value)| {
+        let mut changed = good.clone();
+        change(&mut changed);
+        changed
+    };
+    let edit = |entry: usize, part: &'static str, from: &'static str, to: &'static str| {
+        with(&move |receipt| {
+            let text = receipt["events"][entry][part].as_str().expect("a text");
+            assert!(text.contains(from), "{from}");
+            receipt["events"][entry][part] = text.replacen(from, to, 1).into();
+        })
+    };
+    let remove = |entry: usize| {
+        with(&move |receipt| drop(receipt["events"].as_array_mut().expect("a list").remove(entry)))
+    };
+    let cases = [
+        ("unchanged", 0, good.clone()),
+        (
+            "a private part was erased",
+            0,
+            with(&|receipt| receipt["events"][0]["private"] = Value::Null),
+        ),
+        ("another approver", 1, edit(1, "private", "corp:alice", "corp:carol")),
+        ("another action", 1, edit(0, "leaf", "delete_workspace", "delete_nothing")),
+        ("another revision", 1, edit(0, "proof", "index 3", "index 4")),
+        ("another size", 1, edit(2, "proof", "\n700\n", "\n701\n")),
+        ("the first event is missing", 1, remove(0)),
+        ("an event is missing", 1, remove(1)),
+        ("no events", 2, with(&|receipt| receipt["events"] = json!([]))),
+        ("signed by a key of the same name", 2, serde_json::to_value(strangers).expect("JSON")),
+        (
+            "signed by the key of another log",
+            2,
+            serde_json::to_value(of_another_log).expect("JSON"),
+        ),
+        ("an index below zero", 1, edit(0, "proof", "index 3", "index -697")),
+        ("a member that nobody knows", 2, with(&|receipt| receipt["verified"] = true.into())),
+        ("a leaf that is no text", 2, with(&|receipt| receipt["events"][0]["leaf"] = 1.into())),
+        (
+            "of another format",
+            2,
+            with(&|receipt| receipt["format"] = "approval-authority-receipt/2".into()),
+        ),
+    ];
+    let cases =
+        cases.map(|(name, exit, receipt)| json!({"name": name, "exit": exit, "receipt": receipt}));
+    json!({"key": log.key.public().to_string(), "cases": cases})
+}
+
+fn exit(checked: Result<impl Sized, VerifyError>) -> u8 {
+    match checked {
+        Ok(_) => 0,
+        Err(VerifyError::Altered(_)) => 1,
+        Err(VerifyError::CannotVerify(_)) => 2,
+    }
+}
+
+/// Receipts are kept for years. If this fails, the format has changed, and old receipts may not
+/// verify any more.
+#[test]
+fn receipts_are_written_and_checked_as_in_the_vectors() {
+    let known: Value = serde_json::from_str(VECTORS).expect("JSON");
+    let made = vectors();
+    if made != known {
+        let file = tempfile::env::temp_dir().join("receipts.json");
+        std::fs::write(&file, serde_json::to_string_pretty(&made).expect("JSON") + "\n")
+            .expect("written");
+        panic!(
+            "examples/receipts.json is not what the code makes; compare it with {}",
+            file.display()
+        );
+    }
+    let key = PublicKey::parse(known["key"].as_str().expect("a key")).expect("a key");
+    for case in known["cases"].as_array().expect("cases") {
+        let checked = Receipt::check(&case["receipt"].to_string(), std::slice::from_ref(&key));
+        assert_eq!(Value::from(exit(checked)), case["exit"], "{}", case["name"]);
+    }
+    let good = known["cases"][0]["receipt"].to_string();
+    assert_eq!(exit(Receipt::check(&good, &[])), 2, "without a key");
+}
+
+#[test]
+fn a_receipt_says_that_it_lacks_names() {
+    let log = log();
+    let mut receipt: Value = serde_json::from_str(&log.receipt().text().expect("text")).unwrap();
+    for event in receipt["events"].as_array_mut().expect("a list") {
+        event["private"] = Value::Null;
+    }
+    let story = Receipt::check(&receipt.to_string(), &[log.key.public().clone()]);
+    let story = story.expect("verified").to_string();
+    assert!(story.contains("somebody (the name is not in this file) approved"), "{story}");
+    assert!(!story.contains("erased"), "{story}");
+}
+
+#[test]
+fn no_bit_of_a_receipt_can_be_flipped() {
+    let log = log();
+    let receipt = log.receipt().text().expect("text");
+    let keys = [log.key.public().clone()];
+    let story = Receipt::check(&receipt, &keys).expect("verified").to_string();
+    assert!(story.contains("corp:alice approved; that was enough: as discussed"), "{story}");
+    assert!(
+        story.contains("reported that the operation succeeded") && !story.contains('\u{1b}'),
+        "{story}"
+    );
+    for at in 0..receipt.len() {
+        let mut bytes = receipt.clone().into_bytes();
+        bytes[at] ^= 1 << (at % 8);
+        let Ok(flipped) = String::from_utf8(bytes) else { continue };
+        assert!(Receipt::check(&flipped, &keys).is_err(), "byte {at}");
+    }
+}
+
+/// A signed head is one hash. Only the tiles above, or an older head, can tell where the events
+/// changed that were altered with the tree.
+#[test]
+fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
+    let log = log();
+    let older = Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.head.clone() };
+    let roots = &log.tiles.0[&(1, 0)];
+    let audit = |altered: Option<usize>, roots: &[Hash], heads: &[Checkpoint]| {
+        let (mut leaves, roots) = (log.leaves.clone(), roots.to_vec());
+        altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
+        // Retention has deleted all events, so that only the tree is left to check.
+        let stored = Stored { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
+        Audit::new(stored.into()).end(heads).map_err(|fault| fault.to_string())
+    };
+    let newest = std::slice::from_ref(&log.head);
+    assert!(audit(None, roots, &[log.head.clone(), older.clone()]).is_ok());
+    let both = [log.head.clone(), older];
+    for (leaf, roots, heads, expected) in [
+        (300, &roots[..], newest, "revision 257 to 512 was"),
+        (300, &roots[..], &both, "revision 281 to 512 was"),
+        (300, &[], newest, "revision 1 to 700 was"),
+        (600, &roots[..], newest, "revision 1 to 700 was"),
+        (600, &roots[..], &both, "revision 281 to 700 was"),
+    ] {
+        let why = audit(Some(leaf), roots, heads).expect_err("altered");
+        assert!(why.contains(expected), "{why}");
+    }
+}
+
+#[test]
+fn other_implementations_agree() {
+    let log = log();
+    let note = log.key.sign(&log.head.to_string());
+    let verifier = StandardVerifier::new(&log.key.public().to_string()).expect("a key");
+    let verifiers = VerifierList::new(vec![Box::new(verifier)]);
+    let parsed = Note::from_bytes(note.as_bytes()).expect("a note");
+    assert_eq!(parsed.verify(&verifiers).expect("signed").0.len(), 1);
+    let head = tlog_tiles::Checkpoint::from_bytes(parsed.text()).expect("a checkpoint");
+    assert_eq!(
+        (head.origin(), head.size(), head.hash().0),
+        (&*log.head.origin, 700, log.head.root)
+    );
+    for index in [0, 3, 255, 256, 511, 512, 698, 699] {
+        let path = log.tiles.proof(index, 700).expect("all tiles are there");
+        let path = path.into_iter().map(tlog_tiles::Hash).collect();
+        let leaf = tlog_tiles::Hash(log.leaves[index as usize]);
+        tlog_tiles::check_record(&path, 700, *head.hash(), index, leaf).expect("a proof");
+    }
+}
+
+#[test]
+fn a_head_that_nobody_has_signed_proves_nothing() {
+    let log = log();
+    let (keys, head) = ([log.key.public().clone()], log.head.to_string());
+    assert_eq!(Checkpoint::verify(&log.key.sign(&head), &keys), Ok(log.head.clone()));
+    for unsigned in [
+        "",
+        "\n",
+        &head,
+        &format!("{head}\n"),
+        &format!("{head}\n\u{2014} approvals.example.com AAAA\n"),
+    ] {
+        assert!(Checkpoint::verify(unsigned, &keys).is_err(), "{unsigned:?}");
+    }
+    for key in ["", "a+b", "approvals.example.com+00000000+AAAA"] {
+        assert!(PublicKey::parse(key).is_err(), "{key}");
+    }
+}

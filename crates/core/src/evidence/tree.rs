@@ -1,0 +1,277 @@
+//! Merkle trees as in RFC 6962: hashes, roots, and proofs that a leaf is in a tree.
+//!
+//! The hashes are kept in tiles, as in C2SP tlog-tiles. A tile of level 0 holds the hashes of 256
+//! leaves. A tile of the next level holds the roots of 256 tiles. So a proof needs few tiles,
+//! however large the tree is.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use sha2::{Digest, Sha256};
+
+/// A SHA-256.
+pub type Hash = [u8; 32];
+
+/// The base-2 logarithm of a full tile's width.
+const TILE_HEIGHT: u32 = 8;
+
+/// The number of hashes in a full tile.
+pub const TILE_WIDTH: usize = 1 << TILE_HEIGHT;
+
+/// The hash of a leaf. Its prefix keeps a leaf from passing for a node.
+pub fn leaf_hash(leaf: &[u8]) -> Hash {
+    Sha256::new().chain_update([0]).chain_update(leaf).finalize().into()
+}
+
+/// The hash of a node with two children.
+fn node_hash(left: &Hash, right: &Hash) -> Hash {
+    Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
+}
+
+/// The place of a tile: its level, and its position in the level.
+pub type Place = (u32, u64);
+
+/// A complete subtree: its height, and its position among those of this height.
+type Node = (u32, u64);
+
+/// Where the left half of a tree with two or more leaves ends: the largest power of two below its
+/// size.
+fn half(size: u64) -> u64 {
+    1 << (size - 1).ilog2()
+}
+
+/// For each step from a leaf up to the root: the leaves below the sibling.
+fn siblings(index: u64, size: u64) -> Vec<Range<u64>> {
+    let (mut start, mut end) = (0, size);
+    let mut siblings = Vec::new();
+    while end - start > 1 {
+        let middle = start + half(end - start);
+        if index < middle {
+            siblings.push(middle..end);
+            end = middle;
+        } else {
+            siblings.push(start..middle);
+            start = middle;
+        }
+    }
+    siblings.reverse();
+    siblings
+}
+
+/// The complete subtrees that make up a range of leaves, the largest first.
+fn subtrees(leaves: Range<u64>) -> impl Iterator<Item = Node> {
+    let mut start = leaves.start;
+    std::iter::from_fn(move || {
+        let height = (leaves.end - start).checked_ilog2()?;
+        let node = (height, start >> height);
+        start += 1 << height;
+        Some(node)
+    })
+}
+
+/// The root over some subtrees, of which each is larger than the next.
+fn join(subtrees: &[Hash]) -> Hash {
+    let root = subtrees.iter().copied().rev().reduce(|right, left| node_hash(&left, &right));
+    root.unwrap_or_else(|| Sha256::digest([]).into())
+}
+
+/// The root over a row of hashes.
+pub fn root_of(row: &[Hash]) -> Hash {
+    match row {
+        [] => Sha256::digest([]).into(),
+        [hash] => *hash,
+        _ => {
+            let (left, right) = row.split_at(half(row.len() as u64) as usize);
+            node_hash(&root_of(left), &root_of(right))
+        }
+    }
+}
+
+/// The root that a proof leads to. None if the proof has another length than the tree's size
+/// demands.
+pub fn root_by(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
+    if index >= size {
+        return None;
+    }
+    let siblings = siblings(index, size);
+    let steps = siblings.iter().zip(path);
+    (siblings.len() == path.len()).then(|| {
+        steps.fold(leaf, |hash, (sibling, other)| {
+            if sibling.start > index { node_hash(&hash, other) } else { node_hash(other, &hash) }
+        })
+    })
+}
+
+/// Some tiles of a tree.
+#[derive(Clone, Debug, Default)]
+pub struct Tiles(pub BTreeMap<Place, Vec<Hash>>);
+
+impl Tiles {
+    /// The tiles that a proof for a leaf needs.
+    pub fn for_proof(index: u64, size: u64) -> BTreeSet<Place> {
+        siblings(index, size).into_iter().flat_map(subtrees).map(|node| place(node).0).collect()
+    }
+
+    /// The tiles that the root of a tree needs.
+    pub fn for_root(size: u64) -> BTreeSet<Place> {
+        subtrees(0..size).map(|node| place(node).0).collect()
+    }
+
+    /// The proof for a leaf: the hash of each sibling, from the leaf to the root. None if a tile is
+    /// missing.
+    pub fn proof(&self, index: u64, size: u64) -> Option<Vec<Hash>> {
+        siblings(index, size).into_iter().map(|leaves| self.root(leaves)).collect()
+    }
+
+    /// The root of a tree that ends at a size, or of a later part of it. None if a tile is missing.
+    pub fn root(&self, leaves: Range<u64>) -> Option<Hash> {
+        let hashes: Option<Vec<Hash>> = subtrees(leaves).map(|node| self.node(node)).collect();
+        hashes.map(|hashes| join(&hashes))
+    }
+
+    fn node(&self, node: Node) -> Option<Hash> {
+        let (place, row) = place(node);
+        self.0.get(&place)?.get(row).map(root_of)
+    }
+}
+
+/// The tile that holds a subtree, and the subtree's part of it.
+fn place((height, index): Node) -> (Place, Range<usize>) {
+    let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
+    let start = index << above;
+    let first = (start as usize) % TILE_WIDTH;
+    ((level, start >> TILE_HEIGHT), first..first + (1 << above))
+}
+
+/// The end of a tree that grows: the last tile of each level, which is never full.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Frontier {
+    size: u64,
+    rows: Vec<Vec<Hash>>,
+}
+
+impl Frontier {
+    /// The places of the tiles at the end of a tree. A level whose tiles are all full has none.
+    pub fn places(size: u64) -> Vec<Place> {
+        let levels =
+            (0..u64::BITS / TILE_HEIGHT).map(|level| (level, size >> (TILE_HEIGHT * level)));
+        levels
+            .filter(|(_, hashes)| hashes % TILE_WIDTH as u64 != 0)
+            .map(|(level, hashes)| (level, hashes >> TILE_HEIGHT))
+            .collect()
+    }
+
+    /// The end of a tree. None if a tile is missing or too short.
+    pub fn new(size: u64, tiles: &Tiles) -> Option<Self> {
+        let mut rows = Vec::new();
+        for (level, index) in Self::places(size) {
+            let hashes = (size >> (TILE_HEIGHT * level)) as usize % TILE_WIDTH;
+            rows.resize(level as usize, Vec::new());
+            rows.push(tiles.0.get(&(level, index))?.get(..hashes)?.to_vec());
+        }
+        Some(Self { size, rows })
+    }
+
+    /// Appends leaves. Returns the tiles that have changed.
+    pub fn append(&mut self, leaves: impl IntoIterator<Item = Hash>) -> Tiles {
+        let before = self.size;
+        let mut changed = Tiles::default();
+        for leaf in leaves {
+            self.push(0, leaf, &mut changed);
+            self.size += 1;
+        }
+        for (level, index) in Self::places(self.size) {
+            if self.size >> (TILE_HEIGHT * level) != before >> (TILE_HEIGHT * level) {
+                changed.0.insert((level, index), self.rows[level as usize].clone());
+            }
+        }
+        changed
+    }
+
+    fn push(&mut self, level: usize, hash: Hash, full: &mut Tiles) {
+        if self.rows.len() == level {
+            self.rows.push(Vec::new());
+        }
+        self.rows[level].push(hash);
+        if self.rows[level].len() == TILE_WIDTH {
+            let row = std::mem::take(&mut self.rows[level]);
+            let root = root_of(&row);
+            full.0.insert((level as u32, self.size >> (TILE_HEIGHT * (level as u32 + 1))), row);
+            self.push(level + 1, root, full);
+        }
+    }
+
+    /// The number of leaves.
+    pub fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// The root of the tree.
+    pub fn root(&self) -> Hash {
+        let rows = self.rows.iter().rev().filter(|row| !row.is_empty());
+        let subtrees = rows.flat_map(|row| {
+            subtrees(0..row.len() as u64).map(|(height, index)| {
+                let start = (index as usize) << height;
+                root_of(&row[start..start + (1 << height)])
+            })
+        });
+        let subtrees: Vec<Hash> = subtrees.collect();
+        join(&subtrees)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leaves(count: u64) -> Vec<Hash> {
+        (0..count).map(|n| leaf_hash(&n.to_be_bytes())).collect()
+    }
+
+    /// Around the widths of tiles, where mistakes would be.
+    const SIZES: [u64; 12] = [1, 2, 3, 7, 8, 255, 256, 257, 511, 700, 65_536, 66_000];
+
+    #[test]
+    fn every_leaf_has_a_proof_that_fits_no_other_place() {
+        for size in SIZES {
+            let leaves = leaves(size);
+            let mut edge = Frontier::default();
+            let tiles = edge.append(leaves.iter().copied());
+            let root = root_of(&leaves);
+            assert_eq!(edge.root(), root, "{size}");
+            assert_eq!(tiles.root(0..size), Some(root));
+            for index in [0, 1, 254, 255, 256, size / 2, size - 1].into_iter().filter(|i| *i < size)
+            {
+                let path = tiles.proof(index, size).expect("all tiles are there");
+                let leaf = leaves[index as usize];
+                assert_eq!(root_by(leaf, index, size, &path), Some(root), "{index} of {size}");
+                assert_ne!(root_by(leaf, index + 1, size, &path), Some(root));
+                let needed = Tiles::for_proof(index, size);
+                let few = tiles.0.iter().filter(|(place, _)| needed.contains(place));
+                let few = Tiles(few.map(|(place, row)| (*place, row.clone())).collect());
+                assert_eq!(few.proof(index, size), Some(path));
+            }
+        }
+    }
+
+    #[test]
+    fn a_tree_that_grows_in_parts_is_the_same_tree() {
+        let leaves = leaves(66_000);
+        let mut stored = Tiles::default();
+        let mut size = 0;
+        for to in SIZES {
+            let places = Frontier::places(size);
+            let known = places.iter().map(|place| (*place, stored.0[place].clone())).collect();
+            let mut edge = Frontier::new(size, &Tiles(known)).expect("its tiles");
+            let changed = edge.append(leaves[size as usize..to as usize].iter().copied());
+            stored.0.extend(changed.0);
+            size = to;
+            assert_eq!(edge.root(), root_of(&leaves[..to as usize]));
+            for older in SIZES.into_iter().filter(|older| *older <= to) {
+                assert_eq!(stored.root(0..older), Some(root_of(&leaves[..older as usize])));
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads the TOML files that people write. Reading stops at the first typo; faults of meaning are
+//! collected and reported together.
+//!
+//! No message repeats a value: a secret may stand in the wrong place.
+
+use std::{fmt, ops::Range};
+
+use approval_api::escape::Sentence;
+use serde::de::DeserializeOwned;
+
+/// A fault of a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileError {
+    /// Counted from 1.
+    pub line: usize,
+    /// The fault, without values from the file.
+    pub message: String,
+}
+
+impl fmt::Display for FileError {
+    /// On one line, whatever characters an unknown key has.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, Sentence(&self.message))
+    }
+}
+
+/// Reads a file into a type that denies unknown fields. A file that may be cut off is refused.
+pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
+    if text.ends_with('\n') {
+        return parse(text).map_err(|fault| vec![fault]);
+    }
+    let message = "the last line does not end with a newline: the file may be cut off".to_owned();
+    Err(vec![FileError { line: line_at(text, text.len()), message }])
+}
+
+/// Reads TOML.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
+    toml::from_str(text).map_err(|error| {
+        let place = error.span().map_or(0, |span| span.start);
+        let message = without_value(error.message());
+        // No fault repeats the value, so it needs the key. A secret in its place has other letters.
+        let before = text.get(..place).and_then(|before| before.rsplit('\n').next());
+        let key = before.and_then(|before| Some(before.split_once('=')?.0.trim()));
+        let is_key = |key: &&str| {
+            let has_only_letters = key.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+            has_only_letters && !message.contains(*key)
+        };
+        let message = match key.filter(is_key) {
+            Some(key) => format!("{key}: {message}"),
+            None => message,
+        };
+        FileError { line: line_at(text, place), message }
+    })
+}
+
+/// Turns a table into a type. The error names the key.
+pub fn convert<T: DeserializeOwned>(table: toml::Table) -> Result<T, String> {
+    table.try_into().map_err(|error: toml::de::Error| {
+        let message = without_value(error.message());
+        // Only its text has the key, on the last line.
+        match error.to_string().trim_end().rsplit_once("\nin `") {
+            Some((_, key)) => format!("{}: {message}", key.trim_end_matches('`')),
+            None => message,
+        }
+    })
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
+}
+
+/// Removes the value that serde quotes before its expectation.
+fn without_value(message: &str) -> String {
+    let quotes = ["invalid type", "invalid value", "unknown variant"];
+    let expected = match message.rsplit_once(", expected ") {
+        Some((before, expected)) if quotes.iter().any(|kind| before.starts_with(kind)) => expected,
+        _ => return message.to_owned(),
+    };
+    let expected = match expected {
+        "i64" | "usize" => "a count",
+        "a map" => "a table",
+        "a sequence" => "a list",
+        kind if kind.starts_with("struct ") => "a table",
+        other => other,
+    };
+    format!("expected {expected}")
+}
+
+/// Collects the faults of a text.
+#[derive(Debug)]
+pub struct FileErrors<'t> {
+    text: &'t str,
+    found: Vec<FileError>,
+}
+
+impl<'t> FileErrors<'t> {
+    /// No faults yet.
+    pub fn of(text: &'t str) -> Self {
+        Self { text, found: Vec::new() }
+    }
+
+    /// Adds a fault at a place in the text.
+    pub fn add(&mut self, place: &Range<usize>, message: impl Into<String>) {
+        self.found
+            .push(FileError { line: line_at(self.text, place.start), message: message.into() });
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.found.is_empty()
+    }
+
+    /// All faults in the order of their lines, if there are any.
+    pub fn finish(mut self) -> Result<(), Vec<FileError>> {
+        self.found.sort_by_key(|fault| fault.line);
+        if self.found.is_empty() { Ok(()) } else { Err(self.found) }
+    }
+}

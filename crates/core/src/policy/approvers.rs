@@ -1,0 +1,149 @@
+//! Whether there are enough approvers. Only a policy that names all of them can tell: a group may
+//! have any number of members.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::Action;
+
+use super::{Binding, Policy, Role, Rule, UnlistedActions};
+use crate::approval::{
+    Approval,
+    people::{Actor, People},
+};
+
+/// The principals that some bindings name as approvers. `None` if groups are approvers, too.
+pub(super) fn named<'a>(
+    bindings: impl IntoIterator<Item = &'a Binding>,
+    people: &People,
+) -> Option<Vec<Actor>> {
+    let mut named = BTreeSet::new();
+    for binding in bindings.into_iter().filter(|binding| binding.role == Role::Approver) {
+        if !binding.groups.is_empty() {
+            return None;
+        }
+        named.extend(binding.principals.iter().filter(|one| !people.distrusted.contains(one)));
+    }
+    Some(named.into_iter().map(|one| Actor { principal: one.clone(), alias: None }).collect())
+}
+
+impl Policy {
+    /// Why a pending request cannot be approved, as far as the policy can tell: it names too few
+    /// people besides the requester.
+    pub fn obstacle(&self, approval: &Approval) -> Option<String> {
+        let (request, people) = (&approval.request, self.people());
+        let bindings = self.bindings().iter().filter(|binding| {
+            binding.namespaces.selects(&request.namespace)
+                && binding.actions.selects(&request.operation.action)
+        });
+        let able = approval.count_able(&named(bindings, people)?, people);
+        let needed = request.approvals_required;
+        (able < needed as usize).then(|| {
+            let able = if able == 1 { "1 person".to_owned() } else { format!("{able} people") };
+            format!("{needed} must approve, but the policy names only {able} who can")
+        })
+    }
+
+    /// The actions that need all of their named approvers, and how many these are. So a request
+    /// waits in vain if one of them is the requester. `None` stands for unlisted actions.
+    pub fn quorums_of_all(&self) -> Vec<(Option<&Action>, u32)> {
+        let listed = self.actions().iter().map(|(action, rule)| (Some(action), rule));
+        let gates_others = self.unlisted_actions() == UnlistedActions::Gate;
+        let gated = listed.chain(gates_others.then_some((None, self.defaults())));
+        let needs_all = gated.filter(|(action, rule)| self.needs_all(*action, rule));
+        needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
+    }
+
+    fn needs_all(&self, action: Option<&Action>, rule: &Rule) -> bool {
+        let bindings = self.bindings().iter().filter(|binding| binding.decides(action));
+        let Some(approvers) = named(bindings, self.people()) else { return false };
+        // With `self_approval`, only the calling principal cannot approve.
+        let can_be_requester =
+            !rule.self_approval || approvers.iter().any(|one| self.requests(one));
+        can_be_requester && self.people().count(&approvers) == rule.approvals_required as usize
+    }
+
+    /// Whether a person may hold the role of a requester.
+    fn requests(&self, person: &Actor) -> bool {
+        let mut requesters = self.bindings().iter().filter(|one| one.role == Role::Requester);
+        requesters.any(|binding| {
+            let mut named = binding.principals.iter();
+            !binding.groups.is_empty()
+                || named.any(|principal| {
+                    let requester = Actor { principal: principal.clone(), alias: None };
+                    self.people().are_one(&requester, person)
+                })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::{OnBehalfOf, Principal};
+
+    use super::*;
+    use crate::policy::file;
+
+    /// A policy in which `deploy` needs two approvers.
+    fn policy(approvers: &str, more: &str) -> Policy {
+        let text = format!(
+            "[actions.deploy]\napprovals_required = 2\n{more}\n\
+             [[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:backend\"]\nworkspaces = [\"*\"]\n\
+             [[bindings]]\nrole = \"approver\"\n{approvers}\nworkspaces = [\"*\"]\nactions = [\"*\"]\n"
+        );
+        file::parse(&text).unwrap()
+    }
+
+    /// A request of a principal, and after a space the person for whom it asks.
+    fn request(requester: &str) -> Approval {
+        let (principal, person) = requester.split_once(' ').unwrap_or((requester, ""));
+        Approval::example().with_request(|request| {
+            request.operation.action = Action::parse("deploy").unwrap();
+            request.operation.requested_by = Principal::parse(principal).unwrap();
+            request.operation.on_behalf_of = OnBehalfOf::parse(person).ok();
+            request.approvals_required = 2;
+        })
+    }
+
+    #[test]
+    fn a_request_of_an_approver_can_lack_approvers() {
+        const TWO: &str = "principals = [\"corp:alice\", \"corp:bob\"]";
+        const THREE: &str = "principals = [\"corp:alice\", \"corp:bob\", \"corp:carol\"]";
+        const GROUP: &str = "groups = [\"corp:admins\"]";
+        let one = Some("2 must approve, but the policy names only 1 person who can");
+        for (approvers, requester, expected) in [
+            (TWO, "tokens:backend", None),
+            (TWO, "tokens:backend sam", None),
+            (TWO, "corp:alice", one),
+            (TWO, "tokens:alice", one),
+            (TWO, "tokens:backend bob@corp.example", one),
+            (THREE, "corp:alice", None),
+            (THREE, "corp:alice bob@corp.example", one),
+            (GROUP, "corp:alice", None),
+        ] {
+            let obstacle = policy(approvers, "").obstacle(&request(requester));
+            assert_eq!(obstacle.as_deref(), expected, "{approvers} {requester}");
+        }
+    }
+
+    #[test]
+    fn a_quorum_of_all_approvers_is_found() {
+        const BACKEND: &str = "principals = [\"tokens:backend\", \"corp:bob\"]";
+        const TWO: &str = "principals = [\"corp:alice\", \"corp:bob\"]";
+        const THREE: &str = "principals = [\"corp:alice\", \"corp:bob\", \"corp:carol\"]";
+        let own = "self_approval = true";
+        for (approvers, more, is_found) in [
+            (TWO, "", true),
+            // Only the backend calls, and users may approve its requests for them.
+            (TWO, own, false),
+            (BACKEND, own, true),
+            (THREE, "", false),
+            ("groups = [\"corp:admins\"]", "", false),
+        ] {
+            let policy = policy(approvers, more);
+            let found = policy.quorums_of_all();
+            let deploy = (policy.actions().keys().next(), 2);
+            let expected = if is_found { vec![deploy] } else { vec![] };
+            assert_eq!(found, expected, "{approvers} {more}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Cases in which an action has milder terms.
+
+use approval_api::names::{Principal, WorkspaceId};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use super::{
+    Rule,
+    condition::{Condition, Facts},
+    routes::REQUEST,
+    severity::Severity,
+};
+use crate::approval::{
+    Operation,
+    budget::{Amount, Budget, Charge},
+};
+
+/// A case in which an action has milder terms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Case {
+    /// The condition.
+    pub when: Condition,
+    /// For [`CaseTerms::Allow`]: the members of the context that the condition need not read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<String>,
+    /// The terms.
+    pub terms: CaseTerms,
+    /// For [`CaseTerms::Allow`]: the total up to which it allows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub budget: Option<CaseBudget>,
+    /// At most that of the action.
+    #[serde(skip_serializing_if = "Severity::is_normal")]
+    pub severity: Severity,
+}
+
+/// The budget of a case.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct CaseBudget {
+    /// The limits.
+    pub budget: Budget,
+    /// The member of the context that is added up. `None`: only calls count.
+    pub sum: Option<String>,
+}
+
+impl CaseBudget {
+    /// `None` if the value is no [`Amount`]: a negative one would fill the budget up again.
+    fn charge(&self, context: &Map<String, Value>) -> Option<Charge> {
+        let amount = match &self.sum {
+            Some(member) => Amount::of(context.get(member)?.as_f64()?)?,
+            None => Amount::default(),
+        };
+        Some(Charge { budget: self.budget.clone(), amount })
+    }
+}
+
+impl std::fmt::Display for CaseBudget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Budget { name, up_to, calls, within } = &self.budget;
+        write!(f, "budget {name:?}: ")?;
+        if let Some((sum, up_to)) = self.sum.as_ref().zip(up_to.as_ref()) {
+            write!(f, "{sum} up to {up_to} in ")?;
+        }
+        write!(f, "{calls} calls within {within:#}")
+    }
+}
+
+/// The terms of a case.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum CaseTerms {
+    /// The operation needs no approval.
+    Allow,
+    /// It needs these approvals. All other terms are those of the action.
+    Approvals {
+        /// The quorum.
+        required: u32,
+        /// As [`Rule::approvers_from`].
+        from: Vec<Principal>,
+    },
+}
+
+/// Whether a case fits an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fit {
+    /// It does.
+    Yes,
+    /// Its condition is false, or its budget cannot count the operation.
+    No,
+    /// Its condition is true, but the case allows only what its author has read. The context also
+    /// has these members.
+    Unread(Vec<String>),
+    /// Nobody can say.
+    Unknown,
+}
+
+impl Case {
+    /// The members of the context of which the case says nothing. A case whose condition reads no
+    /// member is for every context.
+    ///
+    /// The member `request` of a proxy stands for all that its route does not name.
+    fn unread(&self, operation: &Operation, context: &Map<String, Value>) -> Vec<String> {
+        match self.terms {
+            CaseTerms::Allow => {}
+            CaseTerms::Approvals { .. } => return Vec::new(),
+        }
+        let reads = &self.when.reads;
+        let is_read = |name: &String| match name.as_str() {
+            REQUEST if operation.own_denial_hash().is_some() => operation.is_named_whole,
+            _ => reads.is_empty() || reads.contains(name) || self.others.contains(name),
+        };
+        context.keys().filter(|name| !is_read(name)).cloned().collect()
+    }
+}
+
+impl Rule {
+    /// The first case without a budget that fits, and the charges of those with one before it. If
+    /// nobody can say whether a case fits, the action's own terms apply: a later one could be
+    /// milder.
+    pub fn case(
+        &self,
+        operation: &Operation,
+        path: Option<&[WorkspaceId]>,
+    ) -> (Vec<Charge>, Option<&Case>) {
+        let mut charges = Vec::new();
+        if self.cases.is_empty() {
+            return (charges, None);
+        }
+        let context = members_of(operation);
+        for case in &self.cases {
+            match (self.fit(case, operation, &context, path), &case.budget) {
+                (Fit::Yes, Some(budget)) => charges.extend(budget.charge(&context)),
+                (Fit::Yes, None) => return (charges, Some(case)),
+                (Fit::No | Fit::Unread(_), _) => {}
+                (Fit::Unknown, _) => break,
+            }
+        }
+        (charges, None)
+    }
+
+    /// Whether each case fits, in their order.
+    pub fn fits(&self, operation: &Operation, path: Option<&[WorkspaceId]>) -> Vec<Fit> {
+        let context = members_of(operation);
+        self.cases.iter().map(|case| self.fit(case, operation, &context, path)).collect()
+    }
+
+    fn fit(
+        &self,
+        case: &Case,
+        operation: &Operation,
+        context: &Map<String, Value>,
+        path: Option<&[WorkspaceId]>,
+    ) -> Fit {
+        let facts = Facts { workspace: &operation.workspace_id, path, context };
+        match case.when.holds(&facts, &self.members) {
+            None => Fit::Unknown,
+            Some(false) => Fit::No,
+            Some(true)
+                if case.budget.as_ref().is_some_and(|budget| budget.charge(context).is_none()) =>
+            {
+                Fit::No
+            }
+            Some(true) => match case.unread(operation, context) {
+                none if none.is_empty() => Fit::Yes,
+                unread => Fit::Unread(unread),
+            },
+        }
+    }
+}
+
+/// The members of an operation's context.
+pub(super) fn members_of(operation: &Operation) -> Map<String, Value> {
+    serde_json::from_str(operation.context.as_str()).unwrap_or_default()
+}

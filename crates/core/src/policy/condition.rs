@@ -1,0 +1,423 @@
+//! The conditions of a policy's cases, in CEL (Common Expression Language).
+//!
+//! CEL takes some mistakes for `false`: a text never equals a number, so `!=` would be true. A
+//! condition is therefore checked when the policy is read. It reads only what it may, and compares
+//! only values of one kind.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, LazyLock},
+};
+
+use approval_api::names::WorkspaceId;
+use cel::{
+    Context, Env, IdedExpr, Program, Value,
+    common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, operators as op},
+};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Map, Value as Json};
+
+static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
+
+/// The tests on texts that conditions may use.
+const TESTS: [&str; 3] = ["contains", "startsWith", "endsWith"];
+
+/// The kind of a member of the context that conditions read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberKind {
+    /// A number.
+    Number,
+    /// A text.
+    Text,
+    /// `true` or `false`.
+    Boolean,
+}
+
+impl MemberKind {
+    /// Whether a value is of this kind.
+    pub fn fits(self, value: Option<&Json>) -> bool {
+        match self {
+            Self::Number => value.is_some_and(Json::is_number),
+            Self::Text => value.is_some_and(Json::is_string),
+            Self::Boolean => value.is_some_and(Json::is_boolean),
+        }
+    }
+
+    /// The word in the file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Number => "number",
+            Self::Text => "text",
+            Self::Boolean => "boolean",
+        }
+    }
+}
+
+/// The members that the conditions of an action read.
+pub type Members = BTreeMap<String, MemberKind>;
+
+/// A checked condition.
+#[derive(Clone)]
+pub struct Condition {
+    text: Arc<str>,
+    program: Arc<Program>,
+    /// The members of the context that it reads.
+    pub reads: BTreeSet<String>,
+    /// Whether it reads the workspace's path.
+    pub reads_path: bool,
+}
+
+/// What conditions read.
+pub struct Facts<'a> {
+    /// The workspace.
+    pub workspace: &'a WorkspaceId,
+    /// The workspace and all above it. `None`: the tree does not know the workspace.
+    pub path: Option<&'a [WorkspaceId]>,
+    /// The context of the operation.
+    pub context: &'a Map<String, Json>,
+}
+
+impl Condition {
+    /// Reads a condition. The error says what is wrong with it.
+    pub fn parse(text: &str, members: &Members) -> Result<Self, String> {
+        let program = CEL.compile(text).map_err(|why| {
+            // The error's own text can repeat what was written.
+            let place = why.errors.first().map_or(0, |error| error.pos.1);
+            format!("is no CEL: see character {place}")
+        })?;
+        let mut check = Check { members, item: None, reads: BTreeSet::new(), reads_path: false };
+        match check.kind(program.expression())? {
+            Kind::Boolean => {}
+            other => return Err(format!("must be true or false, and is a {other}")),
+        }
+        let Check { reads, reads_path, .. } = check;
+        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path })
+    }
+
+    /// The condition as CEL understands it.
+    pub(super) fn expression(&self) -> &IdedExpr {
+        self.program.expression()
+    }
+
+    /// The condition as it was written.
+    pub fn text(&self) -> &Arc<str> {
+        &self.text
+    }
+
+    /// Whether the condition is true. `None`: nobody can say, for example because the tree does not
+    /// know the workspace.
+    pub fn holds(&self, facts: &Facts<'_>, members: &Members) -> Option<bool> {
+        if self.reads_path && facts.path.is_none() {
+            return None;
+        }
+        let text = |text: &str| Value::String(Arc::new(text.to_owned()));
+        let read = members.keys().filter_map(|name| {
+            let value = match facts.context.get(name)? {
+                // As google.protobuf.Struct has them.
+                Json::Number(number) => Value::Float(number.as_f64()?),
+                Json::String(member) => text(member),
+                Json::Bool(member) => Value::Bool(*member),
+                Json::Null | Json::Array(_) | Json::Object(_) => return None,
+            };
+            Some((name.clone(), value))
+        });
+        let mut context = Context::with_env(CEL.clone());
+        let path = facts.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
+        let members: std::collections::HashMap<String, Value> = read.collect();
+        context.add_variable_from_value("context", members);
+        context.add_variable_from_value("workspace", text(facts.workspace.as_str()));
+        context.add_variable_from_value("path", path.collect::<Vec<Value>>());
+        match self.program.execute(&context) {
+            Ok(Value::Bool(holds)) => Some(holds),
+            Ok(_) | Err(_) => None,
+        }
+    }
+}
+
+impl fmt::Debug for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
+impl PartialEq for Condition {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Condition {}
+
+impl Serialize for Condition {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&self.text)
+    }
+}
+
+/// The kind of an expression's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// A number with decimals, as all numbers of a context.
+    Number,
+    /// A number that the condition writes without decimals. It can be compared with a
+    /// [`Kind::Number`], but CEL does not calculate with both.
+    Whole,
+    Text,
+    Boolean,
+    Numbers,
+    Texts,
+}
+
+impl Kind {
+    fn is_number(self) -> bool {
+        matches!(self, Self::Number | Self::Whole)
+    }
+
+    fn is_comparable_with(self, other: Self) -> bool {
+        self == other || self.is_number() && other.is_number()
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Number | Self::Whole => "number",
+            Self::Text => "text",
+            Self::Boolean => "boolean",
+            Self::Numbers | Self::Texts => "list",
+        })
+    }
+}
+
+/// Finds the kind of each part of a condition.
+struct Check<'a> {
+    members: &'a Members,
+    /// The variable of the macro around the part.
+    item: Option<&'a str>,
+    reads: BTreeSet<String>,
+    reads_path: bool,
+}
+
+impl<'a> Check<'a> {
+    fn kind(&mut self, expression: &'a IdedExpr) -> Result<Kind, String> {
+        match &expression.expr {
+            Expr::Literal(literal) => match literal {
+                LiteralValue::Boolean(_) => Ok(Kind::Boolean),
+                LiteralValue::Double(_) => Ok(Kind::Number),
+                LiteralValue::Int(_) => Ok(Kind::Whole),
+                LiteralValue::String(_) => Ok(Kind::Text),
+                LiteralValue::Bytes(_) | LiteralValue::UInt(_) | LiteralValue::Null => {
+                    Err("has a value that no member has: write numbers, texts, true or false"
+                        .into())
+                }
+            },
+            Expr::Ident(name) if self.item == Some(name) => Ok(Kind::Text),
+            Expr::Ident(name) => match name.as_str() {
+                "workspace" => Ok(Kind::Text),
+                "path" => {
+                    self.reads_path = true;
+                    Ok(Kind::Texts)
+                }
+                _ => Err(format!("reads {name}; it may read workspace, path and context.MEMBER")),
+            },
+            Expr::Select(select) => self.member(select),
+            Expr::List(list) if list.optional_indices.is_empty() => {
+                let kinds = list.elements.iter().map(|element| self.kind(element));
+                let kinds = kinds.collect::<Result<Vec<Kind>, String>>()?;
+                if kinds.iter().all(|kind| *kind == Kind::Text) {
+                    Ok(Kind::Texts)
+                } else if kinds.iter().all(|kind| kind.is_number()) {
+                    Ok(Kind::Numbers)
+                } else {
+                    Err("has a list that is neither of texts nor of numbers".to_owned())
+                }
+            }
+            Expr::Call(call) => self.call(call),
+            Expr::Comprehension(comprehension) => self.comprehension(comprehension),
+            Expr::List(_) | Expr::Map(_) | Expr::Struct(_) | Expr::Unspecified => {
+                Err("has an object, which no member can equal".to_owned())
+            }
+        }
+    }
+
+    fn member(&mut self, select: &SelectExpr) -> Result<Kind, String> {
+        let SelectExpr { operand, field, test } = select;
+        if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
+            return Err(format!("reads .{field}; it may read workspace, path and context.MEMBER"));
+        }
+        if *test {
+            return Err("has has(), which is always true: a request must have all members".into());
+        }
+        self.reads.insert(field.clone());
+        match self.members.get(field) {
+            Some(MemberKind::Number) => Ok(Kind::Number),
+            Some(MemberKind::Text) => Ok(Kind::Text),
+            Some(MemberKind::Boolean) => Ok(Kind::Boolean),
+            None => Err(format!("reads context.{field}: name it, with its kind, in members")),
+        }
+    }
+
+    fn call(&mut self, call: &'a CallExpr) -> Result<Kind, String> {
+        let CallExpr { func_name, target, args } = call;
+        let operands = target.iter().map(|target| &**target).chain(args);
+        let operands = operands.map(|one| self.kind(one)).collect::<Result<Vec<Kind>, String>>()?;
+        match (func_name.as_str(), &operands[..]) {
+            (op::LOGICAL_AND | op::LOGICAL_OR, [Kind::Boolean, Kind::Boolean])
+            | (op::LOGICAL_NOT, [Kind::Boolean]) => Ok(Kind::Boolean),
+            (op::EQUALS | op::NOT_EQUALS, [one, other]) if one.is_comparable_with(*other) => {
+                Ok(Kind::Boolean)
+            }
+            (op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS, [one, other])
+                if one.is_number() && other.is_number() =>
+            {
+                Ok(Kind::Boolean)
+            }
+            (op::ADD | op::SUBSTRACT | op::MULTIPLY | op::DIVIDE, [one, other])
+                if one.is_number() && other.is_number() =>
+            {
+                if one == other {
+                    Ok(*one)
+                } else {
+                    Err("calculates with a whole number: write 1.0, not 1".to_owned())
+                }
+            }
+            (op::NEGATE, [one]) if one.is_number() => Ok(*one),
+            (op::IN, [Kind::Text, Kind::Texts]) => Ok(Kind::Boolean),
+            (op::IN, [one, Kind::Numbers]) if one.is_number() => Ok(Kind::Boolean),
+            (test, [Kind::Text, Kind::Text]) if target.is_some() && TESTS.contains(&test) => {
+                Ok(Kind::Boolean)
+            }
+            (name, operands) => {
+                let name = op::find_operator(name).unwrap_or(name);
+                let name = name.trim_matches(['_', '@', '!']);
+                let kinds = operands.iter().map(Kind::to_string).collect::<Vec<_>>().join(", ");
+                Err(format!("uses {name:?} in a way that is not available here, with: {kinds}"))
+            }
+        }
+    }
+
+    /// `path.exists(one, ...)` or `path.all(one, ...)`. A requester could stretch the time of a
+    /// macro within another.
+    fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<Kind, String> {
+        let ComprehensionExpr { iter_range, iter_var, accu_init, loop_step, .. } = macro_;
+        if self.item.is_some() {
+            return Err("has a macro within a macro".to_owned());
+        }
+        let is_test = matches!(&accu_init.expr, Expr::Literal(LiteralValue::Boolean(_)));
+        let Expr::Call(CallExpr { args, .. }) = &loop_step.expr else {
+            return Err("has a macro that is not available: use exists or all".to_owned());
+        };
+        if !is_test || self.kind(iter_range)? != Kind::Texts {
+            return Err("has a macro that is not available: use path.exists or path.all".to_owned());
+        }
+        if ["workspace", "path", "context"].contains(&iter_var.as_str()) {
+            return Err(format!("calls the variable of a macro {iter_var}, which has a meaning"));
+        }
+        self.item = Some(iter_var);
+        // The first operand is the result so far.
+        let kinds = args.iter().skip(1).map(|one| self.kind(one)).collect::<Result<Vec<_>, _>>();
+        self.item = None;
+        match kinds?[..] {
+            [Kind::Boolean] => Ok(Kind::Boolean),
+            _ => Err("has a macro whose test is not true or false".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn members() -> Members {
+        let kinds = [
+            ("amount", MemberKind::Number),
+            ("currency", MemberKind::Text),
+            ("test", MemberKind::Boolean),
+        ];
+        kinds.map(|(name, kind)| (name.to_owned(), kind)).into()
+    }
+
+    fn holds(condition: &str, context: Json, path: Option<&[&str]>) -> Option<bool> {
+        let condition = Condition::parse(condition, &members()).expect(condition);
+        let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
+        let path: Option<Vec<WorkspaceId>> = path.map(|path| path.iter().map(id).collect());
+        let context = context.as_object().cloned().expect("an object");
+        let facts = Facts { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
+        condition.holds(&facts, &members())
+    }
+
+    #[test]
+    fn a_condition_holds_only_if_it_is_true() {
+        let refund = |amount: Json| json!({ "amount": amount, "currency": "EUR", "test": false });
+        let small = "context.currency == 'EUR' && context.amount > 0 && context.amount <= 20";
+        for (amount, expected) in [
+            (json!(20), Some(true)),
+            (json!(0.01), Some(true)),
+            (json!(20.01), Some(false)),
+            (json!(0), Some(false)),
+            (json!(-5), Some(false)),
+            (json!("20"), None),
+            (json!(null), None),
+        ] {
+            assert_eq!(holds(small, refund(amount.clone()), None), expected, "{amount}");
+        }
+        for (condition, expected) in [
+            ("context.amount in [10, 20.0]", true),
+            ("context.amount * 2.0 < 41.0", true),
+            ("context.currency in ['USD', 'EUR']", true),
+            ("!context.test", true),
+            ("workspace.startsWith('w')", true),
+            ("context.amount / 0.0 == 1.0", false),
+        ] {
+            let told = holds(condition, refund(json!(20)), None);
+            assert_eq!(told, Some(expected), "{condition}");
+        }
+    }
+
+    #[test]
+    fn nobody_can_say_what_is_above_a_workspace_that_the_tree_does_not_know() {
+        for (condition, path, expected) in [
+            ("!('prod' in path)", Some(&["w1", "team"][..]), Some(true)),
+            ("!('prod' in path)", Some(&["w1", "prod"]), Some(false)),
+            ("!('prod' in path)", None, None),
+            ("true || 'prod' in path", None, None),
+            ("path.exists(one, one.startsWith('te'))", Some(&["w1", "team"]), Some(true)),
+            ("path.all(one, one != 'prod')", Some(&["w1", "prod"]), Some(false)),
+        ] {
+            assert_eq!(holds(condition, json!({}), path), expected, "{condition}");
+        }
+    }
+
+    #[test]
+    fn what_cel_would_take_for_false_is_refused() {
+        for (condition, why) in [
+            ("context.amount = 3", "is no CEL"),
+            ("context.amount", "must be true or false"),
+            ("context.currency != 20", "not available"),
+            ("context.currency in [20]", "not available"),
+            ("context.amount == '20'", "not available"),
+            ("context.amount + 1 > 2", "write 1.0"),
+            ("context.note == 'x'", "name it"),
+            ("context.amount.value == 1", "may read"),
+            ("context['amount'] > 1", "may read"),
+            ("context == {}", "may read"),
+            ("on_behalf_of == 'sam'", "may read"),
+            ("has(context.amount)", "always true"),
+            ("context.amount != null", "no member has"),
+            ("int(context.amount) <= 20", "not available"),
+            ("size(context.currency) == 3", "not available"),
+            ("path.exists(a, path.exists(b, a == b))", "within a macro"),
+            ("path.exists(context, context == 'x')", "has a meaning"),
+            ("path.exists_one(a, a == 'x')", "not available"),
+            ("path.map(a, a) == path", "not available"),
+            ("[1, 2].exists(a, a == 1)", "not available"),
+        ] {
+            let refused = Condition::parse(condition, &members()).expect_err(condition);
+            assert!(refused.contains(why), "{condition}: {refused}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The cases of an action: `[[actions.NAME.cases]]`.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use approval_api::names::Principal;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::{
+    parse::document::FileErrors,
+    policy::{
+        Case, CaseTerms,
+        condition::{Condition, Members},
+        severity::Severity,
+    },
+};
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CaseTable {
+    pub(super) when: Spanned<String>,
+    #[serde(default)]
+    allow: bool,
+    #[serde(default)]
+    others: Vec<String>,
+    approvals_required: Option<u32>,
+    approvers_from: Option<Vec<Principal>>,
+    severity: Option<Severity>,
+    budget: Option<Spanned<super::budgets::BudgetTable>>,
+}
+
+/// The cases. Terms that they do not set are those of the action, which are the strictest.
+pub(super) fn cases(
+    tables: &[CaseTable],
+    members: &Members,
+    (strictest, groups, severest): (u32, &[Principal], Severity),
+    faults: &mut FileErrors,
+) -> Vec<Case> {
+    let mut cases: Vec<Case> = Vec::new();
+    for table in tables {
+        let CaseTable { when, allow, others, approvals_required, approvers_from, severity, budget } =
+            table;
+        let place = when.span();
+        let sets_terms =
+            approvals_required.is_some() || approvers_from.is_some() || severity.is_some();
+        if *allow == sets_terms {
+            faults.add(
+                &place,
+                "a case sets either allow = true, or approvals_required, approvers_from or severity",
+            );
+        }
+        let required = approvals_required.unwrap_or(strictest);
+        let from = approvers_from.clone().unwrap_or_else(|| groups.to_vec());
+        let severity = severity.unwrap_or(severest);
+        if !(1..=strictest).contains(&required)
+            || from.iter().any(|one| !groups.contains(one))
+            || severity > severest
+        {
+            faults.add(
+                &place,
+                "a case must not be stricter than its action, whose terms apply without it",
+            );
+        }
+        check_groups(&from, required, &place, faults);
+        let mut when = match Condition::parse(when.get_ref(), members) {
+            Ok(when) => when,
+            Err(why) => {
+                faults.add(&place, format!("the condition {why}"));
+                continue;
+            }
+        };
+        if budget.is_some() && !*allow {
+            faults.add(&place, "budget is for a case with allow");
+        }
+        let budget =
+            budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), faults));
+        // A sum limits nothing if the context can have another amount beside it.
+        when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
+        if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
+            let message = "a case with allow must not read path, or follow one that does: an admin can move a workspace";
+            faults.add(&place, message);
+        }
+        if !others.is_empty() && (!*allow || when.reads.is_empty()) {
+            let message = "others is for a case with allow whose condition reads the context: any other case fits \
+                           whatever else the context has";
+            faults.add(&place, message);
+        }
+        let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
+        cases.push(Case { when, others: others.clone(), terms, budget, severity });
+    }
+    cases
+}
+
+/// One person counts for one group, so more groups than people could never be filled.
+pub(super) fn check_groups(
+    groups: &[Principal],
+    required: u32,
+    place: &Range<usize>,
+    faults: &mut FileErrors,
+) {
+    if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
+        faults.add(place, "approvers_from names a group twice");
+    }
+    if groups.len() > required as usize {
+        faults.add(place, "approvers_from must not have more groups than approvals_required");
+    }
+}

@@ -1,0 +1,352 @@
+//! Reads `policy.toml` into a [`Policy`].
+
+use std::{collections::BTreeMap, ops::Range};
+
+use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
+use jiff::SignedDuration;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{
+    Binding, Confirmation, Policy, Role, Rule, Selector, UnlistedActions, approvers,
+    condition::Members, routes::Source, severity::Severity, title::Title,
+};
+use crate::{
+    approval::{
+        case_fold::fold,
+        people::{People, Person},
+    },
+    parse::{
+        document::{self, FileError, FileErrors},
+        duration::Written,
+    },
+};
+
+mod budgets;
+mod cases;
+mod routes;
+mod series;
+mod warnings;
+
+pub use self::warnings::warnings;
+
+/// The policy of a deployment without a policy file. It gives nobody a role.
+pub const BUILT_IN: &str = include_str!("built_in.toml");
+
+/// Longest duration in a rule.
+const YEAR: SignedDuration = SignedDuration::from_hours(24 * 366);
+
+/// Most steps of an escalation.
+const STEPS: usize = 16;
+
+/// The place of a fault of the whole file.
+const WHOLE: Range<usize> = 0..0;
+
+type Actions = BTreeMap<Spanned<Action>, RuleTable>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PolicyFile {
+    unlisted_actions: Option<UnlistedActions>,
+    #[serde(default)]
+    defaults: RuleTable,
+    actions: Option<Actions>,
+    #[serde(default)]
+    bindings: Vec<Spanned<BindingTable>>,
+    #[serde(default)]
+    people: Vec<Spanned<Person>>,
+    #[serde(default)]
+    distrusted: Vec<Principal>,
+    #[serde(default)]
+    ignore: Vec<Source>,
+    #[serde(default)]
+    routes: Vec<Spanned<routes::GateTable>>,
+    #[serde(default)]
+    tools: Vec<Spanned<routes::GateTable>>,
+    #[serde(default)]
+    link_hosts: Vec<Spanned<String>>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RuleTable {
+    title: Option<Spanned<Title>>,
+    description: Option<String>,
+    severity: Option<Severity>,
+    approvals_required: Option<Spanned<i64>>,
+    approvers_from: Option<Spanned<Vec<Principal>>>,
+    members: Members,
+    cases: Vec<cases::CaseTable>,
+    pending_ttl: Option<Spanned<Written>>,
+    approved_ttl: Option<Spanned<Written>>,
+    deny_cooldown: Option<Spanned<Written>>,
+    escalate_after: Option<Spanned<Vec<Written>>>,
+    max_pending: Option<Spanned<i64>>,
+    required_context: Option<Vec<String>>,
+    replaces: Option<Vec<String>>,
+    series: Option<Action>,
+    require_reason: Option<bool>,
+    require_known_person: Option<bool>,
+    self_approval: Option<bool>,
+    confirm: Option<Confirmation>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BindingTable {
+    role: Role,
+    #[serde(default)]
+    principals: Vec<Principal>,
+    #[serde(default)]
+    groups: Vec<Principal>,
+    namespaces: Option<Selector<Namespace>>,
+    workspaces: Selector<WorkspaceId>,
+    actions: Option<Selector<Action>>,
+}
+
+/// Reads a policy. The error has the first typo, or all faults of meaning.
+pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
+    let file: PolicyFile = document::read(text)?;
+    let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
+    let mut faults = FileErrors::of(text);
+
+    let people = People::new(listed(file.people, &mut faults), file.distrusted);
+    let bindings: Vec<Binding> =
+        file.bindings.into_iter().map(|table| binding(table, &mut faults)).collect();
+    let approvers_are_known = faults.is_empty();
+    let defaults = file.defaults.rule(&Rule::default(), &mut faults);
+    if !defaults.members.is_empty() || !defaults.cases.is_empty() {
+        faults.add(&WHOLE, "members and cases belong to one action, not to [defaults]");
+    }
+    if defaults.replaces.is_some() || defaults.series.is_some() {
+        faults.add(&WHOLE, "replaces and series belong to one action, not to [defaults]");
+    }
+    let actions = rules(file.actions, &built_in, &defaults, &mut faults);
+    budgets::check_shared(&actions, &mut faults);
+    series::check_shared(&actions, &mut faults);
+    // A file that was cut off before this key must not allow everything.
+    let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
+
+    if people.listed.is_empty()
+        && actions.values().chain([&defaults]).any(|rule| rule.require_known_person)
+    {
+        faults.add(&WHOLE, "require_known_person is set, but there are no [[people]]");
+    }
+    let forgotten = built_in.keys().filter(|name| !actions.contains_key(name));
+    for name in forgotten.filter(|_| unlisted == UnlistedActions::Allow) {
+        let message = format!(
+            "{} is built in and would not be gated: list it, or set unlisted_actions to \"gate\" \
+             or \"refuse\"",
+            name.get_ref()
+        );
+        faults.add(&WHOLE, message);
+    }
+    let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
+    let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
+    // A policy without approvers may be unfinished.
+    let has_approvers = bindings.iter().any(|binding| binding.role == Role::Approver);
+    for (name, rule) in gated.filter(|_| approvers_are_known && has_approvers) {
+        let required = rule.approvals_required;
+        let action = name.map(Spanned::get_ref);
+        let approvers = bindings.iter().filter(|binding| binding.decides(action));
+        match approvers::named(approvers, &people).map(|named| people.count(&named)) {
+            Some(named) if named < required as usize => {
+                let action = name.map_or("unlisted actions", |name| name.get_ref().as_str());
+                let message = format!(
+                    "{action}: approvals_required is {required}, but the number of named approvers \
+                     is {named}"
+                );
+                faults.add(&name.map_or(WHOLE, Spanned::span), message);
+            }
+            Some(_) | None => {}
+        }
+    }
+    let known = routes::Actions {
+        listed: actions.iter().map(|(name, rule)| (name.get_ref(), rule)).collect(),
+        defaults: &defaults,
+        unlisted,
+    };
+    let routes = routes::routes(file.routes, file.tools, &file.ignore, &known, &mut faults);
+    let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut faults)).collect();
+    faults.finish()?;
+    let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
+    Policy::new(actions, defaults, unlisted, bindings, people, routes, link_hosts)
+        .map_err(|message| vec![FileError { line: 1, message }])
+}
+
+/// The built-in actions that a policy does not list. It refuses them, or gates them as all unlisted
+/// actions.
+pub fn forgotten(policy: &Policy) -> Vec<Action> {
+    let built_in = document::read::<PolicyFile>(BUILT_IN).ok().and_then(|file| file.actions);
+    let names = built_in.into_iter().flatten().map(|(name, _)| name.into_inner());
+    names.filter(|name| !policy.actions().contains_key(name)).collect()
+}
+
+/// The listed people. Two of them must not share a principal or a name.
+fn listed(entries: Vec<Spanned<Person>>, faults: &mut FileErrors) -> Vec<Person> {
+    let mut owners = BTreeMap::new();
+    for (index, entry) in entries.iter().enumerate() {
+        let person = entry.get_ref();
+        let names = person.aliases.iter().chain([&person.name]);
+        let names = names.map(|name| ("name", fold(name.as_str())));
+        let principals = person.principals.iter().map(|one| ("principal", one.to_string()));
+        for (kind, text) in names.chain(principals) {
+            let (owner, name) = *owners.entry((kind, text)).or_insert((index, &person.name));
+            if owner != index {
+                let message = format!("{name} and {} have the same {kind}", person.name);
+                faults.add(&entry.span(), message);
+            }
+        }
+    }
+    entries.into_iter().map(Spanned::into_inner).collect()
+}
+
+/// The rules of the listed actions, or of the built-in ones if the file lists none. A built-in
+/// action keeps its words and its quorum if the file leaves them out.
+fn rules(
+    listed: Option<Actions>,
+    built_in: &Actions,
+    defaults: &Rule,
+    faults: &mut FileErrors,
+) -> BTreeMap<Spanned<Action>, Rule> {
+    let listed = listed.unwrap_or_else(|| {
+        let names = built_in.keys().map(|name| Spanned::new(WHOLE, name.get_ref().clone()));
+        names.map(|name| (name, RuleTable::default())).collect()
+    });
+    let rules = listed.into_iter().map(|(name, table)| {
+        let mut base = Rule { title: None, description: String::new(), ..defaults.clone() };
+        if let Some(built_in) = built_in.get(&name) {
+            let own = built_in.rule(&base, faults);
+            base.approvals_required = base.approvals_required.max(own.approvals_required);
+            base.title = own.title;
+            base.description = own.description;
+        }
+        let rule = table.rule(&base, faults);
+        (name, rule)
+    });
+    rules.collect()
+}
+
+impl RuleTable {
+    /// The rule. Unset keys are taken from `base`.
+    fn rule(&self, base: &Rule, faults: &mut FileErrors) -> Rule {
+        let mut count = |key, written: &Option<Spanned<i64>>, base| {
+            let Some(written) = written else { return base };
+            match u32::try_from(*written.get_ref()) {
+                Ok(count @ 1..=10_000) => count,
+                _ => {
+                    faults.add(&written.span(), format!("{key} must be between 1 and 10000"));
+                    base
+                }
+            }
+        };
+        let approvals_required =
+            count("approvals_required", &self.approvals_required, base.approvals_required);
+        let max_pending = count("max_pending", &self.max_pending, base.max_pending);
+        let approvers_from = match &self.approvers_from {
+            Some(groups) => groups.get_ref().clone(),
+            None => base.approvers_from.clone(),
+        };
+        let place = self.approvers_from.as_ref().map(Spanned::span);
+        let place = place.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE);
+        cases::check_groups(&approvers_from, approvals_required, &place, faults);
+        let severity = self.severity.unwrap_or(base.severity);
+        let strictest = (approvals_required, &*approvers_from, severity);
+        let cases = cases::cases(&self.cases, &self.members, strictest, faults);
+        let mut duration = |key, written: &Option<Spanned<Written>>, seconds, base| {
+            let Some(written) = written else { return base };
+            let (Written(duration), least) =
+                (*written.get_ref(), SignedDuration::from_secs(seconds));
+            if duration < least || duration > YEAR {
+                let message = format!("{key} must be between {least:#} and a year");
+                faults.add(&written.span(), message);
+            }
+            duration
+        };
+        let pending_ttl = duration("pending_ttl", &self.pending_ttl, 1, base.pending_ttl);
+        let approved_ttl = duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
+        let deny_cooldown = duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
+        let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
+        let in_series =
+            self.replaces.iter().flatten().filter(|path| !required_context.contains(path));
+        if let Some(title) = &self.title
+            && let Some(member) =
+                title.get_ref().members().find(|name| !self.members.contains_key(*name))
+        {
+            let message = format!("the title names {{{member}}}, which is not in members");
+            faults.add(&title.span(), message);
+        }
+        Rule {
+            title: self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref()).cloned(),
+            description: self.description.as_ref().unwrap_or(&base.description).clone(),
+            severity,
+            approvals_required,
+            approvers_from,
+            members: self.members.clone(),
+            cases,
+            pending_ttl,
+            approved_ttl,
+            deny_cooldown,
+            escalate_after: self.steps(faults).unwrap_or_else(|| base.escalate_after.clone()),
+            max_pending,
+            required_context: required_context.iter().chain(in_series).cloned().collect(),
+            replaces: self.replaces.clone(),
+            series: self.series.clone(),
+            require_reason: self.require_reason.unwrap_or(base.require_reason),
+            require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
+            self_approval: self.self_approval.unwrap_or(base.self_approval),
+            confirm: self.confirm.or(base.confirm),
+        }
+    }
+
+    fn steps(&self, faults: &mut FileErrors) -> Option<Vec<SignedDuration>> {
+        let written = self.escalate_after.as_ref()?;
+        let steps: Vec<SignedDuration> =
+            written.get_ref().iter().map(|Written(step)| *step).collect();
+        let rising = steps.windows(2).all(|pair| pair[0] < pair[1]);
+        if !rising || steps.iter().any(|step| !step.is_positive()) || steps.len() > STEPS {
+            let message = format!("escalate_after must be at most {STEPS} rising, positive times");
+            faults.add(&written.span(), message);
+        }
+        Some(steps)
+    }
+}
+
+/// The name of a host, without a port.
+fn link_host(host: Spanned<String>, faults: &mut FileErrors) -> String {
+    let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
+    if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {
+        faults.add(&host.span(), "link_hosts has names of hosts, such as \"git.example.com\"");
+    }
+    host.into_inner()
+}
+
+fn binding(table: Spanned<BindingTable>, faults: &mut FileErrors) -> Binding {
+    let place = table.span();
+    let BindingTable { role, principals, groups, namespaces, workspaces, actions } =
+        table.into_inner();
+    if principals.is_empty() && groups.is_empty() {
+        faults.add(&place, "a binding needs principals or groups");
+    }
+    match (role, &actions) {
+        (Role::Approver, None) => {
+            faults.add(&place, "an approver's binding needs actions; [\"*\"] stands for all");
+        }
+        (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
+            faults.add(&place, "only an approver's binding can have actions");
+        }
+        _ => {}
+    }
+    let default_namespace = || Selector::Some(vec![Namespace::default_namespace()]);
+    Binding {
+        role,
+        principals,
+        groups,
+        namespaces: namespaces.unwrap_or_else(default_namespace),
+        workspaces,
+        actions: actions.unwrap_or_else(Selector::all),
+    }
+}
+
+#[cfg(test)]
+mod tests;

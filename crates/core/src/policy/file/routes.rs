@@ -1,0 +1,200 @@
+//! Reads `[[routes]]` and `[[tools]]`.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use approval_api::names::{Action, Namespace};
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::{
+    parse::document::FileErrors,
+    policy::{
+        Rule, UnlistedActions,
+        condition::MemberKind,
+        routes::{GateRule, REQUEST, Route, Routes, Source, Template, Tool, fits},
+    },
+};
+
+/// The field of a template that names the workspace if the route does not.
+const WORKSPACE_ID: &str = "workspace_id";
+
+/// A table of `[[routes]]` or `[[tools]]`. They differ in their first key.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GateTable {
+    request: Option<Template>,
+    tool: Option<String>,
+    action: Option<Action>,
+    #[serde(default)]
+    allow: bool,
+    namespace: Option<Namespace>,
+    workspace_id: Option<Source>,
+    #[serde(default)]
+    context: BTreeMap<String, Source>,
+    reason: Option<Source>,
+    #[serde(default)]
+    ignore: Vec<Source>,
+    #[serde(default)]
+    hide: Vec<Source>,
+    #[serde(default)]
+    idempotent: bool,
+}
+
+/// The rules of the policy that a route's action needs.
+pub(super) struct Actions<'a> {
+    pub(super) listed: BTreeMap<&'a Action, &'a Rule>,
+    pub(super) defaults: &'a Rule,
+    pub(super) unlisted: UnlistedActions,
+}
+
+pub(super) fn routes(
+    routes: Vec<Spanned<GateTable>>,
+    tools: Vec<Spanned<GateTable>>,
+    ignored: &[Source],
+    actions: &Actions<'_>,
+    faults: &mut FileErrors<'_>,
+) -> Routes {
+    let mut read = Routes::default();
+    if !ignored.iter().all(Source::is_header) {
+        faults.add(&super::WHOLE, "ignore at the top of the file can name headers only");
+    }
+    for table in routes {
+        let place = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(ignored);
+        let (Some(request), None) = (table.request.take(), table.tool.take()) else {
+            faults.add(&place, "a route has the key request, and no tool");
+            continue;
+        };
+        if read.routes.iter().any(|earlier| earlier.request.covers(&request)) {
+            let message =
+                "no request reaches this route: an earlier one fits them all, so move this one up";
+            faults.add(&place, message);
+        }
+        if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
+            table.workspace_id = Some(Source::field(WORKSPACE_ID));
+        }
+        let gate = table.rule(Some(&request), actions, &place, faults);
+        read.routes.push(Route { request, gate });
+    }
+    for table in tools {
+        let place = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(ignored);
+        let (Some(tool), None) = (table.tool.take(), table.request.take()) else {
+            faults.add(&place, "a tool has the key tool, and no request");
+            continue;
+        };
+        if read.tools.iter().any(|earlier| fits(&earlier.tool, &tool)) {
+            let message =
+                "no call reaches this tool: an earlier one fits them all, so move this one up";
+            faults.add(&place, message);
+        }
+        let gate = table.rule(None, actions, &place, faults);
+        read.tools.push(Tool { tool, gate });
+    }
+    read
+}
+
+impl GateTable {
+    /// The rule, or `None` if the requests pass without an approval.
+    fn rule(
+        self,
+        template: Option<&Template>,
+        actions: &Actions<'_>,
+        place: &Range<usize>,
+        faults: &mut FileErrors<'_>,
+    ) -> Option<GateRule> {
+        let Self {
+            action,
+            allow,
+            namespace,
+            workspace_id,
+            context,
+            reason,
+            ignore,
+            hide,
+            idempotent,
+            ..
+        } = self;
+        let action = match (action, allow) {
+            (Some(action), false) => action,
+            (None, true) => return None,
+            (Some(_), true) | (None, false) => {
+                faults.add(place, "set either an action or allow = true");
+                return None;
+            }
+        };
+        let rule = match (actions.listed.get(&action), actions.unlisted) {
+            (Some(rule), _) => rule,
+            (None, UnlistedActions::Gate) => actions.defaults,
+            (None, UnlistedActions::Allow | UnlistedActions::Refuse) => {
+                faults.add(place, format!("{action} is not in [actions]"));
+                actions.defaults
+            }
+        };
+        for (name, kind) in &rule.members {
+            let is_text = context.get(name).is_some_and(Source::is_text);
+            if is_text && *kind != MemberKind::Text {
+                let kind = kind.as_str();
+                faults.add(
+                    place,
+                    format!("{action} requires a {kind} in context.{name}: only a body has some"),
+                );
+            }
+        }
+        for member in rule.required_context.iter().chain(rule.members.keys()) {
+            // Of a path, such as `plan.summary`, the route sets the first member.
+            let first = member.split('.').next().unwrap_or_default();
+            if member != REQUEST
+                && ![member.as_str(), first].iter().any(|name| context.contains_key(*name))
+            {
+                faults.add(place, format!("{action} requires context.{member}"));
+            }
+        }
+        if rule.cases.iter().any(|case| case.others.iter().any(|name| name == REQUEST)) {
+            faults.add(place, format!("a case of {action} names {REQUEST} in others, which stands for all that this route does not name"));
+        }
+        if rule.require_reason && reason.is_none() {
+            faults.add(place, format!("{action} requires a reason: set where the request has it"));
+        }
+        if context.contains_key(REQUEST) {
+            faults.add(place, format!("context.{REQUEST} is reserved for the request itself"));
+        }
+        let named = context.iter().map(|(name, source)| (format!("context.{name}"), source));
+        let read: Vec<_> = workspace_id
+            .iter()
+            .map(|source| (WORKSPACE_ID.to_owned(), source))
+            .chain(named)
+            .collect();
+        let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
+        let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
+        let unread = ignore.iter().map(|source| ("ignore", source, &sources));
+        let unread = unread.chain(reason.iter().map(|source| ("reason", source, &sources)));
+        let unread = unread.chain(hide.iter().map(|source| ("hide", source, &seen)));
+        let unread = unread.map(|(key, source, others)| {
+            (key.to_owned(), source.check(template).and(source.check_unread(others)))
+        });
+        let read = read.iter().map(|(key, source)| (key.clone(), source.check(template)));
+        for (key, checked) in read.chain(unread) {
+            if let Err(why) = checked {
+                faults.add(place, format!("{key} {why}"));
+            }
+        }
+        let Some(workspace_id) = workspace_id else {
+            faults.add(place, "set workspace_id, or name a field {workspace_id} in the request");
+            return None;
+        };
+        Some(GateRule {
+            action,
+            namespace: namespace.unwrap_or_else(Namespace::default_namespace),
+            workspace_id,
+            context,
+            reason,
+            require_reason: rule.require_reason,
+            ignore,
+            hide,
+            idempotent,
+        })
+    }
+}

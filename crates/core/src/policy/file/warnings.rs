@@ -1,0 +1,38 @@
+//! Remarks about a valid policy, with their lines.
+
+use approval_api::names::Principal;
+use toml::Spanned;
+
+use super::{PolicyFile, RuleTable, WHOLE};
+use crate::{
+    parse::document::{self, FileError, FileErrors},
+    policy::{Policy, lint},
+};
+
+/// Parts of a valid policy that its author may not mean. `is_empty`: whether nobody can be in a
+/// group.
+pub fn warnings(
+    text: &str,
+    policy: &Policy,
+    is_empty: impl Fn(&Principal) -> bool,
+) -> Vec<FileError> {
+    let Ok(file) = document::read::<PolicyFile>(text) else { return Vec::new() };
+    let mut warnings = FileErrors::of(text);
+    let actions = file.actions.unwrap_or_default();
+    for (name, table) in &actions {
+        let name = name.get_ref();
+        let found = policy.actions().get(name).map(lint::warnings).unwrap_or_default();
+        for (place, remark) in found {
+            let line = table.cases.get(place).map_or(WHOLE, |case| case.when.span());
+            warnings.add(&line, format!("{name}, case {}: {remark}", place + 1));
+        }
+    }
+    let written = |table: &RuleTable| table.approvers_from.clone();
+    for groups in [&file.defaults].into_iter().chain(actions.values()).filter_map(written) {
+        for group in groups.get_ref().iter().filter(|group| is_empty(group)) {
+            let message = format!("no token has the group {group}, so nobody can approve for it");
+            warnings.add(&Spanned::span(&groups), message);
+        }
+    }
+    warnings.finish().err().unwrap_or_default()
+}

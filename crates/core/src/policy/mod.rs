@@ -1,0 +1,436 @@
+//! The policy: which actions are gated, on which terms, and who holds which role.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use approval_api::{
+    digest::{canonical, sha256_hex},
+    names::{Action, Namespace, Principal, Text, WorkspaceId},
+};
+use jiff::SignedDuration;
+use serde::Serialize;
+
+use crate::{
+    approval::{Operation, Terms, people::People, series::Membership},
+    error::Error,
+};
+
+mod approvers;
+mod case;
+pub mod condition;
+pub mod file;
+pub mod lint;
+mod required;
+pub mod routes;
+mod series;
+pub mod severity;
+pub mod title;
+
+pub use self::case::{Case, CaseBudget, CaseTerms, Fit};
+use self::{
+    case::members_of, condition::Members, routes::Routes, severity::Severity, title::Title,
+};
+
+/// The rule for an action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Rule {
+    /// What the action does, in a few words. None: made of the action's name.
+    pub title: Option<Title>,
+    /// The action's effect, for people to read.
+    pub description: String,
+    /// How much harm a wrong approval would do.
+    #[serde(skip_serializing_if = "Severity::is_normal")]
+    pub severity: Severity,
+    /// The quorum; at least 1.
+    pub approvals_required: u32,
+    /// Groups, of each of which at least one person must approve. At most as many as the quorum.
+    pub approvers_from: Vec<Principal>,
+    /// The members of the context that conditions read. Each request must have them.
+    pub members: Members,
+    /// Cases with milder terms. The first that fits counts.
+    pub cases: Vec<Case>,
+    /// How long a request may wait for a decision.
+    pub pending_ttl: SignedDuration,
+    /// How long an approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When a pending request escalates to the next ancestor, counted from its creation.
+    pub escalate_after: Vec<SignedDuration>,
+    /// Most pending approvals in a workspace.
+    pub max_pending: u32,
+    /// Members that the context of a request must have, or paths such as `plan.summary`. Null and
+    /// blank text count as missing.
+    pub required_context: Vec<String>,
+    /// Operations with the same workspace and the same values here form a series. All these fields
+    /// are in `required_context`, too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<Vec<String>>,
+    /// The name under which several actions share their series. `None`: the action's own name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub series: Option<Action>,
+    /// Whether the requester must give a reason.
+    pub require_reason: bool,
+    /// Whether `on_behalf_of` must mention a person of the policy.
+    pub require_known_person: bool,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// An extra step that approvers take for each decision.
+    pub confirm: Option<Confirmation>,
+}
+
+/// An extra step that approvers take for each decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Confirmation {
+    /// Have logged in a moment ago.
+    Login,
+}
+
+impl Default for Rule {
+    fn default() -> Self {
+        let hours = SignedDuration::from_hours;
+        Self {
+            title: None,
+            description: String::new(),
+            severity: Severity::Normal,
+            approvals_required: 1,
+            approvers_from: Vec::new(),
+            members: Members::new(),
+            cases: Vec::new(),
+            pending_ttl: hours(24),
+            approved_ttl: hours(1),
+            deny_cooldown: SignedDuration::from_mins(15),
+            escalate_after: vec![hours(1), hours(4)],
+            max_pending: 100,
+            required_context: Vec::new(),
+            replaces: None,
+            series: None,
+            require_reason: false,
+            require_known_person: false,
+            self_approval: false,
+            confirm: None,
+        }
+    }
+}
+
+/// The rule for actions that the policy does not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UnlistedActions {
+    /// It is not gated.
+    Allow,
+    /// It is gated under the defaults.
+    Gate,
+    /// It is refused.
+    Refuse,
+}
+
+impl UnlistedActions {
+    /// The word in the file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Gate => "gate",
+            Self::Refuse => "refuse",
+        }
+    }
+}
+
+/// A role. `auth::permissions` says which calls each role opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Requests approvals, withdraws requests and reports results.
+    Requester,
+    /// Decides, revokes and reads.
+    Approver,
+    /// Reads.
+    Viewer,
+    /// Changes the tree of workspaces, and reads.
+    Admin,
+}
+
+impl Role {
+    /// The word in the file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Requester => "requester",
+            Self::Approver => "approver",
+            Self::Viewer => "viewer",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// Some names, or all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[serde(
+    untagged,
+    try_from = "Vec<String>",
+    bound(deserialize = "T: TryFrom<String, Error = String>")
+)]
+pub enum Selector<T> {
+    /// `*`
+    All(Star),
+    /// These.
+    Some(Vec<T>),
+}
+
+/// The word `*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Star {
+    /// Everything.
+    #[serde(rename = "*")]
+    Star,
+}
+
+impl<T> Selector<T> {
+    /// Everything.
+    pub fn all() -> Self {
+        Self::All(Star::Star)
+    }
+
+    /// Whether this name is selected.
+    pub fn selects(&self, name: &T) -> bool
+    where
+        T: PartialEq,
+    {
+        match self {
+            Self::All(_) => true,
+            Self::Some(names) => names.contains(name),
+        }
+    }
+}
+
+impl<T: TryFrom<String, Error = String>> TryFrom<Vec<String>> for Selector<T> {
+    type Error = String;
+
+    fn try_from(names: Vec<String>) -> Result<Self, String> {
+        if names == ["*"] {
+            return Ok(Self::all());
+        }
+        if names.is_empty() {
+            return Err("the list must name something; [\"*\"] stands for all".to_owned());
+        }
+        if names.iter().any(|name| name == "*") {
+            return Err("\"*\" stands for all, so it must stand alone".to_owned());
+        }
+        let names = names.into_iter().enumerate().map(|(index, name)| {
+            T::try_from(name).map_err(|why| format!("name {} of the list {why}", index + 1))
+        });
+        names.collect::<Result<_, _>>().map(Self::Some)
+    }
+}
+
+/// Gives a role to principals and groups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Binding {
+    /// The role.
+    pub role: Role,
+    /// The principals.
+    pub principals: Vec<Principal>,
+    /// The groups, `<authenticator>:<group>`.
+    pub groups: Vec<Principal>,
+    /// The namespaces.
+    pub namespaces: Selector<Namespace>,
+    /// The workspaces, with all below them.
+    pub workspaces: Selector<WorkspaceId>,
+    /// For approvers: the actions.
+    pub actions: Selector<Action>,
+}
+
+impl Binding {
+    /// Whether it is for this action, or for all unlisted ones.
+    fn decides(&self, action: Option<&Action>) -> bool {
+        match action {
+            Some(action) => self.actions.selects(action),
+            None => self.actions == Selector::all(),
+        }
+    }
+}
+
+/// Whether an operation needs an approval.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// It does, on these terms, unless one of their budgets has room.
+    Approval(Terms),
+    /// It does not: the action is not gated.
+    Nothing,
+    /// It does not: a case of the action allows it.
+    Exempt,
+}
+
+/// A checked policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Policy {
+    actions: BTreeMap<Action, Rule>,
+    defaults: Rule,
+    unlisted_actions: UnlistedActions,
+    bindings: Vec<Binding>,
+    people: Arc<People>,
+    routes: Routes,
+    link_hosts: Vec<String>,
+    digest: Arc<str>,
+}
+
+impl Policy {
+    /// Makes a policy of checked parts. [`file::parse`] reads one from a file.
+    fn new(
+        actions: BTreeMap<Action, Rule>,
+        defaults: Rule,
+        unlisted_actions: UnlistedActions,
+        bindings: Vec<Binding>,
+        people: People,
+        routes: Routes,
+        link_hosts: Vec<String>,
+    ) -> Result<Self, String> {
+        let mut everything = serde_json::json!({
+            "actions": &actions,
+            "bindings": &bindings,
+            "defaults": &defaults,
+            "people": &people,
+            "unlisted_actions": unlisted_actions,
+        });
+        // Without routes, the digest is that of older servers.
+        if !routes.is_empty() {
+            everything["requests"] = serde_json::json!(&routes);
+        }
+        if !link_hosts.is_empty() {
+            everything["link_hosts"] = serde_json::json!(&link_hosts);
+        }
+        let digest = sha256_hex(canonical(&everything)?).into();
+        let people = Arc::new(people);
+        Ok(Self {
+            actions,
+            defaults,
+            unlisted_actions,
+            bindings,
+            people,
+            routes,
+            link_hosts,
+            digest,
+        })
+    }
+
+    /// SHA-256 (hex) of the policy in canonical form. Servers with the same policy have the same
+    /// digest.
+    pub fn digest(&self) -> &str {
+        &self.digest
+    }
+
+    /// The gated actions, by name.
+    pub fn actions(&self) -> &BTreeMap<Action, Rule> {
+        &self.actions
+    }
+
+    /// The values that a rule takes if it does not set its own. Also the rule for unlisted actions
+    /// that are gated.
+    pub fn defaults(&self) -> &Rule {
+        &self.defaults
+    }
+
+    /// The rule for actions that are not listed.
+    pub fn unlisted_actions(&self) -> UnlistedActions {
+        self.unlisted_actions
+    }
+
+    /// All bindings.
+    pub fn bindings(&self) -> &[Binding] {
+        &self.bindings
+    }
+
+    /// Which principals and names are one person, and whom the policy distrusts.
+    pub fn people(&self) -> &Arc<People> {
+        &self.people
+    }
+
+    /// The HTTP requests and tools that are gated.
+    pub fn routes(&self) -> &Routes {
+        &self.routes
+    }
+
+    /// The hosts whose addresses are links on the inbox page.
+    pub fn link_hosts(&self) -> &[String] {
+        &self.link_hosts
+    }
+
+    /// The extra step that an action demands for each decision.
+    pub fn confirmation(&self, action: &Action) -> Option<Confirmation> {
+        self.actions.get(action).unwrap_or(&self.defaults).confirm
+    }
+
+    /// Whether any action demands such a step.
+    pub fn has_confirmations(&self) -> bool {
+        self.actions.values().chain([&self.defaults]).any(|rule| rule.confirm.is_some())
+    }
+
+    /// Whether and how an operation is gated.
+    ///
+    /// [`Error::ActionUnknown`] if the policy refuses actions it does not list. [`Error::Invalid`]
+    /// if the request lacks a member of the context, a reason, or a person in `on_behalf_of`, that
+    /// the rule requires.
+    ///
+    /// `path` is the workspace and all above it, if the tree knows it. Only some actions need it:
+    /// see [`Policy::reads_path`].
+    pub fn gating(
+        &self,
+        operation: &Operation,
+        reason: &Text,
+        path: Option<&[WorkspaceId]>,
+    ) -> Result<Requirement, Error> {
+        let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
+            (Some(rule), _) => rule,
+            (None, UnlistedActions::Gate) => &self.defaults,
+            (None, UnlistedActions::Allow) => return Ok(Requirement::Nothing),
+            (None, UnlistedActions::Refuse) => return Err(Error::ActionUnknown),
+        };
+        let missing = self.missing(rule, operation, reason);
+        if !missing.is_empty() {
+            return Err(Error::Invalid(missing));
+        }
+        let (charges, case) = rule.case(operation, path);
+        let terms = Terms { charges, ..self.terms(rule, operation) };
+        let Some(Case { when, terms: milder, .. }) = case else {
+            return Ok(Requirement::Approval(terms));
+        };
+        Ok(match milder {
+            CaseTerms::Allow => Requirement::Exempt,
+            CaseTerms::Approvals { required, from } => Requirement::Approval(Terms {
+                approvals_required: *required,
+                approvers_from: from.as_slice().into(),
+                condition: Some(when.text().clone()),
+                ..terms
+            }),
+        })
+    }
+
+    /// Whether the terms of an action depend on the workspace's path.
+    pub fn reads_path(&self, action: &Action) -> bool {
+        let rule = self.actions.get(action);
+        rule.is_some_and(|rule| rule.cases.iter().any(|case| case.when.reads_path))
+    }
+
+    /// The terms of an operation without the cases of its action.
+    pub fn terms_of(&self, operation: &Operation) -> Terms {
+        self.terms(self.actions.get(&operation.action).unwrap_or(&self.defaults), operation)
+    }
+
+    fn terms(&self, rule: &Rule, operation: &Operation) -> Terms {
+        Terms {
+            approvals_required: rule.approvals_required,
+            approvers_from: rule.approvers_from.as_slice().into(),
+            condition: None,
+            pending_ttl: rule.pending_ttl,
+            approved_ttl: rule.approved_ttl,
+            deny_cooldown: rule.deny_cooldown,
+            escalate_after: rule.escalate_after.as_slice().into(),
+            max_pending: rule.max_pending,
+            self_approval: rule.self_approval,
+            charges: Vec::new(),
+            series: rule
+                .series_hash(operation)
+                .map(|series| Arc::new(Membership { series, title: self.title(operation) })),
+            policy_digest: self.digest.clone(),
+        }
+    }
+}

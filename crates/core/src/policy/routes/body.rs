@@ -1,0 +1,261 @@
+//! A request's body, as far as the policy needs it.
+
+use approval_api::json;
+use serde_json::value::RawValue;
+
+use super::{
+    BodySent, HttpRequest, Refusal,
+    form_fields::{Field, pairs},
+};
+
+/// The kind of a body, by its type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// There is none.
+    Empty,
+    Json,
+    /// `application/x-www-form-urlencoded`, or no type: some backends then read a form.
+    Form,
+    Multipart,
+    /// A type in which no backend looks for fields, such as an image.
+    Other,
+    /// The type names two kinds, so backends disagree about it.
+    Mixed,
+}
+
+/// The body of a request.
+#[derive(Debug)]
+pub(super) struct Body<'a> {
+    pub(super) kind: Kind,
+    pub(super) bytes: &'a [u8],
+    /// The body, if it is JSON, whatever its type says.
+    pub(super) json: Option<&'a RawValue>,
+    /// The fields of a form.
+    pub(super) form: Vec<Field>,
+    /// Whether we have all of it.
+    is_whole: bool,
+    /// Why backends may find different fields in it.
+    pub(super) fault: Option<&'static str>,
+}
+
+impl<'a> Body<'a> {
+    /// `longest`: the most bytes of a body that the proxy sends.
+    pub(super) fn read(request: &HttpRequest<'a>, longest: usize) -> Self {
+        let (bytes, is_partial) = (request.body, request.says_partial());
+        let has_length = !is_partial && request.has_length();
+        let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
+        let is_grpc_json = |text: &str| text.contains("application/grpc") && text.contains("json");
+        let (kind, is_usual) = match request.header("content-type").map(str::to_ascii_lowercase) {
+            _ if bytes.is_empty() && has_length => (Kind::Empty, true),
+            // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
+            None if bytes.is_empty() && reads => (Kind::Empty, true),
+            // A message of gRPC begins with 0 or 1. Some backends read any `+json` as JSON.
+            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => (Kind::Mixed, false),
+            text => kind(&text.unwrap_or_default()),
+        };
+        let encoding = request.header("content-encoding").unwrap_or("identity");
+        let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
+        let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
+        let read = (kind == Kind::Json || has_brackets).then(|| json::written(bytes));
+        let form = match kind {
+            Kind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
+            Kind::Multipart => parts(&String::from_utf8_lossy(bytes)),
+            Kind::Empty | Kind::Json | Kind::Other | Kind::Mixed => Some(Vec::new()),
+        };
+        let fault = match (kind, &read) {
+            (Kind::Empty | Kind::Other, _) => None,
+            (Kind::Mixed, _) => Some("has a Content-Type that names two types"),
+            (Kind::Form | Kind::Multipart, Some(_)) => Some("looks like JSON, but is a form"),
+            (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
+            (_, Some(Err(error))) if is_usual && error.is_data() => {
+                Some("has a member that stands twice, or more than 32 levels")
+            }
+            _ => Some("can be read in different ways: send it plain, with its type and in UTF-8"),
+        };
+        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != Kind::Mixed);
+        // A proxy that sends less than it could has sent everything.
+        let has_end = has_brackets && json.is_some() && bytes.len() < longest && !is_partial;
+        let is_whole = has_length || has_end && request.header("content-length").is_none();
+        Self { kind, bytes, json, form: form.unwrap_or_default(), is_whole, fault }
+    }
+
+    /// Refuses a part of a body. `is_needed`: also a body that the proxy has dropped.
+    pub(super) fn check_whole(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
+        let why = match sent {
+            BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
+                "the policy reads the body, and the proxy sent none: Envoy and Traefik can send it"
+            }
+            BodySent::HeadersOnly => {
+                "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
+            }
+            _ if self.is_whole => return Ok(()),
+            _ => "the authority needs the whole body, but has only a part, or no Content-Length",
+        };
+        Err(Refusal::Incomplete(why.to_owned()))
+    }
+
+    /// The members of JSON, whatever the type of the body says.
+    pub(super) fn members(&self) -> Vec<Field> {
+        let text = |value: &RawValue| json::text(value).unwrap_or_else(|| value.get().to_owned());
+        let members = self.json.and_then(json::members).unwrap_or_default();
+        members.into_iter().map(|(name, value)| (name, text(value))).collect()
+    }
+}
+
+/// The names in a multipart form, each with the first line of its value. `None`: some are encoded.
+fn parts(form: &str) -> Option<Vec<Field>> {
+    let form = form.replace("\r\n", "\n");
+    let is_plain = |line: &str| ["7bit", "8bit", "binary"].iter().any(|way| line.contains(way));
+    let mut fields = Vec::new();
+    // The headers of a part end one block, and its value begins the next.
+    for (headers, value) in form.split("\n\n").zip(form.split("\n\n").skip(1)) {
+        // Some backends name a part after its id.
+        let headers = headers.to_ascii_lowercase().replace("content-id:", "name=");
+        if headers.lines().any(|line| line.contains("-transfer-encoding") && !is_plain(line)) {
+            return None;
+        }
+        let value = value.lines().next().unwrap_or_default();
+        for (at, word) in headers.match_indices("name") {
+            let rest = headers[at + word.len()..].trim_start();
+            if rest.starts_with('*') && !headers[..at].ends_with("file") {
+                return None;
+            }
+            let Some(name) = rest.strip_prefix('=') else { continue };
+            let name = name.trim_start_matches([' ', '\t', '"']).split(['"', ';', '\n']).next();
+            fields.push((name.unwrap_or_default().to_owned(), value.to_owned()));
+        }
+    }
+    Some(fields)
+}
+
+/// Charsets in which the bytes of ASCII mean ASCII. In others, such as UTF-7, a text can hide a
+/// name.
+const CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
+
+/// The kind of a type in lower case, and whether all backends read the type in the same way. Some
+/// look for a word anywhere in it.
+fn kind(content_type: &str) -> (Kind, bool) {
+    let has = |word: &str| content_type.contains(word);
+    // The letters `json` alone can stand in a random boundary, and in `application/grpc+json`.
+    let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
+    let json = if needs_slash { "/json" } else { "json" };
+    let kinds = ["application/grpc", "multipart", "urlencoded", json];
+    let kind = match content_type.trim() {
+        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => Kind::Mixed,
+        text if text.starts_with("application/grpc") => Kind::Other,
+        _ if has("multipart") => Kind::Multipart,
+        _ if has("json") => Kind::Json,
+        text if text.is_empty() || has("form") => Kind::Form,
+        _ => Kind::Other,
+    };
+    let mut parts = content_type.split(';').map(str::trim);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/+-._".contains(c);
+    let is_usual = |parameter: &str| match parameter.strip_prefix("charset=") {
+        Some(charset) => CHARSETS.contains(&charset.trim_matches('"')),
+        None => !parameter.contains("charset"),
+    };
+    (kind, parts.next().is_some_and(|media| media.chars().all(is_plain)) && parts.all(is_usual))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONGEST: usize = 40;
+
+    fn read<'a>(headers: &'a [(&'a str, &'a str)], body: &'a str) -> Body<'a> {
+        let request = HttpRequest { headers, body: body.as_bytes(), ..HttpRequest::default() };
+        Body::read(&request, LONGEST)
+    }
+
+    #[test]
+    fn the_type_of_a_body_counts_in_its_usual_spellings() {
+        for (content_type, expected, is_usual) in [
+            ("APPLICATION/JSON ; charset=\"UTF-8\"", Kind::Json, true),
+            ("application/vnd.api+json; profile=x", Kind::Json, true),
+            ("application/x-www-form-urlencoded", Kind::Form, true),
+            ("", Kind::Form, true),
+            ("application/grpc-web+json", Kind::Other, true),
+            ("multipart/related; boundary=x", Kind::Multipart, true),
+            ("text/plain", Kind::Other, true),
+            ("application/json; charset=utf-7", Kind::Json, false),
+            ("application/json; charset='utf-8'", Kind::Json, false),
+            ("application/json; charset*=utf-8''utf-7", Kind::Json, false),
+            ("text/plain, application/json", Kind::Json, false),
+            ("application/x-www-form-urlencoded x", Kind::Form, false),
+        ] {
+            let found = kind(&content_type.to_ascii_lowercase());
+            assert_eq!(found, (expected, is_usual), "{content_type}");
+        }
+        assert_eq!(read(&[("content-type", "application/json")], "").kind, Kind::Empty);
+        assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, Kind::Json);
+    }
+
+    #[test]
+    fn fields_are_found_in_each_reading() {
+        let names = |headers: &[(&str, &str)], body: &str| {
+            let body = read(headers, body);
+            let fields = body.members().into_iter().chain(body.form);
+            fields.map(|(name, value)| format!("{name}={value}|")).collect::<String>()
+        };
+        assert_eq!(names(&[], r#"{"a":"&b=1&"}"#), r#"a=&b=1&|{"a":"=|b=1|"}=|"#);
+        let form =
+            "--x\r\nContent-Disposition: form-data; name=\"a b\"; filename=\"c\"\r\n\r\n1\r\n2";
+        let multipart = [("content-type", "multipart/form-data; boundary=x")];
+        assert_eq!(names(&multipart, form), "a b=1|c=1|");
+        assert_eq!(names(&multipart, "form-data; NAME = x\n\n\n--"), "x=|");
+        assert_eq!(names(&[("content-type", "text/plain")], "a=1"), "");
+    }
+
+    #[test]
+    fn a_body_that_backends_read_in_different_ways_is_a_fault() {
+        let multipart = "multipart/form-data; boundary=x";
+        for (content_type, body, is_fault) in [
+            ("application/json", r#"{"a":1,"a":2}"#, true),
+            ("application/json", "{'a':1}", true),
+            ("application/json; charset=utf-7", "{}", true),
+            ("application/x-www-form-urlencoded", "{}", true),
+            ("text/plain", r#"{"a":1,"a":2}"#, false),
+            (multipart, "name*=utf-8''x\n\n1", true),
+            (multipart, "name=a; filename*=utf-8''x\n\n1", false),
+            (multipart, "Content-Transfer-Encoding: base64\nname=a\n\nMQ==", true),
+            (multipart, "Content-Transfer-Encoding: binary\nname=a\n\n1", false),
+        ] {
+            let headers = [("content-type", content_type)];
+            assert_eq!(read(&headers, body).fault.is_some(), is_fault, "{content_type} {body}");
+        }
+        let gzip = [("content-type", "application/json"), ("content-encoding", "gzip")];
+        assert!(read(&gzip, "{}").fault.is_some());
+    }
+
+    #[test]
+    fn a_body_is_whole_if_its_length_or_its_last_bracket_proves_it() {
+        let grpc = ("content-type", "application/grpc");
+        let partial = "x-envoy-auth-partial-body";
+        let long = format!("[{}]", " ".repeat(LONGEST - 2));
+        for (headers, body, expected) in [
+            (&[][..], "", true),
+            (&[("content-length", "2")], "ab", true),
+            (&[("content-length", "3")], "ab", false),
+            (&[("content-length", "x")], "ab", false),
+            (&[("content-length", "2"), (partial, "true")], "ab", false),
+            (&[(partial, "false")], "ab", false),
+            (&[("transfer-encoding", "chunked")], "", false),
+            (&[("content-type", "text/plain")], "", false),
+            (&[("content-type", "text/plain"), ("content-length", "0")], "", true),
+            (&[grpc], "\0\0\0\0\x02ab", true),
+            (&[grpc], "\0\0\0\0\x03ab", false),
+            (&[grpc], "\0\0", false),
+            (&[("content-type", "application/json")], r#"{"a":1} "#, true),
+            (&[("content-type", "application/json")], r#"{"a":1}{"#, false),
+            (&[("content-type", "application/json")], "1", false),
+            (&[("content-type", "application/json")], &long, false),
+            (&[(partial, "true")], "{}", false),
+            (&[("content-length", "3")], "{}", false),
+        ] {
+            let body = body.as_bytes();
+            let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
+            assert_eq!(Body::read(&request, LONGEST).is_whole, expected, "{headers:?} {body:?}");
+        }
+    }
+}

@@ -1,0 +1,310 @@
+//! The values that an approval covers, and those that approvers see.
+
+use approval_api::json;
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value, value::RawValue};
+
+use super::{
+    credentials::{self, SIGN_IN_HEADERS},
+    form_fields::{is_field, pairs},
+};
+
+/// Headers that an approval does not cover: credentials, and headers that clients and proxies renew
+/// by themselves. `*` stands for any end.
+const RENEWED: &[&str] = &[
+    "accept",
+    "accept-encoding",
+    "accept-language",
+    "amz-sdk-*",
+    "authorization",
+    "b3",
+    "baggage",
+    "cache-control",
+    "cf-connecting-ip",
+    "cf-ray",
+    "connection",
+    "content-length",
+    // The body has it.
+    "content-type",
+    "cookie",
+    "date",
+    "dpop",
+    "expect",
+    "grpc-accept-encoding",
+    "grpc-timeout",
+    "host",
+    "idempotency-key",
+    "keep-alive",
+    "last-event-id",
+    "mcp-method",
+    "mcp-name",
+    "mcp-protocol-version",
+    "mcp-session-id",
+    "origin",
+    "pragma",
+    "priority",
+    "private-token",
+    "proxy-authorization",
+    "referer",
+    "sec-*",
+    "signature",
+    "signature-input",
+    "te",
+    "traceparent",
+    "tracestate",
+    "trailer",
+    "transfer-encoding",
+    "user-agent",
+    "via",
+    "x-amz-content-sha256",
+    "x-amz-date",
+    "x-amz-security-token",
+    "x-amzn-trace-id",
+    "x-api-key",
+    // The proxy removes or replaces it.
+    "x-approval-id",
+    "x-b3-*",
+    "x-correlation-id",
+    "x-envoy-*",
+    "x-forwarded-client-cert",
+    "x-forwarded-for",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+    "x-goog-api-client",
+    "x-ms-client-request-id",
+    "x-ms-date",
+    "x-real-ip",
+    "x-request-id",
+    "x-stainless-*",
+];
+
+/// Parts of the names of headers whose values approvers do not see.
+const SECRET: [&str; 8] = ["token", "key", "secret", "auth", "pass", "cred", "sign", "session"];
+
+/// Bytes of the hash that stands for a hidden value. Nobody can try values without its key.
+const HIDDEN: usize = 16;
+
+/// The text before the hash of a hidden value.
+const HIDDEN_PREFIX: &str = "hidden ";
+
+/// The values that an approval leaves out of one part of a request, and those that it hides there.
+pub(super) struct Covered<'a> {
+    /// The names that lead to values that it does not cover.
+    pub(super) ignored: Vec<Vec<String>>,
+    /// The names that lead to values that nobody sees.
+    pub(super) hidden: Vec<Vec<String>>,
+    /// The key of the hashes that stand for hidden values.
+    pub(super) key: Option<&'a hmac::Key>,
+}
+
+impl Covered<'_> {
+    /// Whether it shows everything.
+    pub(super) fn is_all(&self) -> bool {
+        self.ignored.is_empty() && self.hidden.is_empty()
+    }
+
+    /// The text that stands for a hidden value.
+    pub(super) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
+        let key = self.key.ok_or("has a value to hide, but proxy.hiding_key_file is not set")?;
+        let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN]);
+        Ok(format!("{HIDDEN_PREFIX}{hash}"))
+    }
+
+    /// Hides each JWT in a value. The rest stays visible, or a sender could conceal any value from
+    /// approvers by appending a JWT to it.
+    fn hide_jwts(&self, value: &str) -> Result<String, String> {
+        // Such a value would match the approval of a request with the real JWT in its place.
+        let starts_with_hash =
+            |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN;
+        if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
+            return Err("has a value that imitates a hidden one".to_owned());
+        }
+        let (mut shown, mut position) = (String::new(), 0);
+        for jwt in credentials::find_jwts(value) {
+            shown += &value[position..jwt.start];
+            position = jwt.end;
+            shown += &self.hide(&value[jwt])?;
+        }
+        Ok(shown + &value[position..])
+    }
+
+    /// The headers, by name.
+    pub(super) fn headers(&self, headers: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
+        let is_renewed = |name: &str| {
+            RENEWED.iter().chain(SIGN_IN_HEADERS).any(|renewed| match renewed.strip_suffix('*') {
+                Some(start) => name.starts_with(start),
+                None => name == *renewed,
+            })
+        };
+        let has = |all: &[Vec<String>], name: &str| all.iter().any(|names| names[0] == name);
+        let covered = headers.iter().filter(|(name, _)| {
+            let is_free = name.starts_with(':') || is_renewed(name) || has(&self.ignored, name);
+            !is_free || has(&self.hidden, name)
+        });
+        let shown = covered.map(|(name, value)| {
+            let is_secret = SECRET.iter().any(|word| name.contains(word));
+            let value = match is_secret || has(&self.hidden, name) {
+                true => self.hide(value),
+                false if value.contains(char::REPLACEMENT_CHARACTER) => {
+                    return Err(format!("has a header {name} that is not UTF-8"));
+                }
+                false => self.hide_jwts(value),
+            };
+            let value = value.map_err(|why| format!("{why}: the header {name}"))?;
+            Ok(((*name).to_owned(), value.into()))
+        });
+        shown.collect()
+    }
+
+    /// A query. Credentials are hidden even if the route does not name them.
+    pub(super) fn query(&self, text: &str) -> Result<String, String> {
+        self.fields(text, |pair| {
+            let Some(field) = credentials::query_field(pair) else {
+                return self.hide_jwts(pair).map_err(|why| format!("{why}: the query"));
+            };
+            // The text beside a semicolon is either part of the secret or another field, depending
+            // on the backend. So it is safe neither to show nor to hide.
+            if pair.contains(';') {
+                return Err(format!(
+                    "has a semicolon beside the query field {field}: separate fields with &, and \
+                     write a semicolon as %3B"
+                ));
+            }
+            let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
+            let hidden =
+                self.hide(pair).map_err(|why| format!("{why}: the query field {field}"))?;
+            Ok(format!("{name}={hidden}"))
+        })
+    }
+
+    /// A form. Fields that the route neither hides nor ignores stay as they were written.
+    pub(super) fn form(&self, text: &str) -> Result<String, String> {
+        self.fields(text, |pair| Ok(pair.to_owned()))
+    }
+
+    /// Applies the route's `hide` and `ignore` to a query or a form, and `show` to all other pairs.
+    fn fields(
+        &self,
+        text: &str,
+        show: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<String, String> {
+        let mut shown = Vec::new();
+        for pair in text.split('&') {
+            // Some backends begin another field after a semicolon.
+            let fields = pairs(pair);
+            let is_ignored =
+                |names: &Vec<String>| fields.iter().all(|(name, _)| *names == [&**name]);
+            let is_hidden =
+                |names: &Vec<String>| fields.iter().any(|(name, _)| is_field(name, &names[0]));
+            if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
+                shown.push(format!("{}={}", names[0], self.hide(pair)?));
+            } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
+                shown.push(show(pair)?);
+            }
+        }
+        Ok(shown.join("&"))
+    }
+
+    /// A value in compact form. `None`: nothing is left.
+    pub(super) fn json(&self, value: &RawValue) -> Result<Option<String>, String> {
+        let ignored = self.ignored.iter().map(Vec::as_slice).collect();
+        self.below(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())
+    }
+
+    fn below(
+        &self,
+        value: &RawValue,
+        ignored: Vec<&[String]>,
+        hidden: Vec<&[String]>,
+    ) -> Result<Option<String>, String> {
+        let compact = || json::compact(value);
+        if ignored.iter().any(|names| names.is_empty()) {
+            return Ok(None);
+        }
+        let members = json::members(value);
+        // A list is hidden as a whole, because nobody knows which of its items it is.
+        if hidden.iter().any(|names| names.is_empty() || members.is_none()) {
+            return self.hide(compact()).map(|hidden| Some(Value::from(hidden).to_string()));
+        }
+        let Some(members) = members.filter(|_| !ignored.is_empty() || !hidden.is_empty()) else {
+            return Ok(Some(compact()));
+        };
+        let mut shown = Vec::new();
+        for (name, value) in members {
+            let ignored = ignored.iter().filter(|names| names[0] == name);
+            // Some backends read `Value` as `value`.
+            let hidden = hidden.iter().filter(|names| is_field(&names[0], &name));
+            let (ignored, hidden) = (ignored.map(|all| &all[1..]), hidden.map(|all| &all[1..]));
+            let value = self.below(value, ignored.collect(), hidden.collect())?;
+            shown.extend(value.map(|value| (name, value)));
+        }
+        Ok(Some(json::object(shown.into_iter())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn covered(ignored: &[&str], hidden: &[&str], key: &hmac::Key) -> (String, String) {
+        let names = |all: &[&str]| {
+            all.iter().map(|names| names.split('/').map(str::to_owned).collect()).collect()
+        };
+        let covered = Covered { ignored: names(ignored), hidden: names(hidden), key: Some(key) };
+        let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
+        let body = covered.json(json::written(body.as_bytes()).expect("JSON"));
+        let form = covered.form("c=1&%62=x%2F&a=%2f&C=1&c=2;d");
+        (body.expect("a key").unwrap_or_default(), form.expect("a key"))
+    }
+
+    #[test]
+    fn a_value_is_left_out_only_where_it_is_named_exactly() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let (body, form) = covered(&["b/id", "c", "A"], &[], &key);
+        assert_eq!(body, r#"{"a":[{"x":1}],"b":{"x":1.0}}"#);
+        assert_eq!(form, "%62=x%2F&a=%2f&C=1&c=2;d");
+        assert_eq!(covered(&[], &[], &key).1, "c=1&%62=x%2F&a=%2f&C=1&c=2;d");
+    }
+
+    #[test]
+    fn a_hidden_value_is_bound_and_not_shown() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let hidden = |value: &str| {
+            format!("hidden {}", hex::encode(&hmac::sign(&key, value.as_bytes()).as_ref()[..16]))
+        };
+        let (body, form) = covered(&[], &["b/ID", "a/0/x", "c"], &key);
+        let expected = format!(
+            r#"{{"a":"{}","b":{{"id":"{}","x":1.0}},"c":"{}"}}"#,
+            hidden(r#"[{"x":1}]"#),
+            hidden("7"),
+            hidden("1")
+        );
+        assert_eq!(body, expected);
+        let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2;d"].map(hidden);
+        let [one, two, three, four, five] = expected;
+        assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
+        let without_key = Covered { ignored: Vec::new(), hidden: Vec::new(), key: None };
+        assert!(without_key.headers(&[("x-shop-token", "1")]).is_err());
+    }
+
+    #[test]
+    fn an_approval_covers_the_headers_that_clients_do_not_renew() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let ignored = vec![vec!["x-mesh".to_owned()]];
+        let covered = Covered { ignored, hidden: Vec::new(), key: Some(&key) };
+        let renewed = [
+            (":path", "/"),
+            ("x-request-id", "1"),
+            ("sec-fetch-mode", "cors"),
+            ("authorization", "Bearer x"),
+            ("x-approval-id", "forged"),
+            ("x-mesh", "1"),
+        ];
+        assert_eq!(covered.headers(&renewed), Ok(Map::new()));
+        let others = [("stripe-account", "a"), ("x-shop-token", "t"), ("x_request_id", "1")];
+        let shown = Value::Object(covered.headers(&others).expect("a key"));
+        assert_eq!((&shown["stripe-account"], &shown["x_request_id"]), (&"a".into(), &"1".into()));
+        assert!(shown["x-shop-token"].as_str().is_some_and(|text| text.starts_with("hidden ")));
+        assert!(covered.headers(&[("x-name", "\u{fffd}")]).is_err());
+    }
+}

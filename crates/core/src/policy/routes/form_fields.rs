@@ -1,0 +1,164 @@
+//! The fields of a query, a form or an object, as backends may find them.
+
+use std::collections::BTreeMap;
+
+use approval_api::json;
+use serde_json::value::RawValue;
+
+use crate::approval::case_fold::fold;
+
+/// The name of a field, and its value as text.
+pub(super) type Field = (String, String);
+
+/// The fields of a query or a form. Some backends also separate them with `;`.
+pub(super) fn pairs(text: &str) -> Vec<Field> {
+    text.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()).into_owned()).collect()
+}
+
+/// Whether a backend may take two names for the same: some read `workspace-id[]` or
+/// `model.WorkspaceId` as `workspace_id`.
+pub(super) fn is_field(one: &str, other: &str) -> bool {
+    let last = |name: &str| name.rsplit('.').next().map(plain);
+    let (one_plain, other_plain) = (plain(one), plain(other));
+    one_plain == other_plain || last(one) == Some(other_plain) || last(other) == Some(one_plain)
+}
+
+/// The letters and digits of a name, up to the first `[` that is closed. Some backends end a name
+/// at U+0000, and read `[a]` as `a`.
+pub(super) fn plain(name: &str) -> String {
+    let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
+    let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
+    let name = closed.map_or(name, |(before, _)| before);
+    fold(name).chars().filter(|c| c.is_alphanumeric()).collect()
+}
+
+/// The member of an object. It is an error if a member has nearly the same name: backends disagree
+/// about which one counts.
+pub(super) fn member<'a>(
+    members: &BTreeMap<String, &'a RawValue>,
+    name: &str,
+) -> Result<Option<&'a RawValue>, String> {
+    match members.keys().find(|other| *other != name && is_field(other, name)) {
+        Some(other) => Err(format!("has {other:?}, which some backends take for {name:?}")),
+        None => Ok(members.get(name).copied()),
+    }
+}
+
+/// The value at a JSON pointer, such as `/user/name`.
+pub(super) fn at<'a>(
+    mut value: &'a RawValue,
+    pointer: &str,
+) -> Result<Option<&'a RawValue>, String> {
+    for name in names(pointer) {
+        let found = match json::items(value) {
+            Some(items) => name.parse().ok().and_then(|index: usize| items.get(index).copied()),
+            None => member(&json::members(value).unwrap_or_default(), &name)?,
+        };
+        let Some(found) = found else { return Ok(None) };
+        value = found;
+    }
+    Ok(Some(value))
+}
+
+/// The names in a JSON pointer (RFC 6901).
+pub(super) fn names(pointer: &str) -> impl Iterator<Item = String> {
+    pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"))
+}
+
+/// Whether the pointers lead to all that an object says.
+pub(super) fn is_covered(value: &RawValue, pointers: &[Vec<String>]) -> bool {
+    // An empty object can say something, so a pointer must lead to it or into it.
+    let is_reached = |(name, value): (String, &RawValue)| {
+        let through = pointers.iter().filter(|pointer| pointer[0] == name);
+        let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
+        !below.is_empty() && is_covered(value, &below)
+    };
+    pointers.iter().any(Vec::is_empty)
+        || json::members(value).is_some_and(|members| members.into_iter().all(is_reached))
+}
+
+/// How often a field stands in a value, at any depth. Backends disagree about which one counts.
+pub(super) fn count(value: &RawValue, name: &str) -> usize {
+    let items = json::items(value).unwrap_or_default();
+    let members = json::members(value).unwrap_or_default();
+    let below = items.into_iter().chain(members.values().copied());
+    members.keys().filter(|own| is_field(own, name)).count()
+        + below.map(|value| count(value, name)).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(text: &str) -> &RawValue {
+        json::written(text.as_bytes()).expect(text)
+    }
+
+    #[test]
+    fn a_query_is_read_as_any_backend_may_read_it() {
+        let expected = [("a", "1"), ("B", "x y+"), ("a", ""), ("c", "2"), ("d", "")];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(pairs("a=1&B=x+y%2B&a;c=2&%64="), expected);
+    }
+
+    #[test]
+    fn a_field_is_found_however_a_backend_spells_it() {
+        for field in [
+            "a_b",
+            "A.b",
+            " a b",
+            "a-b",
+            "aB",
+            "a_b[]",
+            "a.b[c][d]",
+            "a_b\0c",
+            "[a_b]",
+            "a_b]",
+            "a[b",
+            "x.a_b",
+        ] {
+            assert!(is_field(field, "a_b"), "{field}");
+        }
+        assert!(!is_field("a_c", "a_b") && !is_field("x_a_b", "a_b") && !is_field("b[a_b]", "a_b"));
+    }
+
+    #[test]
+    fn a_pointer_leads_to_one_value_or_none() {
+        let body = written(r#"{"user":{"name":"sam","a/b":[1,2]},"id":1,"ID":2,"dryRun":true}"#);
+        let find = |pointer| at(body, pointer).map(|value| value.map(RawValue::get));
+        assert_eq!(find("/user/name"), Ok(Some(r#""sam""#)));
+        assert_eq!(find("/user/a~1b/1"), Ok(Some("2")));
+        assert_eq!((find("/user/x"), find("/user/name/x")), (Ok(None), Ok(None)));
+        assert!(find("/id").is_err() && find("/dry_run").is_err() && find("/user/Name").is_err());
+    }
+
+    #[test]
+    fn a_field_that_stands_again_deeper_is_found() {
+        for (text, expected) in [
+            (r#"{"amount":30,"refund":{"amount":5000}}"#, true),
+            (r#"{"amount":30,"refunds":[{"Amount":5000}]}"#, true),
+            (r#"{"amount":30,"refund":{"currency":"EUR"}}"#, false),
+        ] {
+            assert_eq!(count(written(text), "amount") > 1, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn pointers_cover_a_body_if_nothing_else_is_in_it() {
+        for (text, expected) in [
+            ("{}", true),
+            (r#"{"a":1}"#, true),
+            (r#"{"a":{"x":[1]},"b":{"c":1}}"#, true),
+            (r#"{"b":{"c":1,"d":2}}"#, false),
+            (r#"{"b":2}"#, false),
+            (r#"{"d":{}}"#, false),
+            (r#"{"A":1}"#, false),
+            (r#"[{"a":1}]"#, false),
+            ("1", false),
+        ] {
+            let pointers: Vec<Vec<String>> =
+                ["/a", "/b/c"].iter().map(|pointer| names(pointer).collect()).collect();
+            assert_eq!(is_covered(written(text), &pointers), expected, "{text}");
+        }
+    }
+}

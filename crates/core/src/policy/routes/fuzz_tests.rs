@@ -1,0 +1,256 @@
+//! Random spellings of requests, read by many imaginary backends. None of them may delete a
+//! workspace for a request that passed, or another workspace than the approved one.
+
+use percent_encoding::percent_decode_str;
+use proptest::{collection::vec, option, prelude::*, sample::select};
+
+use super::{
+    form_fields::{is_field, pairs},
+    *,
+};
+use crate::{policy::file, test_util::fuzz};
+
+const POLICY: &str = r#"
+[[routes]]
+request = "DELETE /v1/workspaces/{workspace_id}"
+action = "delete_workspace"
+[[routes]]
+request = "GET /{rest...}"
+allow = true
+[[routes]]
+request = "POST /{rest...}"
+allow = true
+[[routes]]
+request = "PUT /{rest...}"
+allow = true
+[[routes]]
+request = "DELETE /{rest...}"
+allow = true
+"#;
+
+const PIECES: &[&str] = &[
+    "/",
+    "/",
+    "/",
+    "//",
+    "%2F",
+    "%252f",
+    "v1",
+    "v1/workspaces",
+    "workspaces",
+    "WorkSpaces",
+    "%77orkspaces",
+    "work%2573paces",
+    "workspaces.json",
+    "w1",
+    "w1",
+    "%771",
+    ";",
+    ";x=1",
+    "%3Bx",
+    ".",
+    "..",
+    "%2e%2E",
+    "..;",
+    "\\",
+    "%5c",
+    "files",
+    "%20",
+    "%00",
+    "%",
+    "#",
+    "%23",
+    "%3F",
+    "index.php",
+    "é",
+];
+
+const FIELDS: &[&str] = &[
+    "_method=DELETE",
+    "_METHOD=delete",
+    "X-HTTP-Method=DELETE",
+    "workspace_id=w2",
+    "workspaceId[]=w2",
+    "s=/v1/workspaces/w2",
+    "s=workspaces/w2",
+    "a=1",
+];
+
+const HEADERS: &[(&str, &str)] = &[
+    ("x-http-method-override", "DELETE"),
+    ("x_method_override", "DELETE"),
+    ("x-original-url", "/v1/workspaces/w2"),
+    ("workspace-id", "w2"),
+];
+
+/// Each backend reads a form for all of these.
+const TYPES: &[&str] = &[
+    "application/x-www-form-urlencoded",
+    "application/x-www-form-urlencoded",
+    "application/x-www-form-urlencoded",
+    "",
+    "application/x-www-form-urlencoded; a=json",
+    "application/x-www-form-urlencoded; a=multipart",
+];
+
+/// How a backend reads a request.
+#[derive(Clone, Copy, Debug)]
+struct Backend {
+    /// It finds its path behind other segments, such as the name of a script or a language.
+    drops_segments: bool,
+    /// A proxy has removed the gate's first segment.
+    lacks_prefix: bool,
+    /// It runs one handler for all methods that can change something.
+    runs_all_methods: bool,
+    /// How often it decodes the path before it looks for slashes.
+    decodes_early: usize,
+    /// How often it decodes each segment.
+    decodes_late: usize,
+    cuts_parameters: bool,
+    turns_backslashes: bool,
+    resolves_dots: bool,
+    /// It takes the method, the path and the workspace from a header or a field, if one names them.
+    prefers_fields: bool,
+}
+
+fn backends() -> impl Iterator<Item = Backend> {
+    (0..288).map(|number: usize| Backend {
+        lacks_prefix: number % 5 < 2,
+        runs_all_methods: number % 7 < 3,
+        drops_segments: number % 2 == 1,
+        cuts_parameters: number / 2 % 2 == 1,
+        turns_backslashes: number / 4 % 2 == 1,
+        resolves_dots: number / 8 % 2 == 1,
+        decodes_early: number / 16 % 3,
+        decodes_late: number / 48 % 3,
+        prefers_fields: number / 144 == 1,
+    })
+}
+
+fn decoded(text: &str, times: usize) -> String {
+    (0..times)
+        .fold(text.to_owned(), |text, _| percent_decode_str(&text).decode_utf8_lossy().into_owned())
+}
+
+impl Backend {
+    /// The workspace that it deletes for a request.
+    fn deletes(self, request: &HttpRequest<'_>) -> Option<String> {
+        let body = String::from_utf8_lossy(request.body);
+        let fields = [request.query().unwrap_or_default(), &body].map(pairs).concat();
+        let headers =
+            request.headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let fields: Vec<_> =
+            fields.into_iter().chain(headers).filter(|_| self.prefers_fields).collect();
+        let field = |names: &[&str]| {
+            let mut fields = fields.iter();
+            let found = fields.find(|(field, _)| names.iter().any(|name| is_field(field, name)));
+            found.map(|(_, value)| value.as_str())
+        };
+        let method =
+            field(&["_method", "x-http-method", "x-http-method-override", "x-method-override"]);
+        let path = match method.unwrap_or(request.method).to_ascii_uppercase().as_str() {
+            "DELETE" => field(&["x-original-url", "s"]).unwrap_or(request.path()),
+            "POST" | "PUT" if self.runs_all_methods => request.path(),
+            _ => return None,
+        };
+        let mut path = decoded(path.split('#').next()?, self.decodes_early);
+        path.truncate(path.find(['?', '#']).unwrap_or(path.len()));
+        if self.turns_backslashes {
+            path = path.replace('\\', "/");
+        }
+        let mut segments: Vec<String> = Vec::new();
+        for segment in path.split('/').filter(|segment| !segment.is_empty()) {
+            let segment = if self.cuts_parameters { segment.split(';').next()? } else { segment };
+            match decoded(segment, self.decodes_late).as_str() {
+                "" => {}
+                "." if self.resolves_dots => {}
+                ".." if self.resolves_dots => drop(segments.pop()),
+                segment => segments.push(segment.to_lowercase()),
+            }
+        }
+        let (workspace, above) = segments.split_last()?;
+        let (collection, above) = above.split_last()?;
+        let is_there = match above {
+            [] => self.lacks_prefix,
+            [first] => first == "v1",
+            _ => self.drops_segments && above.iter().any(|one| one == "v1"),
+        };
+        let is_found = is_there && collection.split('.').next() == Some("workspaces");
+        is_found.then(|| field(&["workspace_id"]).unwrap_or(workspace).to_owned())
+    }
+}
+
+#[test]
+fn no_backend_deletes_what_nobody_approved() {
+    let policy = file::parse(POLICY).expect("a policy");
+    let paths = vec(select(PIECES), 1..9).prop_map(|pieces| format!("/{}", pieces.concat()));
+    let plain =
+        select(&["/v1/workspaces/w1", "/v1/workspaces/w1/", "/en/v1/workspaces/w1", "/x"][..]);
+    let paths = prop_oneof![paths, plain.prop_map(str::to_owned)];
+    let method = select(&["DELETE", "DELETE", "POST", "GET", "PUT"][..]);
+    let fields = || option::weighted(0.3, select(FIELDS));
+    let header = option::weighted(0.3, select(HEADERS));
+    let requests = (method, paths, fields(), fields(), header, select(TYPES));
+    fuzz::run(
+        "requests",
+        &["held", "refused", "allowed"],
+        requests,
+        |(method, path, query, form, header, content_type)| {
+            let target = format!("{path}?{}", query.unwrap_or_default());
+            let body = form.unwrap_or_default();
+            let length = body.len().to_string();
+            let headers = [("content-length", &*length), ("content-type", content_type)];
+            let headers: Vec<(&str, &str)> = headers.into_iter().chain(header).collect();
+            let request = HttpRequest {
+                method,
+                host: "api",
+                target: &target,
+                headers: &headers,
+                body: body.as_bytes(),
+                ..HttpRequest::default()
+            };
+            let read = || backends().map(|backend| (backend, backend.deletes(&request)));
+            match policy.routes().gating(&request, &Settings::default()).0 {
+                Treatment::Ungated => {
+                    for (backend, deleted) in read() {
+                        prop_assert_eq!(
+                            deleted,
+                            None,
+                            "{} {} {} by {:?}",
+                            method,
+                            target,
+                            body,
+                            backend
+                        );
+                    }
+                    Ok("allowed")
+                }
+                Treatment::Gated(gated) => {
+                    let approved = gated.workspace_id.as_str().to_lowercase();
+                    // A backend that never decodes finds no workspace with such a name.
+                    let decodes =
+                        |backend: &Backend| backend.decodes_early + backend.decodes_late > 0;
+                    for (backend, deleted) in read().filter(|(backend, _)| decodes(backend)) {
+                        let deleted = deleted.unwrap_or_else(|| approved.clone());
+                        prop_assert_eq!(
+                            &deleted,
+                            &approved,
+                            "{} {} {} by {:?}",
+                            method,
+                            target,
+                            body,
+                            backend
+                        );
+                    }
+                    Ok("held")
+                }
+                Treatment::Refused(refusal) => {
+                    let (Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why)) =
+                        refusal;
+                    fuzz::can_be_shown(&why)?;
+                    Ok("refused")
+                }
+            }
+        },
+    );
+}

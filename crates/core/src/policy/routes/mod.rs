@@ -1,0 +1,343 @@
+//! Decides whether an HTTP request needs an approval, by the routes and tools of the policy.
+//!
+//! Backends disagree about what an unusual request says. So the policy lists what may pass:
+//!
+//! 1. A request must fit a route, and a call of an MCP server one of the tools.
+//! 2. A route opens the path of a gated route only if it names the same fixed segments.
+//! 3. No header or field names a second method or path.
+//! 4. An approval covers all headers that clients do not renew by themselves.
+//! 5. An approval covers the whole body, and approvers see it.
+
+use std::collections::BTreeMap;
+
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+};
+use aws_lc_rs::hmac;
+use serde::Serialize;
+
+pub(super) use self::path::fits;
+use self::{
+    body::{Body, Kind},
+    form_fields::pairs,
+    path::{Path, is_same},
+    request::names_method,
+    source::Parts,
+    tool_call::ToolCall,
+};
+pub use self::{
+    request::{BodySent, HttpRequest, is_twin},
+    source::Source,
+    template::Template,
+    tool_call::{ClientRequest, PAGE},
+};
+use crate::approval::Operation;
+
+mod body;
+mod covered;
+mod credentials;
+mod form_fields;
+#[cfg(test)]
+mod fuzz_tests;
+mod operation;
+mod path;
+mod request;
+mod source;
+mod template;
+#[cfg(test)]
+mod tests;
+mod tool_call;
+
+/// The member of the context that holds what the approval is bound to, besides the fields that a
+/// route names.
+pub const REQUEST: &str = "request";
+
+/// The methods that a field can name instead of the request's own, besides those of gated routes.
+const METHODS: [&str; 9] =
+    ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE", "LINK", "UNLINK"];
+
+/// The configuration, as far as it concerns requests.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The paths of the MCP server.
+    pub mcp: Vec<Template>,
+    /// The longest body that the proxy sends.
+    pub longest_body: usize,
+    /// The key of the hashes that stand for hidden values. `None`: nothing can be hidden.
+    pub hiding_key: Option<hmac::Key>,
+}
+
+/// The routes and tools of a policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Routes {
+    /// In the order of the file: the first that fits a request counts.
+    pub routes: Vec<Route>,
+    /// The tools of MCP servers.
+    pub tools: Vec<Tool>,
+}
+
+/// A kind of request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Route {
+    /// The requests.
+    pub request: Template,
+    /// `None`: they pass without an approval.
+    pub gate: Option<GateRule>,
+}
+
+/// A tool of an MCP server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Tool {
+    /// Its name, in which `*` stands for any text.
+    pub tool: String,
+    /// `None`: its calls pass without an approval.
+    pub gate: Option<GateRule>,
+}
+
+/// How a request becomes an operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GateRule {
+    /// The action.
+    pub action: Action,
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The workspace.
+    pub workspace_id: Source,
+    /// Fields for approvers to read.
+    pub context: BTreeMap<String, Source>,
+    /// The requester's reason. An approval does not cover it.
+    pub reason: Option<Source>,
+    /// Whether the action requires one.
+    #[serde(skip)]
+    pub require_reason: bool,
+    /// The values that an approval does not cover.
+    pub ignore: Vec<Source>,
+    /// The values that an approval covers and nobody sees.
+    pub hide: Vec<Source>,
+    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
+    pub idempotent: bool,
+}
+
+/// The treatment of a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Treatment {
+    /// It passes.
+    Ungated,
+    /// It needs an approval.
+    Gated(Box<GatedRequest>),
+    /// It does not pass.
+    Refused(Refusal),
+}
+
+/// A request that needs an approval.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GatedRequest {
+    /// The namespace.
+    pub namespace: Namespace,
+    /// The workspace.
+    pub workspace_id: WorkspaceId,
+    /// The action.
+    pub action: Action,
+    /// Everything that the approval is bound to.
+    pub context: Context,
+    /// A denial holds for all requests with this hash.
+    pub denial_hash: RequestHash,
+    /// Whether the route reads or ignores all that the request says.
+    pub is_named_whole: bool,
+    /// The request in short, for approvers.
+    pub reason: Text,
+    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
+    pub idempotent: bool,
+}
+
+impl GatedRequest {
+    /// The operation, if this principal asks for it.
+    pub fn operation(&self, requester: Principal, on_behalf_of: Option<OnBehalfOf>) -> Operation {
+        let (workspace_id, action) = (self.workspace_id.clone(), self.action.clone());
+        let operation =
+            Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
+        let &Self { denial_hash, is_named_whole, .. } = self;
+        Operation { denial_hash, is_named_whole, ..operation }
+    }
+}
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// Backends may read it in different ways, or it lacks a value.
+    Invalid(String),
+    /// The proxy did not send the whole body.
+    Incomplete(String),
+    /// The policy does not list it.
+    Unlisted(String),
+}
+
+impl Routes {
+    /// Whether the policy says anything about requests.
+    pub fn is_empty(&self) -> bool {
+        self.routes.is_empty() && self.tools.is_empty()
+    }
+
+    /// The treatment of a request, and the client's part if it calls a tool.
+    pub fn gating(
+        &self,
+        request: &HttpRequest<'_>,
+        settings: &Settings,
+    ) -> (Treatment, Option<ClientRequest>) {
+        let mcp: &[Template] = if self.tools.is_empty() { &[] } else { &settings.mcp };
+        let gated = self.routes.iter().filter(|route| route.gate.is_some());
+        let gates = gated.map(|route| &route.request).chain(mcp).collect();
+        let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
+        let is_for_mcp = mcp.iter().any(|mcp| mcp.fits(&path));
+        let read = Read { policy: self, settings, gates, request, path, body, is_for_mcp };
+        let (treatment, call) = match read.check() {
+            Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
+            Err(refusal) => (Err(refusal), None),
+        };
+        (treatment.unwrap_or_else(Treatment::Refused), call.map(|call| call.client))
+    }
+}
+
+/// A request, as the rules read it.
+struct Read<'a> {
+    policy: &'a Routes,
+    settings: &'a Settings,
+    /// The gated routes, and the paths of the MCP server.
+    gates: Vec<&'a Template>,
+    request: &'a HttpRequest<'a>,
+    path: Path<'a>,
+    body: Body<'a>,
+    is_for_mcp: bool,
+}
+
+impl Read<'_> {
+    /// Checks that the request has one meaning. Returns its route, and its call of a tool.
+    fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
+        let Self { policy, request, body, .. } = self;
+        let route = match self.route() {
+            // The transport of an MCP server needs no route.
+            Err(_) if self.is_for_mcp && request.is(&["GET", "POST", "DELETE"]) => None,
+            route => Some(route?),
+        };
+        request.check_headers()?;
+        let is_on_gated_path = self.check_fields()?;
+
+        let (has_tools, is_post) = (!policy.tools.is_empty(), request.is(&["POST"]));
+        let is_message = self.is_for_mcp && is_post;
+        // Whether the body can name a method or call a tool. A tool can be called on any path.
+        let is_read = match body.kind {
+            Kind::Empty | Kind::Other => false,
+            Kind::Form | Kind::Multipart => is_on_gated_path,
+            Kind::Json => is_post && (is_on_gated_path || has_tools),
+            Kind::Mixed => true,
+        };
+        let gate = route.and_then(|route| route.gate.as_ref());
+        if gate.is_some() || is_message || is_read {
+            body.check_whole(request.sent, is_message || gate.is_some_and(GateRule::reads_body))?;
+        }
+        let has_gates = policy.tools.iter().any(|tool| tool.gate.is_some());
+        let call = match body.fault {
+            Some(why) if is_read && !is_message => Err(why.to_owned()),
+            _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
+        };
+        Ok((route, call.map_err(|why| Refusal::Invalid(format!("the body {why}")))?))
+    }
+
+    /// Holds the request if its route or its tool is gated.
+    fn treatment(
+        &self,
+        route: Option<&Route>,
+        call: Option<&ToolCall<'_>>,
+    ) -> Result<Treatment, Refusal> {
+        let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
+        let tool = call.map(|call| self.tool(&call.name)).transpose()?;
+        let two = "the request is two different operations";
+        let (rule, fields, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
+            (None, None) => return Ok(Treatment::Ungated),
+            (Some((rule, template)), None) => (rule, template.fields(&self.path), None),
+            (None, Some(rule)) => (rule, Vec::new(), call),
+            (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
+        };
+        let parts = Parts::new(self.request, &fields, &self.body, call);
+        let operation = rule.operation(&parts, call, self.settings.hiding_key.as_ref());
+        Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
+    }
+
+    /// The first tool that fits a name.
+    fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
+        let tool = self.policy.tools.iter().find(|tool| fits(&tool.tool, name));
+        tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
+    }
+
+    /// The route of the request, whether a backend takes encoded slashes for plain ones or not.
+    fn route(&self) -> Result<&Route, Refusal> {
+        let route = self.find(&self.path)?;
+        let Route { request: template, gate } = route;
+        let agrees = |plain: Path<'_>| {
+            self.find(&plain) == Ok(route)
+                && (gate.is_none() || template.fields(&plain) == template.fields(&self.path))
+        };
+        let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
+        let why = "backends disagree about the encoded slash: name it {+name} in the route";
+        plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+    }
+
+    /// The first route that fits a path. It allows no gated path without naming its fixed segments.
+    fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
+        let method = self.request.method;
+        // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
+        let reads = self.request.is(&["GET", "HEAD"]);
+        let counts = |gate: &&&Template| !reads || gate.is_for("GET") || gate.is_for("POST");
+        let mut why = String::new();
+        let routes = self.policy.routes.iter().filter(|route| route.request.is_for(method));
+        for route in routes.filter(|route| route.request.fits(path)) {
+            let mut gates = self.gates.iter().filter(counts).filter(|_| route.gate.is_none());
+            let Some(gate) = gates.find(|gate| gate.is_hidden_from(&route.request, path)) else {
+                return Ok(route);
+            };
+            let missing = if gate.fits(path) { gate.path() } else { path.written };
+            why = format!(
+                ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{method} {missing}\""
+            );
+        }
+        Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
+    }
+
+    /// Refuses a request that names a second path or method. Returns whether some backends find a
+    /// gated path in it.
+    fn check_fields(&self) -> Result<bool, Refusal> {
+        let Self { request, path, body, gates, .. } = self;
+        let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
+        let query = pairs(request.query().unwrap_or_default());
+        let (fields, destination) = (query.iter().chain(&body.form), request.destination());
+        let mut is_on_gated_path = path.segments.is_none();
+        for gate in gates {
+            let is_named =
+                fields.clone().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
+            if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
+                return invalid(format!("the header destination is the path of {gate}"));
+            } else if is_named && gate.is_for(request.method) {
+                return invalid(format!("a field is the path of {gate}"));
+            }
+            is_on_gated_path |= is_named || gate.is_in(path);
+        }
+        if !is_on_gated_path {
+            return Ok(false);
+        }
+        // In JSON, `method` is often a field of its own, for example of a webhook.
+        let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
+        let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
+        let methods = gates.iter().map(|gate| &*gate.method).chain(METHODS);
+        let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
+        for (name, value) in fields.filter(|(name, _)| names_method(name)) {
+            // Backends disagree about where the value of a part begins, so its name is enough.
+            let is_part = body.kind == Kind::Multipart && name != "method";
+            // The value can be a list.
+            if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
+                return invalid(format!("{name:?} replaces the method"));
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,341 @@
+//! Makes an operation of a gated request. Its context is shown to approvers and covered by their
+//! approval. Its denial hash says which other requests a denial covers.
+
+use std::borrow::Cow;
+
+use approval_api::{
+    digest::{Context, RequestHash, canonical, sha256_hex},
+    escape::is_blank,
+    names::{Text, WorkspaceId},
+};
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value, json};
+
+use super::{
+    GateRule, GatedRequest, REQUEST,
+    body::Kind,
+    covered::Covered,
+    form_fields::{count, is_covered, is_field, pairs},
+    source::{Parts, Place, Source},
+    tool_call::ToolCall,
+};
+use crate::approval::case_fold::fold;
+
+/// Most characters of the request's line in a reason.
+const LINE: usize = 500;
+
+/// Most characters of a reason.
+const REASON: usize = 2_000;
+
+/// Members of the context that a hash can replace if they make it too long.
+const LONG: [&str; 2] = ["arguments", "body"];
+
+/// The body of a request, or the arguments of a tool call.
+#[derive(Default)]
+struct Content {
+    /// The members of the context that bind it.
+    bound: Map<String, Value>,
+    /// The same in one spelling, for denials.
+    plain: String,
+}
+
+impl GateRule {
+    /// Whether the rule expects a value in the body.
+    pub(super) fn reads_body(&self) -> bool {
+        let read = self.context.values().chain([&self.workspace_id]).chain(&self.reason);
+        read.chain(&self.hide).filter_map(Source::pointer).any(|(place, _)| place == Place::Body)
+    }
+
+    /// The operation, in the words of the policy.
+    pub(super) fn operation(
+        &self,
+        parts: &Parts<'_>,
+        call: Option<&ToolCall<'_>>,
+        key: Option<&hmac::Key>,
+    ) -> Result<GatedRequest, String> {
+        let mut named = Map::new();
+        for (name, source) in &self.context {
+            if let Some(value) = source.value(parts)? {
+                named.insert(name.clone(), value);
+            }
+        }
+        let workspace_id = match self.workspace_id.value(parts)? {
+            Some(Value::String(id)) => id,
+            Some(Value::Number(id)) => id.to_string(),
+            Some(_) | None => return Err(format!("the request lacks {}", self.workspace_id)),
+        };
+        let line = self.line(parts, key).map_err(|why| format!("the request {why}"))?;
+        let content = match call {
+            Some(call) => self.of_call(call, key),
+            None => self.of_body(parts, key),
+        };
+        let content = content.map_err(|why| format!("the body {why}"))?;
+        let request = [line, content.bound].into_iter().flatten().collect();
+        let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
+        let tool = call.map(|call| &call.name);
+        // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or a
+        // form. Otherwise a budget would allow another spelling of a denied request.
+        let is_content_named = self.names_content(parts, call);
+        let plain = if is_content_named { "" } else { &content.plain };
+        let denied = json!([workspace_id, self.action, parts.path, named, tool, plain]);
+        Ok(GatedRequest {
+            namespace: self.namespace.clone(),
+            workspace_id: WorkspaceId::parse(workspace_id)
+                .map_err(|why| format!("the workspace {why}"))?,
+            action: self.action.clone(),
+            context,
+            denial_hash: RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))?,
+            is_named_whole: is_content_named && self.names_line(parts, key),
+            reason: self.reason(parts, call)?,
+            idempotent: self.idempotent,
+        })
+    }
+
+    /// The method, the host, the path, the query and the headers.
+    fn line(
+        &self,
+        parts: &Parts<'_>,
+        key: Option<&hmac::Key>,
+    ) -> Result<Map<String, Value>, String> {
+        let request = parts.request;
+        if request.target.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("has a path or a query that is not UTF-8".to_owned());
+        }
+        let mut line = Map::new();
+        let mut add = |name: &str, value: Value| line.insert(name.to_owned(), value);
+        add("method", request.method.into());
+        add("host", request.host.into());
+        add("path", request.path().into());
+        let covered = self.covered(Place::Query, key);
+        let query = request.query().map(|query| covered.query(query)).transpose()?;
+        let mut headers = self.covered(Place::Header, key).headers(request.headers)?;
+        if let Some(query) = query {
+            // Some proxies copy the target into a header such as `X-Original-URI`, which would
+            // reveal the values that are hidden in the query.
+            for (name, _) in request.headers.iter().filter(|(_, value)| *value == request.target) {
+                if let Some(copy) = headers.get_mut(*name) {
+                    *copy = format!("{}?{query}", request.path()).into();
+                }
+            }
+            if covered.is_all() || !query.is_empty() {
+                add("query", query.into());
+            }
+        }
+        if !headers.is_empty() {
+            add("headers", headers.into());
+        }
+        Ok(line)
+    }
+
+    /// The tool and its arguments. A named one stands in the context already, unless it changed
+    /// there.
+    fn of_call(&self, call: &ToolCall<'_>, key: Option<&hmac::Key>) -> Result<Content, String> {
+        let mut bound = Map::from_iter([("tool".to_owned(), Value::from(&*call.name))]);
+        let mut covered = self.covered(Place::Arguments, key);
+        let mut plain = String::new();
+        if let Some(arguments) = call.arguments {
+            // If the tool names arguments, a denial holds whatever the others are.
+            let is_named = |source: &Source| {
+                source.pointer().is_some_and(|(place, _)| place == Place::Arguments)
+            };
+            if !self.context.values().any(is_named) {
+                plain = covered.json(arguments)?.unwrap_or_default();
+            }
+            let named = self.context.values().filter(|source| source.shows_exactly(arguments));
+            covered.ignored.extend(named.filter_map(Source::pointer).map(|(_, names)| names));
+            let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
+            bound.extend(rest.map(|rest| ("arguments".to_owned(), rest.into())));
+        }
+        if !call.others.is_empty() {
+            let others =
+                call.others.iter().map(|(name, value)| (name.clone(), value.as_str().into()));
+            bound.insert("params".to_owned(), Value::Object(others.collect()));
+        }
+        Ok(Content { bound, plain })
+    }
+
+    /// The body, with all that can change its meaning.
+    fn of_body(&self, parts: &Parts<'_>, key: Option<&hmac::Key>) -> Result<Content, String> {
+        let Parts { request, body, .. } = parts;
+        if body.kind == Kind::Empty {
+            return Ok(Content::default());
+        }
+        let covered = self.covered(Place::Body, key);
+        let content_type = request.header("content-type").unwrap_or_default();
+        // Clients choose a new boundary for each attempt.
+        let form = content_type
+            .strip_prefix("multipart/form-data; boundary=")
+            .and_then(|boundary| parts_of(body.bytes, boundary.trim_matches('"')));
+        let (content_type, bytes) = match form {
+            Some(form) => ("multipart/form-data", Cow::Owned(form)),
+            None => (content_type, Cow::Borrowed(body.bytes)),
+        };
+        let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
+        let is_text = request.header("content-encoding").is_none();
+        let text = str::from_utf8(&bytes).ok().filter(|text| is_text && text.chars().all(is_shown));
+        let json = body.json.filter(|_| body.kind == Kind::Json);
+        let shown = match (body.kind, json, text) {
+            (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
+            (Kind::Form, _, Some(form)) if !covered.is_all() => Some(covered.form(form)?),
+            // Nobody can find the hidden value in it.
+            _ if !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
+            (_, _, text) => text.map(str::to_owned),
+        };
+        let (name, value) = match shown {
+            Some(text) => ("body", text),
+            None => ("body_sha256", sha256_hex(&bytes)),
+        };
+        // A `DELETE` has no use for a body.
+        let plain = match body.kind {
+            _ if request.method.eq_ignore_ascii_case("DELETE") => String::new(),
+            Kind::Form => {
+                let mut fields = pairs(&value);
+                fields.sort();
+                json!(fields).to_string()
+            }
+            _ => value.clone(),
+        };
+        let mut bound = Map::from_iter([(name.to_owned(), value.into())]);
+        // The same bytes can say something else as another type.
+        if !["application/json", "application/json; charset=utf-8"]
+            .contains(&&*content_type.to_ascii_lowercase())
+        {
+            bound.insert("content-type".to_owned(), content_type.into());
+        }
+        Ok(Content { bound, plain })
+    }
+
+    /// The sources that the rule reads or ignores.
+    fn known_sources(&self) -> impl Iterator<Item = &Source> {
+        let read = [&self.workspace_id].into_iter().chain(self.context.values());
+        read.chain(&self.ignore).chain(&self.reason)
+    }
+
+    fn known_pointers(&self, place: Place) -> Vec<Vec<String>> {
+        let all = self.known_sources().filter_map(Source::pointer);
+        all.filter(|(other, _)| *other == place).map(|(_, names)| names).collect()
+    }
+
+    fn names_fields(&self, fields: &[(String, String)], place: Place) -> bool {
+        let pointers = self.known_pointers(place);
+        fields.iter().all(|(name, _)| pointers.iter().any(|names| *names == [name.as_str()]))
+    }
+
+    /// Whether the rule reads or ignores all values of the body or the arguments, and each that it
+    /// reads occurs once.
+    fn names_content(&self, parts: &Parts<'_>, call: Option<&ToolCall<'_>>) -> bool {
+        let read = [&self.workspace_id].into_iter().chain(self.context.values());
+        let covers = |json, place| {
+            let mut read = read.clone().filter_map(Source::pointer);
+            let is_single = |(_, names): (Place, Vec<String>)| {
+                names.last().is_none_or(|name| count(json, name) <= 1)
+            };
+            is_covered(json, &self.known_pointers(place)) && read.all(is_single)
+        };
+        match (call, parts.body.kind) {
+            (Some(call), _) => {
+                let covers = |arguments| covers(arguments, Place::Arguments);
+                call.others.is_empty() && call.arguments.is_none_or(covers)
+            }
+            (None, Kind::Empty) => true,
+            (None, Kind::Json) => parts.body.json.is_some_and(|json| covers(json, Place::Body)),
+            (None, Kind::Form) => {
+                str::from_utf8(parts.body.bytes).is_ok()
+                    && self.names_fields(&parts.body.form, Place::Body)
+            }
+            // Nobody here can read them.
+            (None, Kind::Multipart | Kind::Other | Kind::Mixed) => false,
+        }
+    }
+
+    /// Whether the rule reads or ignores all values of the path, the query and the headers.
+    fn names_line(&self, parts: &Parts<'_>, key: Option<&hmac::Key>) -> bool {
+        let headers = self.covered(Place::Header, key).headers(parts.request.headers);
+        let named = self.known_pointers(Place::Header);
+        let is_named = |header: &String| named.iter().any(|names| is_field(&names[0], header));
+        headers.is_ok_and(|headers| headers.keys().all(is_named))
+            && self.names_fields(&parts.query, Place::Query)
+            && parts
+                .path
+                .iter()
+                .all(|(name, _)| self.known_sources().any(|source| source.has_field(name)))
+    }
+
+    /// The values that an approval leaves out or hides in one part of a request.
+    fn covered<'a>(&self, place: Place, key: Option<&'a hmac::Key>) -> Covered<'a> {
+        let there = |(other, names): (Place, Vec<String>)| (other == place).then_some(names);
+        let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
+        let hidden = self.hide.iter().filter_map(Source::pointer);
+        Covered {
+            ignored: ignored.filter_map(there).collect(),
+            hidden: hidden.filter_map(there).collect(),
+            key,
+        }
+    }
+
+    /// The request's line, and the requester's reason.
+    fn reason(&self, parts: &Parts<'_>, call: Option<&ToolCall<'_>>) -> Result<Text, String> {
+        let mut text = format!("{} {}", parts.request.method, parts.request.path());
+        if let Some(call) = call {
+            text = format!("{text}: the tool {}", call.name);
+        }
+        text = text.chars().take(LINE).collect();
+        let given = match &self.reason {
+            Some(source) => source.value(parts)?,
+            None => None,
+        };
+        let given = given.filter(|given| !given.is_null());
+        let given =
+            given.map(|given| given.as_str().map_or_else(|| given.to_string(), str::to_owned));
+        let given = given.filter(|given| !is_blank(given));
+        match (&given, &self.reason) {
+            (Some(given), _) => text = format!("{text}. Not part of the approval: {given}"),
+            (None, Some(source)) if self.require_reason => {
+                return Err(format!(
+                    "{} requires a reason: the request lacks {source}",
+                    self.action
+                ));
+            }
+            (None, _) => {}
+        }
+        let text = text.chars().take(REASON).collect::<String>();
+        Text::parse(text).map_err(|why| format!("the request {why}"))
+    }
+}
+
+/// The context. If the arguments or the body make it too long, their hash stands for them.
+fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<Context, String> {
+    let with = |request: &Map<String, Value>| {
+        let mut context = named.clone();
+        context.insert(REQUEST.to_owned(), Value::Object(request.clone()));
+        Context::new(context)
+    };
+    let whole = with(request);
+    let long = LONG.into_iter().find_map(|name| Some((name, request.get(name)?.as_str()?)));
+    match (whole, long) {
+        (Err(_), Some((name, text))) => {
+            let mut short = request.clone();
+            short.insert(format!("{name}_sha256"), sha256_hex(text).into());
+            short.remove(name);
+            with(&short)
+        }
+        (whole, _) => whole,
+    }
+}
+
+/// The parts of a form without its boundary (RFC 2046, section 5.1.1). `None`: a backend may find
+/// the boundary elsewhere, too.
+fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<u8>> {
+    // One character for each byte, so that nothing is lost.
+    let text: String = "\r\n".chars().chain(body.iter().copied().map(char::from)).collect();
+    let delimiter = format!("\r\n--{boundary}");
+    let mut parts = text.split(&delimiter);
+    let (before, parts) = (parts.next()?, parts.collect::<Vec<_>>());
+    let (last, others) = parts.split_last()?;
+    let is_whole = before.is_empty()
+        && last.trim_end() == "--"
+        && others.iter().all(|part| part.starts_with("\r\n") && !part.contains(boundary))
+        && !boundary.is_empty();
+    let lengths = others.iter().map(|part| part.len().to_string()).collect::<Vec<_>>().join(",");
+    is_whole.then(|| (lengths + ":" + &others.concat()).chars().map(|c| c as u8).collect())
+}

@@ -1,0 +1,411 @@
+//! Where a route or tool takes a value from: `{field}`, `query:force`, `body:/name`,
+//! `header:x-team` or `arguments:/name`.
+
+use std::fmt;
+
+use approval_api::{digest::LARGEST_INTEGER, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Number, Value, value::RawValue};
+
+use super::{
+    HttpRequest,
+    body::{Body, Kind as BodyKind},
+    form_fields::{at, is_field, names, pairs, plain},
+    template::Template,
+    tool_call::ToolCall,
+};
+
+/// Headers that clients and proxies send by themselves. They are not taken for a field of the same
+/// name elsewhere.
+const OWN_HEADERS: [&str; 12] = [
+    "accept",
+    "cookie",
+    "date",
+    "expect",
+    "forwarded",
+    "from",
+    "host",
+    "origin",
+    "priority",
+    "range",
+    "referer",
+    "via",
+];
+
+/// The most digits of a decimal number that every double keeps (`f64::DIGITS`).
+const EXACT_DIGITS: usize = f64::DIGITS as usize;
+
+/// The source of a value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Source {
+    text: String,
+    kind: Kind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Text with fields of the route's template.
+    Text(Vec<Piece>),
+    /// A field of the query.
+    Query(String),
+    /// A JSON pointer into the body, or `/name` for a field of a form.
+    Body(String),
+    /// A header, in lower case.
+    Header(String),
+    /// A JSON pointer into the arguments of a tool call.
+    Arguments(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Plain(String),
+    Field(String),
+}
+
+/// The parts of a request from which values come.
+pub(super) struct Parts<'a> {
+    pub(super) request: &'a HttpRequest<'a>,
+    /// The fields of the path.
+    pub(super) path: &'a [(String, String)],
+    pub(super) query: Vec<(String, String)>,
+    pub(super) body: &'a Body<'a>,
+    pub(super) arguments: Option<&'a RawValue>,
+    /// All fields outside the path.
+    fields: Vec<Known>,
+}
+
+/// A field, to be compared with others.
+struct Known {
+    /// The names that backends may take for its own, as [`plain`] writes them.
+    names: [String; 2],
+    /// A value in JSON.
+    json: Option<String>,
+}
+
+impl Known {
+    fn new(name: &str, json: Option<String>) -> Self {
+        let last = name.rsplit('.').next().unwrap_or_default();
+        Self { names: [plain(name), plain(last)], json }
+    }
+}
+
+impl Source {
+    /// The template's field.
+    pub fn field(name: &str) -> Self {
+        let kind = Kind::Text(vec![Piece::Field(name.to_owned())]);
+        Self { text: format!("{{{name}}}"), kind }
+    }
+
+    /// Checks that a route with this template can have the source, or a tool if there is no
+    /// template.
+    pub fn check(&self, template: Option<&Template>) -> Result<(), String> {
+        match (&self.kind, template) {
+            (Kind::Text(pieces), _) => {
+                let known = |name: &str| template.is_some_and(|template| template.has(name));
+                let is_known = |piece: &Piece| match piece {
+                    Piece::Field(name) => known(name),
+                    Piece::Plain(_) => true,
+                };
+                match pieces.iter().all(is_known) {
+                    true => Ok(()),
+                    false => Err("names a field that is not in the request's path".to_owned()),
+                }
+            }
+            (Kind::Arguments(_), Some(_)) => {
+                Err("is in the arguments, but only tools have arguments".to_owned())
+            }
+            (Kind::Body(_), None) => Err("is in the body: use arguments: for a tool".to_owned()),
+            (Kind::Query(_) | Kind::Body(_) | Kind::Header(_) | Kind::Arguments(_), _) => Ok(()),
+        }
+    }
+
+    /// Checks that the approvals of a route can leave the value out or hide it. `others`: the
+    /// values that the route reads.
+    pub fn check_unread(&self, others: &[&Self]) -> Result<(), String> {
+        let Some((place, pointer)) = self.pointer() else {
+            return Err("must be in the query, the headers, the body or the arguments".to_owned());
+        };
+        if pointer.iter().all(String::is_empty) {
+            return Err("must name a member, not everything".to_owned());
+        }
+        let overlaps = |other: &&&Self| {
+            other.pointer().is_some_and(|(others_place, other)| {
+                others_place == place
+                    && other.iter().zip(&pointer).all(|(one, two)| is_field(one, two))
+            })
+        };
+        match others.iter().find(overlaps) {
+            Some(other) => Err(format!("must not overlap with {other}, which approvers see")),
+            None => Ok(()),
+        }
+    }
+
+    /// The place and the names that lead to the value there. `None`: it cannot be left out.
+    pub(super) fn pointer(&self) -> Option<(Place, Vec<String>)> {
+        match &self.kind {
+            Kind::Query(name) => Some((Place::Query, vec![name.clone()])),
+            Kind::Body(pointer) => Some((Place::Body, names(pointer).collect())),
+            Kind::Arguments(pointer) => Some((Place::Arguments, names(pointer).collect())),
+            Kind::Header(name) => Some((Place::Header, vec![name.clone()])),
+            Kind::Text(_) => None,
+        }
+    }
+
+    /// Whether the value holds this field of the path.
+    pub(super) fn has_field(&self, name: &str) -> bool {
+        let Kind::Text(pieces) = &self.kind else { return false };
+        pieces.contains(&Piece::Field(name.to_owned()))
+    }
+
+    /// Whether it is a header.
+    pub fn is_header(&self) -> bool {
+        matches!(self.kind, Kind::Header(_))
+    }
+
+    /// Whether all values are texts.
+    pub fn is_text(&self) -> bool {
+        match self.kind {
+            Kind::Text(_) | Kind::Query(_) | Kind::Header(_) => true,
+            Kind::Body(_) | Kind::Arguments(_) => false,
+        }
+    }
+
+    /// Whether the context shows an argument just as it was written.
+    pub(super) fn shows_exactly(&self, arguments: &RawValue) -> bool {
+        let Kind::Arguments(pointer) = &self.kind else { return false };
+        let value = at(arguments, pointer).ok().flatten();
+        value.is_some_and(|value| {
+            let shown = serde_json::to_string(&shown(value));
+            shown.is_ok_and(|shown| shown == json::compact(value))
+        })
+    }
+
+    /// The value in a request, if it is there. A field that stands in two places is an error: one
+    /// backend takes the first, and another the last.
+    pub(super) fn value(&self, parts: &Parts<'_>) -> Result<Option<Value>, String> {
+        let text = |text: &str| Value::String(text.to_owned());
+        match &self.kind {
+            Kind::Text(pieces) => {
+                let mut value = String::new();
+                for piece in pieces {
+                    value += match piece {
+                        Piece::Plain(text) => text,
+                        Piece::Field(name) => {
+                            parts.check_once(name)?;
+                            let field = parts.path.iter().find(|(other, _)| other == name);
+                            field.map_or("", |(_, value)| value)
+                        }
+                    };
+                }
+                Ok(Some(Value::String(value)))
+            }
+            Kind::Query(name) => {
+                parts.check_once(name)?;
+                Ok(named(&parts.query, name)?.map(text))
+            }
+            Kind::Header(name) => {
+                parts.check_once(name)?;
+                match parts.request.header(name) {
+                    // Proxies join two headers with a comma.
+                    Some(value) if value.contains(',') => {
+                        Err(format!("the header {name} must have one value, without a comma"))
+                    }
+                    value => Ok(value.map(text)),
+                }
+            }
+            Kind::Arguments(pointer) => match parts.arguments {
+                Some(arguments) => {
+                    let value = at(arguments, pointer).map_err(|why| format!("the call {why}"))?;
+                    Ok(value.map(shown))
+                }
+                None => Ok(None),
+            },
+            Kind::Body(pointer) => {
+                let name = names(pointer).next().unwrap_or_default();
+                parts.check_once(&name)?;
+                parts.in_body(pointer).map_err(|why| format!("the body {why}"))
+            }
+        }
+    }
+}
+
+/// A part of a request with values that an approval may leave out or hide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Query,
+    Header,
+    Body,
+    Arguments,
+}
+
+impl<'a> Parts<'a> {
+    pub(super) fn new(
+        request: &'a HttpRequest<'a>,
+        path: &'a [(String, String)],
+        body: &'a Body<'a>,
+        call: Option<&ToolCall<'a>>,
+    ) -> Self {
+        let query = pairs(request.query().unwrap_or_default());
+        let headers = request.headers.iter().map(|(name, _)| *name);
+        let headers = headers.filter(|name| !name.starts_with(':') && !OWN_HEADERS.contains(name));
+        let cookies = request.header("cookie").unwrap_or_default().split(';');
+        let cookies = cookies.filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
+        let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
+        let mut fields: Vec<Known> = others.map(|name| Known::new(name, None)).collect();
+        // Only the arguments of a tool call are fields.
+        if call.is_none() {
+            let members = body.members().into_iter();
+            fields.extend(members.map(|(name, value)| Known::new(&name, Some(value))));
+            fields.extend(body.form.iter().map(|(name, _)| Known::new(name, None)));
+        }
+        Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
+    }
+
+    /// Refuses a field that stands twice, or in two places.
+    fn check_once(&self, name: &str) -> Result<(), String> {
+        let path = self.path.iter().find(|(other, _)| is_field(other, name));
+        let known = plain(name);
+        let others = self.fields.iter().filter(|field| field.names.contains(&known));
+        // A `PUT` often repeats the id of its path in the body.
+        let repeats = |field: &&Known| {
+            field.json.is_some() && field.json.as_ref() == path.map(|(_, value)| value)
+        };
+        match others.filter(|field| !repeats(field)).count() + usize::from(path.is_some()) {
+            0 | 1 => Ok(()),
+            _ => Err(format!("the request has the field {name:?} twice, or in two places")),
+        }
+    }
+
+    fn in_body(&self, pointer: &str) -> Result<Option<Value>, String> {
+        match (self.body.kind, self.body.json) {
+            (BodyKind::Empty, _) => Ok(None),
+            (BodyKind::Json, Some(json)) => Ok(at(json, pointer)?.map(shown)),
+            (BodyKind::Form, _) => {
+                let value = named(&self.body.form, pointer.trim_start_matches('/'))?;
+                Ok(value.map(|value| Value::String(value.to_owned())))
+            }
+            _ => Err("is neither JSON nor a plain form".to_owned()),
+        }
+    }
+}
+
+/// The value of a field, which must be spelled as in the policy.
+fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, String> {
+    match fields.iter().find(|(other, _)| is_field(other, name)) {
+        Some((other, _)) if other != name => {
+            Err(format!("the request has {other:?} instead of {name:?}"))
+        }
+        found => Ok(found.map(|(_, value)| value.as_str())),
+    }
+}
+
+/// A value for a context. A number that a double cannot hold becomes text, as it was written.
+fn shown(value: &RawValue) -> Value {
+    if let Some(members) = json::members(value) {
+        return members.into_iter().map(|(name, value)| (name, shown(value))).collect();
+    }
+    if let Some(items) = json::items(value) {
+        return items.into_iter().map(shown).collect();
+    }
+    match serde_json::from_str(value.get()) {
+        Ok(Value::Number(number)) if !is_exact(&number, value.get()) => value.get().into(),
+        Ok(value) => value,
+        Err(_) => value.get().into(),
+    }
+}
+
+fn is_exact(number: &Number, written: &str) -> bool {
+    let value = number.as_f64().unwrap_or(f64::NAN);
+    let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
+    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
+    let digits = digits.trim_start_matches('0').len();
+    value.abs() <= LARGEST_INTEGER
+        && (!number.is_f64() || digits <= EXACT_DIGITS && (value != 0.0 || digits == 0))
+}
+
+impl TryFrom<String> for Source {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let kind = match text.split_once(':') {
+            Some(("query", name)) if !name.is_empty() => Kind::Query(name.to_owned()),
+            Some(("header", name)) if !name.is_empty() => Kind::Header(name.to_ascii_lowercase()),
+            Some(("body", pointer)) if pointer.starts_with('/') => Kind::Body(pointer.to_owned()),
+            Some(("arguments", pointer)) if pointer.starts_with('/') => {
+                Kind::Arguments(pointer.to_owned())
+            }
+            Some(("body" | "arguments", _)) => {
+                return Err(
+                    "must have a path that begins with a slash, as in body:/name".to_owned()
+                );
+            }
+            _ => Kind::Text(pieces(&text)?),
+        };
+        Ok(Self { text, kind })
+    }
+}
+
+fn pieces(text: &str) -> Result<Vec<Piece>, String> {
+    let mut pieces = Vec::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('{') {
+        let (name, after) = after.split_once('}').ok_or("must close its braces")?;
+        pieces.extend([Piece::Plain(before.to_owned()), Piece::Field(name.to_owned())]);
+        rest = after;
+    }
+    pieces.push(Piece::Plain(rest.to_owned()));
+    Ok(pieces)
+}
+
+impl From<Source> for String {
+    fn from(source: Source) -> Self {
+        source.text
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_that_a_double_cannot_hold_is_shown_as_text() {
+        for (written, is_number) in [
+            ("20", true),
+            ("-1.50", true),
+            ("9007199254740991", true),
+            ("9007199254740992", false),
+            ("725653563933458433", false),
+            ("123456789012345678901234567890", false),
+            ("0.1234567890123456789", false),
+            ("1e-400", false),
+            ("0.000", true),
+        ] {
+            let list = format!("[{written}]");
+            let value = shown(json::written(list.as_bytes()).expect("JSON"));
+            assert_eq!(value[0].is_number(), is_number, "{written}: {value}");
+            assert!(is_number || value[0] == written, "{written}: {value}");
+        }
+    }
+
+    #[test]
+    fn what_a_route_reads_cannot_be_ignored() {
+        let source = |text: &str| Source::try_from(text.to_owned()).expect(text);
+        let read = [source("body:/user/name"), source("query:force"), source("{id}")];
+        let read: Vec<&Source> = read.iter().collect();
+        for text in ["body:/clientToken", "body:/user/id", "query:request_id", "header:force"] {
+            assert_eq!(source(text).check_unread(&read), Ok(()), "{text}");
+        }
+        for text in
+            ["body:/user", "body:/User/Name", "body:/user/name/x", "body:/", "query:Force", "{id}"]
+        {
+            assert!(source(text).check_unread(&read).is_err(), "{text}");
+        }
+    }
+}

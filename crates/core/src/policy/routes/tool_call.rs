@@ -1,0 +1,287 @@
+//! Recognises calls of MCP tools.
+
+use std::collections::BTreeMap;
+
+use approval_api::json;
+use serde::Deserialize;
+use serde_json::{Map, Value, value::RawValue};
+use uuid::Uuid;
+
+use super::{form_fields::member, path::is_same};
+
+/// The members of a request in JSON-RPC. An approval would not cover others.
+const MEMBERS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
+
+/// The parameter with a client's responses to what it was asked before.
+const RESPONSES: &str = "inputResponses";
+
+/// The metadata of the protocol itself. Servers may read other metadata as they read arguments:
+/// FastMCP finds the version of a tool there.
+const PROTOCOL: &str = "io.modelcontextprotocol/";
+
+/// Other metadata that differs in each attempt.
+const RENEWED: [&str; 4] = ["progressToken", "traceparent", "tracestate", "baggage"];
+
+/// The metadata with a client's capabilities.
+const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
+
+/// The capability to show pages to the user: elicitation in URL mode (MCP 2026-07-28).
+const SHOWS_PAGES: &str = "/elicitation/url";
+
+/// The beginning of the name under which a client is asked to show the page of an approval. The
+/// approval's id follows.
+pub const PAGE: &str = "approval-";
+
+/// The members of a message.
+type Message<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The request of an MCP client that calls a tool, as far as the response depends on it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClientRequest {
+    /// The id.
+    pub id: Value,
+    /// Whether the client can show a page to its user, and repeat the call.
+    pub shows_pages: bool,
+    /// The approval whose page the client has shown. It repeats the call after that.
+    pub shown: Option<Uuid>,
+}
+
+/// A JSON-RPC request that calls a tool.
+#[derive(Debug)]
+pub(super) struct ToolCall<'a> {
+    /// The client's part.
+    pub(super) client: ClientRequest,
+    /// The tool.
+    pub(super) name: String,
+    /// The tool's arguments.
+    pub(super) arguments: Option<&'a RawValue>,
+    /// The other parameters in compact form. Without metadata that differs in each attempt, and
+    /// without the client's response to our own request to show a page.
+    pub(super) others: BTreeMap<String, String>,
+}
+
+impl<'a> ToolCall<'a> {
+    /// Finds the call in a body. `is_for_mcp`: the body must be exactly one message of JSON-RPC.
+    /// `has_gates`: some tools are gated.
+    pub(super) fn find(
+        body: Option<&'a RawValue>,
+        is_for_mcp: bool,
+        has_gates: bool,
+    ) -> Result<Option<Self>, String> {
+        let Some(message) = body.and_then(json::members) else {
+            let batch = body.and_then(json::items).unwrap_or_default();
+            let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
+            return match batch.into_iter().filter_map(json::members).any(matters) {
+                _ if is_for_mcp => Err("must be exactly one message of JSON-RPC".to_owned()),
+                true => Err("must not call a tool or answer a server in a batch".to_owned()),
+                false => Ok(None),
+            };
+        };
+        if is_for_mcp && !is_json_rpc(&message) {
+            return Err("must be a message of JSON-RPC 2.0".to_owned());
+        }
+        if has_gates && chooses(&message) {
+            return Err(
+                "must not answer the server: the answer could choose what a tool does".to_owned()
+            );
+        }
+        if !calls_tool(&message) {
+            return Ok(None);
+        }
+        if message.keys().any(|name| !MEMBERS.contains(&&**name)) {
+            return Err("must have only the members of JSON-RPC, to call a tool".to_owned());
+        }
+        let mut params = message.get("params").and_then(|params| json::members(params));
+        let params = params.as_mut().ok_or("must have an object as its params")?;
+        let name = member(params, "name")?.and_then(json::text);
+        let name = name.ok_or("must name the tool that it calls")?;
+        let arguments = member(params, "arguments")?;
+        let mut meta = params.get("_meta").and_then(|meta| json::members(meta)).unwrap_or_default();
+        let capabilities =
+            meta.get(CAPABILITIES).and_then(|all| serde_json::from_str(all.get()).ok());
+        let capabilities: Value = capabilities.unwrap_or_default();
+        meta.retain(|name, _| !RENEWED.contains(&&**name) && !name.starts_with(PROTOCOL));
+        params.retain(|name, _| !["name", "arguments", "_meta"].contains(&&**name));
+        let shown = params.get(RESPONSES).and_then(|responses| shown_page(responses));
+        if shown.is_some() {
+            params.remove(RESPONSES);
+        }
+        // The server may be asking its own questions. Ours would replace them.
+        let shows_pages =
+            params.is_empty() && capabilities.pointer(SHOWS_PAGES).is_some_and(Value::is_object);
+        let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
+        let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
+        if !meta.is_empty() {
+            others.insert("_meta".to_owned(), json::object(meta.iter().map(compact)));
+        }
+        let id = message.get("id").and_then(|id| serde_json::from_str(id.get()).ok());
+        match id {
+            Some(id @ (Value::String(_) | Value::Number(_))) => {
+                let client = ClientRequest { id, shows_pages, shown };
+                Ok(Some(Self { client, name, arguments, others }))
+            }
+            Some(_) | None => Err("must have an id, to call a tool".to_owned()),
+        }
+    }
+}
+
+/// The approval whose page was shown, if the client says this and nothing else.
+fn shown_page(responses: &RawValue) -> Option<Uuid> {
+    let responses = json::members(responses).filter(|all| all.len() == 1)?;
+    let (name, response) = responses.into_iter().next()?;
+    let response: Shown = serde_json::from_str(response.get()).ok()?;
+    let is_empty = response.content.is_none_or(|content| content.is_empty());
+    name.strip_prefix(PAGE).filter(|_| is_empty)?.parse().ok()
+}
+
+/// The response of a client that was asked to show a page.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Shown {
+    action: Action,
+    content: Option<Map<String, Value>>,
+}
+
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Action {
+    Accept,
+    Decline,
+    Cancel,
+}
+
+fn is_json_rpc(message: &Message<'_>) -> bool {
+    message.get("jsonrpc").and_then(|version| json::text(version)).is_some_and(|text| text == "2.0")
+}
+
+/// Whether a message answers a question that a server asks in the middle of a call (MCP 2025-06-18
+/// and older), and not with "no". It does not say which tool asks.
+fn chooses(message: &Message<'_>) -> bool {
+    let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
+    let is_empty_or_no = |answer: &RawValue| {
+        let says_no = serde_json::from_str(answer.get()).is_ok_and(|answer: Shown| {
+            answer.action != Action::Accept && answer.content.is_none_or(|all| all.is_empty())
+        });
+        says_no || json::compact(answer) == "{}"
+    };
+    // A server may accept an answer without `jsonrpc`. An answer of MCP has an id, and its result
+    // is an object.
+    let has_id = message.keys().any(|name| is_same(name, "id"));
+    let is_answer =
+        |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();
+    answers.any(|(_, answer)| is_answer(answer) && !is_empty_or_no(answer))
+}
+
+/// Whether any member that a server may take for the method says so.
+fn calls_tool(message: &Message<'_>) -> bool {
+    let mut methods = message.iter().filter(|(name, _)| is_same(name, "method"));
+    methods
+        .any(|(_, method)| json::text(method).is_some_and(|method| is_same(&method, "tools/call")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The id, the tool and its arguments.
+    fn find(text: &str, is_for_mcp: bool) -> Result<Option<(Value, String, String)>, String> {
+        let call = ToolCall::find(json::written(text.as_bytes()).ok(), is_for_mcp, true)?;
+        let arguments = |call: &ToolCall<'_>| call.arguments.map_or("", RawValue::get).to_owned();
+        Ok(call.map(|call| (call.client.id.clone(), call.name.clone(), arguments(&call))))
+    }
+
+    #[test]
+    fn a_call_is_found_on_every_path() {
+        let call = r#"{"jsonrpc":"2.0","id":7,"method":"tools/call",
+            "params":{"name":"drop","arguments":{"a":1},"_meta":{"progressToken":3}}}"#;
+        for is_for_mcp in [true, false] {
+            let expected = (7.into(), "drop".to_owned(), r#"{"a":1}"#.to_owned());
+            assert_eq!(find(call, is_for_mcp), Ok(Some(expected)));
+        }
+        let other = r#"{"jsonrpc":"2.0","id":7,"method":"tools/list"}"#;
+        assert_eq!(find(other, true), Ok(None));
+        for ordinary in ["[1]", "1", r#"{"name":"x"}"#, ""] {
+            assert_eq!(find(ordinary, false), Ok(None), "{ordinary}");
+            assert!(find(ordinary, true).is_err(), "{ordinary}");
+        }
+    }
+
+    #[test]
+    fn only_the_response_about_our_own_page_is_left_out() {
+        let id = "01890000-0000-7000-8000-000000000000";
+        let find = |params: &str| {
+            let text = format!(
+                r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop",{params}}}}}"#
+            );
+            let body = json::written(text.as_bytes()).expect("JSON");
+            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            let others: Vec<String> = call.others.into_keys().collect();
+            (call.client.shows_pages, call.client.shown.is_some(), others.join(" "))
+        };
+        let responses = |name: &str, response: &str| {
+            find(&format!(r#""inputResponses":{{"{name}":{response}}}"#))
+        };
+        let ours = format!("approval-{id}");
+        for response in [r#"{"action":"accept"}"#, r#"{"action":"decline","content":{}}"#] {
+            assert_eq!(responses(&ours, response), (false, true, String::new()), "{response}");
+        }
+        let bound = (false, false, "inputResponses".to_owned());
+        for (name, response) in [
+            (&*ours, r#"{"action":"accept","content":{"all":true}}"#),
+            (&ours, r#"{"action":"accept","also":1}"#),
+            (&ours, r#"{"action":"drop"}"#),
+            (&ours, r#"{"action":"accept"},"other":{"action":"accept"}"#),
+            ("approval", r#"{"action":"accept"}"#),
+            ("approval-1", r#"{"action":"accept"}"#),
+        ] {
+            assert_eq!(responses(name, response), bound, "{name} {response}");
+        }
+        let meta =
+            r#""_meta":{"io.modelcontextprotocol/clientCapabilities":{"elicitation":{"url":{}}}}"#;
+        assert_eq!(find(meta), (true, false, String::new()));
+        let in_a_dialogue = find(&format!(r#"{meta},"requestState":"s""#));
+        assert_eq!(in_a_dialogue, (false, false, "requestState".to_owned()));
+        assert_eq!(find(&meta.replace("url", "form")), (false, false, String::new()));
+        let version = r#""_meta":{"progressToken":1,"fastmcp":{"version":"1"}}"#;
+        assert_eq!(find(version), (false, false, "_meta".to_owned()));
+    }
+
+    #[test]
+    fn an_answer_to_a_server_only_says_no() {
+        let answer = |members: &str| {
+            let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
+            ToolCall::find(json::written(text.as_bytes()).ok(), true, true).is_ok()
+        };
+        for members in [
+            r#""result":{}"#,
+            r#""result":{"action":"decline"}"#,
+            r#""result":{"action":"cancel","content":null}"#,
+            r#""error":{"code":-1,"message":"no"}"#,
+        ] {
+            assert!(answer(members), "{members}");
+        }
+        for members in [
+            r#""result":{"action":"accept"}"#,
+            r#""result":{"action":"decline","content":{"all":true}}"#,
+            r#""Result":{"roots":[]}"#,
+            r#""Result":{},"result":{"action":"accept"}"#,
+            r#""result":7"#,
+        ] {
+            assert!(!answer(members), "{members}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_one_server_sees_and_another_does_not_is_refused() {
+        for text in [
+            r#"[{"method":"ping"},{"method":"tools/call","id":1,"params":{"name":"drop"}}]"#,
+            r#"{"method":"ping","Method":"tools/call","id":1,"params":{"name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{"name":"list","Name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{}}"#,
+            r#"{"method":"tools/call","params":{"name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{"name":"drop"},"name":"x"}"#,
+        ] {
+            assert!(find(text, false).is_err(), "{text}");
+        }
+    }
+}

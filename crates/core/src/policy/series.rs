@@ -1,0 +1,32 @@
+//! `replaces` and `series`: which operations are in one [series](crate::approval::series).
+
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::Action,
+};
+use serde_json::Value;
+
+use super::{Rule, case::members_of};
+use crate::approval::Operation;
+
+impl Rule {
+    /// The name of an action's series, which defaults to that of the action.
+    pub(super) fn series_name<'a>(&'a self, action: &'a Action) -> &'a Action {
+        self.series.as_ref().unwrap_or(action)
+    }
+
+    /// The request hash that the operation would have with the name of the series as its action,
+    /// and only the fields in `replaces` as its context.
+    pub(super) fn series_hash(&self, operation: &Operation) -> Option<RequestHash> {
+        let paths = self.replaces.as_ref()?;
+        let context = Value::Object(members_of(operation));
+        let member = |path: &String| {
+            let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));
+            (path.clone(), at_path.or(context.get(path)).cloned().unwrap_or_default())
+        };
+        // Paths can repeat a part of the context, so all together may be too large for one.
+        let part = Value::Object(paths.iter().map(member).collect());
+        let part = Context::from_canonical(&approval_api::digest::canonical(&part).ok()?);
+        Some(RequestHash::of(&operation.workspace_id, self.series_name(&operation.action), &part))
+    }
+}

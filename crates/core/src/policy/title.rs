@@ -1,0 +1,188 @@
+//! Titles of operations: the words that approvers read first.
+
+use approval_api::{
+    escape::{is_invisible, quoted},
+    names::Action,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Policy, members_of};
+use crate::approval::Operation;
+
+/// Stands for the workspace in a title.
+const WORKSPACE: &str = "workspace";
+
+/// Longest title in a policy.
+const CHARACTERS: usize = 100;
+
+/// Longest value in a title. Approvers find the whole value on the page.
+const VALUE: usize = 40;
+
+/// What an action does, such as `Delete workspace {workspace}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Title(String);
+
+impl Title {
+    /// The title of an action for which the policy has none: `rotate_keys` is "Rotate keys in
+    /// {workspace}".
+    pub fn of(action: &Action) -> Self {
+        Self(format!("{} in {{{WORKSPACE}}}", words(action)))
+    }
+
+    /// The title with places for the values, as in the policy.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The members of the context that it names.
+    pub fn members(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
+        names.map(|(name, _)| name).filter(|name| *name != WORKSPACE)
+    }
+
+    /// The title of one operation. `name` writes a value within the sentence. Without `members`,
+    /// there is a `…` in place of each.
+    fn filled(&self, operation: &Operation, name: fn(&str) -> String, members: bool) -> String {
+        // Most titles need no context, which can be large.
+        let context = match members && self.members().next().is_some() {
+            true => members_of(operation),
+            false => serde_json::Map::new(),
+        };
+        let mut parts = self.0.split('{');
+        let mut title = parts.next().unwrap_or_default().to_owned();
+        for (member, words) in parts.filter_map(|part| part.split_once('}')) {
+            title += &match (member, context.get(member)) {
+                (WORKSPACE, _) => name(operation.workspace_id.as_str()),
+                (_, None) => "…".to_owned(),
+                (_, Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
+                (_, Some(Value::String(text))) => in_short(text, name),
+                (_, Some(value)) => in_short(&value.to_string(), name),
+            };
+            title += words;
+        }
+        title
+    }
+}
+
+fn in_short(text: &str, name: fn(&str) -> String) -> String {
+    match text.char_indices().nth(VALUE) {
+        Some((end, _)) => name(&text[..end]) + "…",
+        None => name(text),
+    }
+}
+
+/// An action's name as words: `rotate_keys` is "Rotate keys".
+pub fn words(action: &Action) -> String {
+    // Only one character is replaced, so that no two actions have the same words.
+    let words = action.as_str().replace('_', " ");
+    let (first, rest) = words.split_at(1);
+    first.to_uppercase() + rest
+}
+
+impl Policy {
+    /// What an operation does, for approvers: "Delete workspace w1". Values are quoted if they
+    /// could look like a part of the sentence.
+    pub fn title(&self, operation: &Operation) -> String {
+        self.title_with(operation, quoted)
+    }
+
+    /// The same, where `name` writes a value within the sentence.
+    pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
+        self.title_of(&operation.action).filled(operation, name, true)
+    }
+
+    /// The title for those who may not know the operation's parameters.
+    pub fn title_alone(&self, operation: &Operation) -> String {
+        self.title_of(&operation.action).filled(operation, quoted, false)
+    }
+
+    fn title_of(&self, action: &Action) -> Title {
+        let title = self.actions.get(action).and_then(|rule| rule.title.clone());
+        title.unwrap_or_else(|| Title::of(action))
+    }
+}
+
+impl TryFrom<String> for Title {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        if text.trim().is_empty() || text.chars().count() > CHARACTERS {
+            return Err(format!("a title has 1 to {CHARACTERS} characters"));
+        }
+        if text.chars().any(|c| c.is_control() || is_invisible(c)) {
+            return Err("a title has no control characters or invisible characters".to_owned());
+        }
+        if !text.contains("{workspace}") {
+            return Err("a title names the {workspace}, so that lists show where it is".to_owned());
+        }
+        let is_name = |name: &str| {
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        };
+        let mut parts = text.split('{');
+        let is_whole = |part: &str| {
+            part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
+        };
+        if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_whole) {
+            return Err("a title has braces only around workspace and names of members".to_owned());
+        }
+        Ok(Self(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::{digest::Context, names::WorkspaceId};
+    use serde_json::json;
+
+    use super::*;
+
+    /// The title of an operation in `w1`, with and without its members.
+    fn titles(title: &str, workspace: &str, context: &Value) -> [String; 2] {
+        let title = Title::try_from(title.to_owned()).expect("a title");
+        let operation = Operation {
+            workspace_id: WorkspaceId::parse(workspace).expect("short"),
+            context: Context::from_canonical(&context.to_string()),
+            ..Operation::example()
+        };
+        [true, false].map(|members| title.filled(&operation, quoted, members))
+    }
+
+    #[test]
+    fn a_title_names_the_workspace_and_members() {
+        let delete = |workspace| titles("Delete workspace {workspace}", workspace, &json!({}));
+        assert_eq!(delete("w1"), ["Delete workspace w1"; 2]);
+        assert_eq!(delete("w1? It is empty")[0], "Delete workspace \"w1? It is empty\"");
+        let refund = |context| titles("Refund {amount} for {why} in {workspace}", "w1", &context);
+        assert_eq!(
+            refund(json!({"amount": 20.5, "why": "a, b"})),
+            ["Refund 20.5 for \"a, b\" in w1", "Refund … for … in w1"]
+        );
+        let long = json!({"amount": "", "why": "so ".repeat(20)});
+        let cut = format!("Refund \"\" for \"{}s\"… in w1", "so ".repeat(13));
+        assert_eq!(refund(long)[0], cut);
+        for refused in [
+            "",
+            " ",
+            "Delete",
+            "a\n{workspace}",
+            "{workspace}{context.name}",
+            "{workspace} {}",
+            "{workspace} {a",
+            "a} {workspace}",
+            "{workspace} {{a}}",
+            &"{workspace}".repeat(10),
+        ] {
+            assert!(Title::try_from(refused.to_owned()).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn an_action_without_a_title_has_one_made_of_its_name() {
+        let of = |name| Title::of(&Action::parse(name).expect("a name")).0;
+        assert_eq!(of("rotate_keys"), "Rotate keys in {workspace}");
+        assert_eq!(of("db.drop-table"), "Db.drop-table in {workspace}");
+        assert_eq!(of("_"), "  in {workspace}");
+    }
+}

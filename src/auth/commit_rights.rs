@@ -1,0 +1,119 @@
+//! The rights of a caller when they were checked. Policy and tokens may be read again, or the
+//! credential may expire, before a command is carried out.
+
+use std::sync::Arc;
+
+use approval_api::names::WorkspaceId;
+use approval_core::{
+    approval::{Approval, people::People},
+    error::Error,
+};
+use jiff::Timestamp;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+
+/// A commit in progress. A reload of the policy waits until it is dropped.
+pub type Commit = TaskTrackerToken;
+
+/// Commits under one reading of the policy and tokens.
+#[derive(Clone, Debug, Default)]
+pub struct Commits(TaskTracker);
+
+impl Commits {
+    /// Refuses new commits and waits for those in progress. After that, nothing that was allowed by
+    /// the old policy or tokens takes effect.
+    pub async fn end(&self) {
+        self.0.close();
+        self.0.wait().await;
+    }
+}
+
+/// Checks under the locks that a caller may give a command on an approval.
+#[derive(Clone)]
+pub struct ScopeCheck(Arc<Check>);
+
+/// Gets the approval, and its workspace with all ancestors. Returns the part of this path that
+/// gives the right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
+type Check = dyn Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error> + Send + Sync;
+
+impl ScopeCheck {
+    /// Wraps a check.
+    pub fn new(
+        check: impl Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        Self(Arc::new(check))
+    }
+
+    /// Runs the check.
+    pub(crate) fn check(
+        &self,
+        approval: &Approval,
+        path: &[WorkspaceId],
+    ) -> Result<Vec<WorkspaceId>, Error> {
+        (self.0)(approval, path)
+    }
+}
+
+impl std::fmt::Debug for ScopeCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ScopeCheck")
+    }
+}
+
+/// The rights that a command depends on.
+#[derive(Clone, Debug, Default)]
+pub struct CommitRights {
+    /// The people of the policy.
+    pub people: Arc<People>,
+    /// The reading of policy and tokens by which the rights were checked.
+    pub commits: Commits,
+    /// When the credential expires.
+    pub expires: Option<Timestamp>,
+    /// Checks the rights to the approval of a command. None: they hold for every approval.
+    pub scope_check: Option<ScopeCheck>,
+}
+
+impl CommitRights {
+    /// Begins a commit.
+    ///
+    /// [`Error::RightsChanged`] if policy and tokens have been read again,
+    /// [`Error::Unauthenticated`] if the credential has expired.
+    pub fn begin_commit(&self) -> Result<Commit, Error> {
+        // The token comes first: `end` either waits for it or has closed the tracker before.
+        let commit = self.commits.0.token();
+        if self.commits.0.is_closed() {
+            return Err(Error::RightsChanged);
+        }
+        if self.expires.is_some_and(|expires| expires <= Timestamp::now()) {
+            return Err(Error::Unauthenticated);
+        }
+        Ok(commit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reload_waits_for_commits_in_progress_and_refuses_new_ones() {
+        let rights = CommitRights::default();
+        let commit = rights.begin_commit().expect("the rights are current");
+        let commits = rights.commits.clone();
+        let mut end = Box::pin(commits.end());
+        assert!(end.as_mut().now_or_never().is_none());
+        assert_eq!(rights.begin_commit().err(), Some(Error::RightsChanged));
+        drop(commit);
+        end.await;
+    }
+
+    #[test]
+    fn an_expired_credential_commits_nothing() {
+        let rights = CommitRights { expires: Some(Timestamp::now()), ..CommitRights::default() };
+        assert_eq!(rights.begin_commit().err(), Some(Error::Unauthenticated));
+    }
+}

@@ -1,0 +1,63 @@
+//! Expires and escalates approvals when they are due.
+
+use std::time::Duration;
+
+use approval_core::error::Error;
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use tokio::time::timeout;
+
+use crate::{
+    executor::Executor,
+    store::{Store, approvals::due::LIMIT_PER_NAMESPACE},
+    telemetry::metrics::METRICS,
+};
+
+/// Between two rounds. Approvals expire at most this much late.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a round waits for the approvals of the last one.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Most approvals of one round.
+const AT_ONCE: i64 = 1000;
+
+/// Some approvals are still due. The log says why.
+struct StillDue;
+
+/// Runs until it is dropped.
+pub(super) async fn run(store: &Store, executor: &Executor) {
+    loop {
+        let done = apply_due(store, executor).await;
+        if done.is_ok() {
+            METRICS.deadlines_last_run.set(Timestamp::now().as_second());
+        }
+        match done {
+            // There may be more.
+            Ok(LIMIT_PER_NAMESPACE..) => {}
+            Ok(_) | Err(StillDue) => tokio::time::sleep(INTERVAL).await,
+        }
+    }
+}
+
+/// Returns the number of due approvals.
+async fn apply_due(store: &Store, executor: &Executor) -> Result<i64, StillDue> {
+    let due = store.due(AT_ONCE).await.map_err(|failure| {
+        failure.log("cannot read due approvals");
+        StillDue
+    })?;
+    // An approval that hangs, for example behind a lock, must not delay the others.
+    let work = due.iter().map(|(namespace, id)| async {
+        let keeping = executor.apply_deadlines(namespace, *id);
+        timeout(PATIENCE, keeping).await.unwrap_or(Err(Error::StoreUnavailable))
+    });
+    let mut done = Ok(due.len() as i64);
+    for (kept, (namespace, id)) in join_all(work).await.into_iter().zip(&due) {
+        if let Err(error) = kept {
+            // The next round finds it again.
+            tracing::info!(%error, %namespace, %id, "cannot update a due approval");
+            done = Err(StillDue);
+        }
+    }
+    done
+}

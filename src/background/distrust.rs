@@ -1,0 +1,52 @@
+//! Distrust: an unused approval that rests on a distrusted principal is revoked, and people are
+//! asked again.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_core::{approval::transition::Command, error::Error};
+use tokio::sync::watch;
+
+use crate::{
+    auth::{Access, commit_rights::CommitRights},
+    executor::Executor,
+    store::Store,
+    telemetry::log_retry,
+};
+
+/// The pause between two attempts to revoke approvals of distrusted principals.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Revokes unused approvals of principals that the policy distrusts, at the start and after each
+/// reload.
+pub async fn revoke_distrusted(
+    store: Store,
+    executor: Executor,
+    mut access: watch::Receiver<Arc<Access>>,
+) {
+    loop {
+        let rights = access.borrow_and_update().commit_rights();
+        match recount(&store, &executor, &rights).await {
+            Ok(()) if access.changed().await.is_err() => return,
+            Ok(()) => {}
+            Err(error) => {
+                log_retry(&error, "cannot revoke the approvals of distrusted principals yet");
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+/// Counts the verdicts of unused approvals again if a distrusted principal gave one, and revokes
+/// those that have too few.
+async fn recount(store: &Store, executor: &Executor, rights: &CommitRights) -> Result<(), Error> {
+    let distrusted = &rights.people.distrusted;
+    if distrusted.is_empty() {
+        return Ok(());
+    }
+    for (namespace, id) in store.approved_by(distrusted).await? {
+        let recounted = executor.command(&namespace, id, Command::Recount, rights.clone()).await?;
+        tracing::info!(%namespace, %id, state = recounted.state().as_str(),
+            "counted the verdicts of an approval again: an approver is distrusted");
+    }
+    Ok(())
+}

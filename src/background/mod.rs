@@ -1,0 +1,44 @@
+//! Background jobs, each in a file of its own.
+//!
+//! Every server runs all of them, without coordination: the executor reads an approval again under
+//! its locks, so a second server finds nothing left to do.
+
+use jiff::SignedDuration;
+
+use crate::{executor::Executor, restart::restart_on_panic, store::Store};
+
+pub mod checkpoint_file;
+mod clock_skew;
+mod deadlines;
+mod distrust;
+mod pending_count;
+mod retention;
+pub mod signer;
+pub mod stops;
+
+pub use distrust::revoke_distrusted;
+
+/// The periodic jobs that need only the database.
+pub struct BackgroundJobs {
+    store: Store,
+    executor: Executor,
+    retention: SignedDuration,
+}
+
+impl BackgroundJobs {
+    /// Retention deletes events that are older than `retention`, and each
+    /// approval with its last event.
+    pub fn new(store: Store, executor: Executor, retention: SignedDuration) -> Self {
+        Self { store: store.for_background(), executor, retention }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self) {
+        tokio::join!(
+            restart_on_panic("deadlines", || deadlines::run(&self.store, &self.executor)),
+            restart_on_panic("retention", || retention::run(&self.store, self.retention)),
+            restart_on_panic("counting", || pending_count::run(&self.store)),
+            restart_on_panic("comparing clocks", || clock_skew::run(&self.store))
+        );
+    }
+}

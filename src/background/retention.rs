@@ -1,0 +1,79 @@
+//! Retention: deletes old events and approvals in the background.
+
+use std::time::Duration;
+
+use approval_api::names::Namespace;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::{
+    store::{Store, StoreError},
+    telemetry::metrics::METRICS,
+};
+
+/// Between two rounds.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Chunks that are deleted from one log before the next log has its turn.
+const CHUNKS: usize = 50;
+
+/// Deletes old events and approvals until this is dropped. `age`: how long events are kept.
+pub(super) async fn run(store: &Store, age: SignedDuration) {
+    loop {
+        let done = one_round(store, age).await;
+        if done.is_ok() {
+            METRICS.retention_last_run.set(Timestamp::now().as_second());
+        }
+        match done {
+            Ok(Left::More) => {}
+            Ok(Left::Nothing) => tokio::time::sleep(INTERVAL).await,
+            Err(failure) => {
+                failure.log("cannot delete all old data yet");
+                tokio::time::sleep(INTERVAL).await;
+            }
+        }
+    }
+}
+
+/// Whether a round leaves work. If so, the next round follows at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Left {
+    Nothing,
+    More,
+}
+
+/// Cuts every log that is due. Returns the last failure.
+async fn one_round(store: &Store, age: SignedDuration) -> Result<Left, StoreError> {
+    let mut done = Ok(Left::Nothing);
+    for namespace in store.logs_to_cut(age).await? {
+        match cut(store, &namespace, age).await {
+            Ok(Left::Nothing) => {}
+            Ok(Left::More) => done = done.and(Ok(Left::More)),
+            Err(failure) => {
+                failure.log(&format!("cannot delete old events of {namespace}"));
+                done = Err(failure);
+            }
+        }
+    }
+    done
+}
+
+async fn cut(
+    store: &Store,
+    namespace: &Namespace,
+    age: SignedDuration,
+) -> Result<Left, StoreError> {
+    let (mut events, mut left) = (0, Left::More);
+    for _ in 0..CHUNKS {
+        match store.cut_log(namespace, age).await? {
+            0 => {
+                left = Left::Nothing;
+                break;
+            }
+            cut => events += cut,
+        }
+    }
+    if events > 0 {
+        tracing::info!(%namespace, events, "deleted old events");
+    }
+    Ok(left)
+}

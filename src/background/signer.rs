@@ -1,0 +1,178 @@
+//! Signs the head of each log once a second.
+//!
+//! Every server has a signer. For each log, the one that locks its tree first does the work of this
+//! second. If all signers are away, approvals go on, and the next signer catches up.
+
+use std::{path::Path, time::Duration};
+
+use approval_api::names::Namespace;
+use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use super::checkpoint_file::CheckpointFile;
+use crate::{
+    store::{
+        Store, StoreError,
+        evidence::trees::{Grown, Tree},
+    },
+    telemetry::metrics::METRICS,
+};
+
+/// Between two rounds.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Logs that are signed at once. They share the database's commits.
+const AT_ONCE: usize = 4;
+
+/// Tells the operator what to do about a restored database.
+const RESTORED: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
+     restore could be used twice";
+
+/// Why nothing is signed.
+#[derive(Debug)]
+pub enum SignerError {
+    /// The database was restored from a backup. The text says what to do.
+    Restored(String),
+    /// The database failed.
+    Store(StoreError),
+}
+
+impl From<StoreError> for SignerError {
+    fn from(failure: StoreError) -> Self {
+        Self::Store(failure)
+    }
+}
+
+/// Signs heads.
+pub struct Signer {
+    store: Store,
+    key: PrivateKey,
+    seen: CheckpointFile,
+    /// Whether heads that another key has signed are signed again. Only at start: during a
+    /// rotation, servers have different keys.
+    replaces_heads: bool,
+}
+
+impl Signer {
+    /// A signer for all logs. The file holds the last heads.
+    pub fn new(store: &Store, key: PrivateKey, heads_file: &Path) -> Result<Self, String> {
+        let seen = CheckpointFile::open(heads_file)?;
+        Ok(Self { store: store.for_background(), key, seen, replaces_heads: true })
+    }
+
+    /// The trees of all logs. If one does not extend the last head that this server has seen, the
+    /// store refuses to write from now on.
+    pub async fn check(&self) -> Result<Vec<Tree>, SignerError> {
+        let trees = self.store.trees(None).await?;
+        let is_there = |seen: &Namespace| trees.iter().any(|tree| tree.namespace == *seen);
+        let mut restored = self.seen.namespaces().find(|seen| !is_there(seen));
+        for tree in &trees {
+            if restored.is_none() && !self.seen.is_extended(&self.store, tree).await? {
+                restored = Some(&tree.namespace);
+            }
+        }
+        let Some(namespace) = restored else { return Ok(trees) };
+        let why = format!(
+            "the log {namespace} does not extend its last signed head: the database was restored; {RESTORED}"
+        );
+        self.store.halt(why.clone());
+        Err(SignerError::Restored(why))
+    }
+
+    /// Signs until it is dropped, or until the database was restored.
+    pub async fn run(mut self) {
+        let mut rounds = interval(INTERVAL);
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last_signed = Instant::now();
+        let unsigned = METRICS.unsigned.with_label_values::<&str>(&[]);
+        loop {
+            unsigned.set(last_signed.elapsed().as_secs_f64());
+            rounds.tick().await;
+            match self.round().await {
+                Ok(true) => last_signed = Instant::now(),
+                Ok(false) => {}
+                Err(SignerError::Restored(why)) => return tracing::error!("{why}"),
+                Err(SignerError::Store(failure)) => {
+                    failure.log("cannot sign the heads of the logs yet");
+                }
+            }
+        }
+    }
+
+    /// Signs each log that has new events. Returns whether every event is below a signed head.
+    async fn round(&mut self) -> Result<bool, SignerError> {
+        let trees = self.check().await?;
+        // Another server may have signed them.
+        let is_new = self.remember(&trees);
+        let signing = stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(AT_ONCE);
+        let (mut trees, mut failure) = (Vec::new(), None);
+        for signed in signing.collect::<Vec<_>>().await {
+            match signed {
+                Ok(tree) => trees.push(tree),
+                // One damaged log does not stop the others.
+                Err(why) => failure = Some(why),
+            }
+        }
+        if (self.remember(&trees) || is_new)
+            && let Err(why) = self.seen.save()
+        {
+            tracing::error!(%why, "the file with the last heads");
+        }
+        if let Some(failure) = failure {
+            return Err(failure.into());
+        }
+        let is_complete = trees.iter().all(|tree| tree.signed_size() >= tree.newest);
+        self.replaces_heads &= !is_complete;
+        Ok(is_complete)
+    }
+
+    /// Remembers the signed heads of some trees. Returns whether one is new.
+    fn remember(&mut self, trees: &[Tree]) -> bool {
+        let new = trees.iter().filter(|tree| self.seen.remember(tree, self.key.public()));
+        new.count() > 0
+    }
+
+    /// Signs a log up to its newest event, in steps if there are many. Returns the tree with its
+    /// last signed head.
+    async fn sign_all(&self, mut tree: Tree) -> Result<Tree, StoreError> {
+        if self.replaces_heads && !self.has_signed(&tree) {
+            tree.signed = None;
+        }
+        let mut last = self.seen.last(&tree);
+        while tree.signed_size() < tree.newest {
+            match self.sign(&tree, last).await? {
+                Some((grown, note)) if grown.size > tree.signed_size() => {
+                    (last, tree.signed) = (Some(grown), Some((grown.size, note)));
+                }
+                // Another server is at it, or has done it.
+                Some(_) | None => break,
+            }
+        }
+        Ok(tree)
+    }
+
+    fn has_signed(&self, tree: &Tree) -> bool {
+        let key = std::slice::from_ref(self.key.public());
+        tree.signed.as_ref().is_some_and(|(_, head)| Checkpoint::verify(head, key).is_ok())
+    }
+
+    /// Stores the next size and root, and signs them once they are durable.
+    async fn sign(
+        &self,
+        tree: &Tree,
+        last: Option<Grown>,
+    ) -> Result<Option<(Grown, String)>, StoreError> {
+        let Some(grown) = self.store.grow_tree(tree, last).await? else {
+            return Ok(None);
+        };
+        let origin = origin(self.key.public().name(), tree.namespace.as_str(), tree.epoch);
+        let head = Checkpoint { origin, size: grown.size.cast_unsigned(), root: grown.root };
+        let note = self.key.sign(&head.to_string());
+        if Checkpoint::verify(&note, std::slice::from_ref(self.key.public())) != Ok(head) {
+            return Err(StoreError::Internal("a new signature is wrong".to_owned()));
+        }
+        self.store.publish_head(tree, grown.size, &note).await?;
+        Ok(Some((grown, note)))
+    }
+}

@@ -1,0 +1,279 @@
+//! Stops, as this server knows them. [`calls`] begins, lifts and lists them.
+//!
+//! Gated calls read the stops in the transaction that consumes. Ungated calls need no database:
+//! they go by the stops that this server has read last. If that was more than a second ago, for
+//! example because the process was frozen, they wait for another read first. The same task ends the
+//! approvals that are older than a stop.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::names::{Namespace, OnBehalfOf, WorkspaceId};
+use approval_core::{
+    approval::{
+        Approval, State,
+        people::{Actor, People},
+        stop::Stop,
+        transition::Command,
+    },
+    error::Error,
+};
+use nix::time::ClockId;
+use tokio::{
+    sync::{Mutex, watch},
+    time::{Instant, sleep, timeout_at},
+};
+use uuid::Uuid;
+
+use crate::{
+    auth::{Access, commit_rights::CommitRights},
+    executor::Executor,
+    store::{
+        REACHING, Store, StoreError,
+        approvals::listing::{Filter, Selection},
+    },
+    telemetry::log_retry,
+};
+
+/// How often the stops are read. So a stop reaches ungated calls on other servers within a second.
+const POLL: Duration = Duration::from_millis(250);
+
+/// How old the stops may be without another read.
+const FRESH: Duration = Duration::from_secs(1);
+
+/// How long calls wait for such a read.
+const WAIT: Duration = Duration::from_millis(300);
+
+/// The delay between failed reads within that time.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// How long no call waits again after that failed: the database is away, and reading traffic goes
+/// on.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Open approvals that are read at once.
+const PAGE: usize = 100;
+
+/// The stops of all organisations, as this server knows them.
+#[derive(Clone)]
+pub struct Stops {
+    store: Store,
+    known: Arc<watch::Sender<Known>>,
+    /// How long ungated calls go on without the database.
+    max_staleness: Duration,
+    /// When calls have waited for a read in vain. Locked by the call that waits for all.
+    waited: Arc<Mutex<Option<Duration>>>,
+}
+
+struct Known {
+    stops: Arc<[Stop]>,
+    /// The [`uptime`] before the read. `None`: never.
+    read: Option<Duration>,
+}
+
+impl Known {
+    fn is_fresh(&self) -> bool {
+        age(self.read).is_some_and(|age| age <= FRESH)
+    }
+}
+
+/// The time since the machine was started, also while it was suspended.
+fn uptime() -> Option<Duration> {
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
+    CLOCK.now().ok().map(Duration::from)
+}
+
+/// How long ago something was. `None`: nobody knows.
+fn age(time: Option<Duration>) -> Option<Duration> {
+    uptime()?.checked_sub(time?)
+}
+
+/// Somebody who may be stopped.
+pub struct Subject<'a> {
+    /// The calling principal.
+    pub requester: Actor,
+    /// The person for whom it calls.
+    pub on_behalf_of: Option<&'a OnBehalfOf>,
+    /// The policy's people.
+    pub people: &'a People,
+}
+
+impl Subject<'_> {
+    /// Whether a stop concerns it, wherever.
+    pub fn is_stopped_by(&self, stop: &Stop) -> bool {
+        stop.concerns(&self.requester, self.on_behalf_of, self.people)
+    }
+}
+
+impl Stops {
+    /// Without a read, it goes on for `max_staleness`.
+    pub fn new(store: &Store, max_staleness: Duration) -> Self {
+        let known = Known { stops: Arc::new([]), read: None };
+        Self {
+            store: store.clone(),
+            known: Arc::new(watch::channel(known).0),
+            max_staleness,
+            waited: Arc::default(),
+        }
+    }
+
+    /// The stops in force. [`Error::StoreUnavailable`] if they are too old to go by.
+    pub async fn in_force(&self) -> Result<Arc<[Stop]>, Error> {
+        if !self.is_fresh() {
+            self.wait_for_read().await;
+        }
+        let known = self.known.borrow();
+        match age(known.read) {
+            Some(age) if age <= self.max_staleness => Ok(known.stops.clone()),
+            _ => Err(Error::StoreUnavailable),
+        }
+    }
+
+    fn is_fresh(&self) -> bool {
+        self.known.borrow().is_fresh()
+    }
+
+    /// Reads the stops, once for all calls that wait.
+    async fn wait_for_read(&self) {
+        let mut waited = self.waited.lock().await;
+        // A later read shows that the database is back.
+        let in_vain = waited.filter(|time| Some(*time) > self.known.borrow().read);
+        if self.is_fresh() || age(in_vain).is_some_and(|age| age <= PAUSE) {
+            return;
+        }
+        let (stops, deadline) = (self.clone(), Instant::now() + WAIT);
+        // One failure does not show that the database is down: after a freeze, the pool can hold
+        // sessions that have ended. A task of its own lets a slow read finish after the deadline.
+        tokio::spawn(async move {
+            while !stops.is_fresh() && Instant::now() < deadline {
+                if stops.read().await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        });
+        let mut known = self.known.subscribe();
+        let is_read = timeout_at(deadline, known.wait_for(Known::is_fresh)).await.is_ok();
+        *waited = if is_read { None } else { uptime() };
+    }
+
+    /// Refuses an operation that is stopped. Reads the tree only while a workspace is stopped.
+    pub async fn check(
+        &self,
+        namespace: &Namespace,
+        workspace: &WorkspaceId,
+        subject: &Subject<'_>,
+    ) -> Result<(), Error> {
+        loop {
+            let stops = self.in_force().await?;
+            for stop in stops.iter().filter(|stop| stop.namespace == *namespace) {
+                if subject.is_stopped_by(stop)
+                    && (stop.is_everywhere()
+                        || self
+                            .store
+                            .path(namespace, workspace)
+                            .await?
+                            .contains(&stop.workspace_id))
+                {
+                    return Err(Error::stopped(stop));
+                }
+            }
+            // The tree may have taken long, and there may be another stop by now.
+            if self.in_force().await? == stops {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads the stops, forever, and ends the approvals that are older.
+    pub async fn follow(self, executor: Executor, access: watch::Receiver<Arc<Access>>) {
+        // A sweep can take minutes. The stops are read meanwhile.
+        let mut sweeping = tokio::task::JoinSet::new();
+        loop {
+            match self.read().await {
+                Ok(unswept) => {
+                    REACHING.works();
+                    sweeping.try_join_next();
+                    if sweeping.is_empty() && !unswept.is_empty() {
+                        let people = access.borrow().policy.people().clone();
+                        sweeping.spawn(sweep_all(
+                            self.store.for_background(),
+                            executor.clone(),
+                            unswept,
+                            people,
+                        ));
+                    }
+                }
+                Err(failure) => failure.log("cannot read the stops"),
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// Reads the stops. Returns those whose older approvals may still be open.
+    pub async fn read(&self) -> Result<Vec<Stop>, StoreError> {
+        let read = uptime();
+        let stops = self.store.for_background().stops().await?;
+        let in_force = stops.iter().map(|(stop, _)| stop).filter(|stop| !stop.is_lifted).cloned();
+        let newer = Known { stops: in_force.collect(), read };
+        self.known.send_if_modified(|known| {
+            let is_newer = newer.read > known.read;
+            if is_newer {
+                *known = newer;
+            }
+            is_newer
+        });
+        Ok(stops.into_iter().filter(|(_, is_swept)| !is_swept).map(|(stop, _)| stop).collect())
+    }
+}
+
+async fn sweep_all(store: Store, executor: Executor, stops: Vec<Stop>, people: Arc<People>) {
+    for stop in stops {
+        if let Err(error) = sweep(&store, &executor, &stop, &people).await {
+            log_retry(&error, "cannot end what was stopped yet");
+        }
+    }
+}
+
+/// Ends all open approvals that are older than a stop. Other servers may do the same.
+async fn sweep(
+    store: &Store,
+    executor: &Executor,
+    stop: &Stop,
+    people: &People,
+) -> Result<(), Error> {
+    let (by, reason) = (Some(stop.stopped_by.clone()), Some(stop.reason.clone()));
+    let end = Command::End { by, reason };
+    let mut before = None;
+    loop {
+        let (open, rest) = open_approvals(store, stop, people, before, PAGE).await?;
+        for approval in open.iter().filter(|approval| stop.ends(approval)) {
+            let (id, rights) = (approval.id(), CommitRights::default());
+            executor.command(&stop.namespace, id, end.clone(), rights).await?;
+        }
+        match rest {
+            Some(last) => before = Some(last),
+            None => return Ok(store.stop_is_swept(stop).await?),
+        }
+    }
+}
+
+/// Some of the open approvals that a stop concerns, newest first, and where the others begin.
+pub(crate) async fn open_approvals(
+    store: &Store,
+    stop: &Stop,
+    people: &People,
+    before: Option<Uuid>,
+    size: usize,
+) -> Result<(Vec<Approval>, Option<Uuid>), StoreError> {
+    let workspaces = match stop.is_everywhere() {
+        true => Selection::All,
+        false => Selection::Below(vec![stop.workspace_id.clone()]),
+    };
+    let states = vec![State::Pending, State::Approved];
+    let filter = Filter { workspaces, states, actions: Vec::new(), person: None };
+    let mut page = store.approvals(&stop.namespace, &filter, before, size).await?;
+    page.approvals.retain(|approval| stop.concerns_request(approval, people));
+    Ok((page.approvals, page.rest))
+}

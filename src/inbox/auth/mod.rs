@@ -1,0 +1,7 @@
+//! Signing in, sessions, and the checks that every request passes.
+
+pub mod login;
+pub mod oidc;
+pub(super) mod request_checks;
+pub(super) mod session;
+pub(super) mod token_response;

@@ -1,0 +1,382 @@
+//! The login at an OpenID provider: authorization code flow with PKCE (OpenID Connect Core 1.0,
+//! section 3.1, and RFC 7636).
+//!
+//! The provider's ID token passes the same checks as a bearer token of that issuer. So a person has
+//! the same principal in the browser and in a terminal, and there is one place that verifies
+//! signatures.
+
+use std::{
+    fmt,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use aws_lc_rs::hmac;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures_util::future::BoxFuture;
+use jiff::Timestamp;
+use oauth2::{
+    AsyncHttpClient, AuthorizationCode, ClientId, ClientSecret, HttpRequest, HttpResponse,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenUrl,
+};
+use reqwest::{Client, RequestBuilder, Response, Url};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Mutex, Semaphore};
+
+use super::token_response::{OAuthClient, Tokens};
+use crate::{
+    auth::{Access, Identity, http_client, jwt::Login},
+    config::{InboxConfig, is_safe},
+    telemetry::outage::Outage,
+};
+
+/// How long the provider's addresses are kept.
+const KEPT: Duration = Duration::from_hours(1);
+
+/// How long nobody asks for them again after a failure.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Codes that are redeemed at once. Anybody can send a code.
+const CODES: usize = 8;
+
+/// The oldest login that a provider may count as a new one, in seconds. With 0, some ask for the
+/// password again and again.
+const FRESH: &str = "10";
+
+/// Largest response of a provider.
+const BYTES: usize = 64 * 1024;
+
+/// An OpenID provider at which the page is a client.
+pub struct Provider {
+    /// Its name in `[auth.jwt]`.
+    name: String,
+    /// Its `iss`.
+    issuer: String,
+    client_id: String,
+    secret_file: Option<PathBuf>,
+    scopes: String,
+    /// The page's address to which the provider leads people back.
+    redirect_uri: RedirectUrl,
+    client: Client,
+    /// The last answer, or the failure. Everybody waits for the same one.
+    endpoints: Mutex<Option<(Instant, Result<Endpoints, LoginError>)>>,
+    codes: Semaphore,
+    outage: Outage,
+    /// Client secrets expire, and only people who try to log in would notice.
+    secret_outage: Outage,
+}
+
+/// The provider's addresses (OpenID Connect Discovery 1.0, section 3).
+#[derive(Clone, Deserialize)]
+struct Endpoints {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    userinfo_endpoint: Option<String>,
+    #[serde(default)]
+    claims_parameter_supported: bool,
+}
+
+/// Somebody who has logged in.
+pub(in crate::inbox) struct LoggedIn {
+    pub(in crate::inbox) identity: Identity,
+    /// The ID token, for a terminal.
+    pub(in crate::inbox) token: String,
+}
+
+/// Why a login failed. It holds no secrets.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LoginError {
+    #[error("{0} cannot be reached: {1}")]
+    Unreachable(String, String),
+    #[error("{0} answered {1}")]
+    Refused(String, String),
+    #[error("{0} gave a login that is not valid for this page; the log says why")]
+    Invalid(String),
+    #[error("the client secret cannot be read: {0}")]
+    Secret(String),
+    #[error("the code is not one that this page has given to a terminal")]
+    Code,
+}
+
+/// The challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login: both are
+/// for this login only.
+///
+/// `oauth2` has this function too, but it panics if the verifier has the wrong length, and here the
+/// verifier is untrusted input.
+pub(super) fn challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
+}
+
+impl Provider {
+    /// The provider from the configuration. `issuer` is its `iss`.
+    pub fn new(config: &InboxConfig, issuer: String) -> anyhow::Result<Self> {
+        let client = http_client::new(&Url::parse(&issuer)?)?;
+        Ok(Self {
+            name: config.login.clone(),
+            issuer,
+            client_id: config.client_id.clone(),
+            secret_file: config.client_secret_file.clone(),
+            scopes: config.scopes.join(" "),
+            redirect_uri: RedirectUrl::new(config.public_url.join("/callback"))?,
+            client,
+            endpoints: Mutex::default(),
+            codes: Semaphore::new(CODES),
+            outage: Outage::of("the login to the inbox page".into()),
+            secret_outage: Outage::of("the client secret of the inbox page".into()),
+        })
+    }
+
+    /// The address at which a person logs in. With `again`, they must do so even if they are still
+    /// logged in there.
+    pub(super) async fn login_url(
+        &self,
+        state: &str,
+        challenge: &str,
+        again: bool,
+        access: &Access,
+    ) -> Result<Url, LoginError> {
+        let Endpoints { authorization_endpoint: endpoint, claims_parameter_supported, .. } =
+            self.endpoints().await?;
+        let mut url = Url::parse(&endpoint)
+            .map_err(|error| LoginError::Refused(self.name.clone(), error.to_string()))?;
+        url.query_pairs_mut()
+            .append_pair("response_type", "code")
+            .append_pair("client_id", &self.client_id)
+            .append_pair("redirect_uri", &self.redirect_uri)
+            .append_pair("scope", &self.scopes)
+            .append_pair("state", state)
+            .append_pair("nonce", challenge)
+            .append_pair("code_challenge", challenge)
+            .append_pair("code_challenge_method", "S256");
+        if again {
+            // Either alone is ignored by some providers. With max_age, the ID token must have
+            // auth_time.
+            url.query_pairs_mut().append_pair("prompt", "login").append_pair("max_age", FRESH);
+        }
+        let claims = access.issuers.claims(&self.issuer);
+        if claims_parameter_supported && !claims.is_empty() {
+            // Some providers send a claim only if it is asked for (OpenID Connect Core 1.0, section
+            // 5.5).
+            let asked: Map<String, Value> =
+                claims.into_iter().map(|claim| (claim, Value::Null)).collect();
+            let asked = json!({ "id_token": &asked, "userinfo": &asked });
+            url.query_pairs_mut().append_pair("claims", &asked.to_string());
+        }
+        Ok(url)
+    }
+
+    /// Exchanges the code of a login for its ID token, and verifies it.
+    pub(super) async fn redeem(
+        &self,
+        code: &str,
+        verifier: &str,
+        access: &Access,
+    ) -> Result<LoggedIn, LoginError> {
+        let Endpoints { token_endpoint: url, userinfo_endpoint, .. } = self.endpoints().await?;
+        let tokens = self.exchange_code(url, code, verifier).await;
+        match &tokens {
+            Ok(_) => self.secret_outage.works(),
+            Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
+                self.secret_outage.refuses(refusal);
+            }
+            // Anybody can bring a wrong code.
+            Err(_) => {}
+        }
+        let Tokens { id_token, access_token } = tokens?;
+        let nonce = challenge(verifier);
+        let login = Login { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
+        let identity = access.issuers.admit_login(&id_token, &login, Timestamp::now()).await;
+        let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
+        let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
+        if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
+            match self.fetch::<Value>(self.client.get(url).bearer_auth(token.secret())).await {
+                Ok(userinfo) => {
+                    let userinfo = userinfo.to_string();
+                    access.issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
+                }
+                Err(failure) => tracing::warn!(%failure, "cannot read the userinfo of a login"),
+            }
+        }
+        Ok(LoggedIn { identity, token: id_token })
+    }
+
+    async fn exchange_code(
+        &self,
+        url: String,
+        code: &str,
+        verifier: &str,
+    ) -> Result<Tokens, LoginError> {
+        let refused = |why| LoginError::Refused(self.name.clone(), why);
+        let mut client = OAuthClient::new(ClientId::new(self.client_id.clone()))
+            .set_token_uri(TokenUrl::new(url).map_err(|error| refused(error.to_string()))?)
+            .set_redirect_uri(self.redirect_uri.clone());
+        if let Some(secret) = self.secret().await? {
+            client = client.set_client_secret(ClientSecret::new(secret));
+        }
+        // The semaphore is never closed.
+        let _permit = self.codes.acquire().await;
+        let request = client
+            .exchange_code(AuthorizationCode::new(code.to_owned()))
+            .set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned()));
+        request.request_async(self).await.map_err(|error| match error {
+            RequestTokenError::Request(error) => error,
+            RequestTokenError::Parse(error, _) => self.invalid_json(error.inner()),
+            other => refused(other.to_string()),
+        })
+    }
+
+    /// The code for a terminal, with proof that the person has pressed the link on our page. The
+    /// code alone is also in the browser's address, and so in logs.
+    pub(super) async fn sealed(&self, code: &str) -> Result<String, LoginError> {
+        let seal = hmac::sign(&self.seal_key().await?, &seal_input(code));
+        Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(seal)))
+    }
+
+    /// The code in a sealed one.
+    pub(super) async fn unsealed<'a>(&self, sealed: &'a str) -> Result<&'a str, LoginError> {
+        let (code, seal) = sealed.rsplit_once('.').ok_or(LoginError::Code)?;
+        let seal = URL_SAFE_NO_PAD.decode(seal).map_err(|_| LoginError::Code)?;
+        hmac::verify(&self.seal_key().await?, &seal_input(code), &seal)
+            .map_err(|_| LoginError::Code)?;
+        Ok(code)
+    }
+
+    /// Without a client secret, anybody can redeem a code at the provider, and the seal protects
+    /// nothing.
+    async fn seal_key(&self) -> Result<hmac::Key, LoginError> {
+        let secret = self.secret().await?.unwrap_or_default();
+        Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+    }
+
+    /// The client's secret. Read each time, so that it can be replaced without a restart.
+    async fn secret(&self) -> Result<Option<String>, LoginError> {
+        let Some(file) = &self.secret_file else { return Ok(None) };
+        match tokio::fs::read_to_string(file).await {
+            Ok(secret) => Ok(Some(secret.trim().to_owned())),
+            Err(error) => Err(LoginError::Secret(error.to_string())),
+        }
+    }
+
+    async fn endpoints(&self) -> Result<Endpoints, LoginError> {
+        let mut known = self.endpoints.lock().await;
+        if let Some((since, answer)) = &*known
+            && since.elapsed() < if answer.is_ok() { KEPT } else { PAUSE }
+        {
+            return answer.clone();
+        }
+        let answer = self.discover().await;
+        match &answer {
+            Ok(_) => self.outage.works(),
+            Err(failure) => self.outage.fails(failure),
+        }
+        *known = Some((Instant::now(), answer.clone()));
+        answer
+    }
+
+    async fn discover(&self) -> Result<Endpoints, LoginError> {
+        let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let endpoints: Endpoints = self.fetch(self.client.get(url)).await?;
+        let refused = |why: String| Err(LoginError::Refused(self.name.clone(), why));
+        if endpoints.issuer != self.issuer {
+            return refused(format!("as another issuer: {}", endpoints.issuer));
+        }
+        let urls = [&endpoints.authorization_endpoint, &endpoints.token_endpoint];
+        let mut urls = urls.into_iter().chain(&endpoints.userinfo_endpoint);
+        let are_safe = urls.all(|url| Url::parse(url).is_ok_and(|url| is_safe(&url)));
+        drop(urls);
+        if !are_safe {
+            return refused("with an address that is no https URL".to_owned());
+        }
+        Ok(endpoints)
+    }
+
+    /// Sends a request and reads the JSON of the response.
+    async fn fetch<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, LoginError> {
+        let json = self.send(request).await?;
+        serde_json::from_slice(&json).map_err(|error| self.invalid_json(&error))
+    }
+
+    /// Returns the body of a successful response.
+    async fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, LoginError> {
+        let unreachable = |error: reqwest::Error| {
+            LoginError::Unreachable(self.name.clone(), error.without_url().to_string())
+        };
+        let response = request.send().await.map_err(unreachable)?;
+        let status = response.status();
+        let json = body(response).await.map_err(unreachable)?;
+        if !status.is_success() {
+            // Such as invalid_client or invalid_grant (RFC 6749, section 5.2).
+            let error: Option<ErrorResponse> = serde_json::from_slice(&json).ok();
+            let error = error.map_or_else(String::new, |refusal| format!(": {}", refusal.error));
+            return Err(LoginError::Refused(self.name.clone(), format!("{status}{error}")));
+        }
+        Ok(json)
+    }
+
+    fn invalid_json(&self, error: &serde_json::Error) -> LoginError {
+        // The error of serde_json can quote the text, which may hold a token.
+        let why = format!("something unexpected at column {}", error.column());
+        LoginError::Refused(self.name.clone(), why)
+    }
+}
+
+/// Token requests get the same timeout, size limit and errors as the other requests.
+impl<'c> AsyncHttpClient<'c> for Provider {
+    type Error = LoginError;
+    type Future = BoxFuture<'c, Result<HttpResponse, LoginError>>;
+
+    fn call(&'c self, request: HttpRequest) -> Self::Future {
+        let (head, body) = request.into_parts();
+        let request = self.client.request(head.method, head.uri.to_string());
+        let request = request.headers(head.headers).body(body);
+        // Response headers are dropped because `oauth2` rejects JSON with the wrong content type.
+        Box::pin(async move { self.send(request).await.map(HttpResponse::new) })
+    }
+}
+
+#[derive(Deserialize)]
+struct ErrorResponse {
+    error: String,
+}
+
+async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > BYTES {
+            // Too long to be JSON that we know.
+            bytes.truncate(BYTES);
+            break;
+        }
+    }
+    Ok(bytes)
+}
+
+fn seal_input(code: &str) -> Vec<u8> {
+    format!("terminal {code}").into_bytes()
+}
+
+impl fmt::Debug for Provider {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Provider({} at {})", self.client_id, self.issuer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_challenge_is_that_of_the_standard() {
+        let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
+        assert_eq!(
+            challenge(verifier),
+            "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM",
+            "RFC 7636, appendix B"
+        );
+        assert_eq!(challenge("too short").len(), 43);
+    }
+}

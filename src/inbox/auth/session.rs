@@ -1,0 +1,359 @@
+//! The person in front of the browser.
+//!
+//! The browser has a random key in a cookie, and the database has its hash, with the principal of
+//! the login. Rights come from the policy in force at each request. So a session ends when a reload
+//! takes the person's last role.
+
+use std::sync::Arc;
+
+use approval_api::{
+    names::{Alias, Namespace, Principal},
+    proto,
+};
+use approval_core::error::Error;
+use axum::{
+    extract::FromRequestParts,
+    http::{HeaderMap, Method, StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use cookie::{Cookie, SameSite, time::Duration};
+use jiff::Timestamp;
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
+
+use crate::{
+    auth::{Caller, Identity, permissions::Rpc},
+    inbox::{
+        Inbox,
+        form::Fields,
+        view::{
+            card::MOST,
+            layout::{Layout, Problem, Stopped},
+        },
+    },
+    proto::{
+        grpc_status,
+        links::{link, page_of},
+    },
+    store::{
+        StoreError,
+        sessions::{KeyHash, Session},
+    },
+};
+
+/// Somebody who is signed in, and the namespace that the page is about.
+pub(in crate::inbox) struct Visitor {
+    /// The person, with the rights of now.
+    pub(in crate::inbox) caller: Caller,
+    pub(in crate::inbox) namespace: Namespace,
+    /// The database's time, by which requests expire. The clock of this server may differ.
+    pub(in crate::inbox) now: Timestamp,
+    session: Session,
+    /// What is stopped in any organisation, as far as the person may know.
+    stops: Vec<proto::Stop>,
+}
+
+impl Visitor {
+    /// The same person, in the namespace of a form.
+    pub(in crate::inbox) fn about(self, form: &Fields) -> Result<Self, Problem> {
+        match form.namespace() {
+            Ok(namespace) => Ok(Self { namespace, ..self }),
+            Err(why) => Err(self.problem(&Error::invalid("namespace", why))),
+        }
+    }
+
+    /// The header of a page for this person.
+    pub(in crate::inbox) fn layout(&self, title: impl Into<String>, here: &'static str) -> Layout {
+        let can_stop = self.caller.calling(Rpc::Stop).scope(&self.namespace).is_some();
+        let stop = match can_stop {
+            true => link("/stop", &self.namespace, &[]),
+            false => String::new(),
+        };
+        let here_stopped =
+            self.stops.iter().filter(|stop| stop.namespace == self.namespace.as_str());
+        let stops = here_stopped.map(Stopped::new).collect();
+        Layout { stop, stops, ..Layout::new(title.into(), here, self.name(), &self.namespace) }
+    }
+
+    /// The page for an error of a call.
+    pub(in crate::inbox) fn problem(&self, error: &Error) -> Problem {
+        let (status, title) = match error {
+            Error::ApprovalNotFound => (StatusCode::NOT_FOUND, "This request does not exist"),
+            Error::RoleMissing | Error::NotAnApprover => {
+                (StatusCode::FORBIDDEN, "You have no role here")
+            }
+            Error::Invalid(_) => (StatusCode::BAD_REQUEST, "Something in this address is wrong"),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "This did not work"),
+        };
+        let text = match error {
+            Error::ApprovalNotFound => {
+                "It may be in another organisation, or too old, or not for you to see.".to_owned()
+            }
+            Error::RoleMissing | Error::NotAnApprover => format!(
+                "The policy gives {} no role that shows requests in this organisation.",
+                self.caller.principal
+            ),
+            error => grpc_status::message(error),
+        };
+        let next = ("Show what is waiting", link("/", &self.namespace, &[]));
+        Problem { layout: Box::new(self.layout(title, "")), status, text, next }
+    }
+
+    /// The name that the person knows.
+    pub(in crate::inbox) fn name(&self) -> &str {
+        let alias = self.caller.alias.as_ref().map(Alias::as_str);
+        alias.unwrap_or_else(|| self.caller.principal.subject())
+    }
+
+    /// The person, as far as a decision on these approvals is concerned. A login counts for the
+    /// page from which it was made, and for no other.
+    pub(in crate::inbox) fn deciding_on(&self, ids: &[Uuid]) -> Caller {
+        self.logged_in_for(|page| is_page_of(page, &self.namespace, ids))
+    }
+
+    /// The same for a change of the stops.
+    pub(in crate::inbox) fn lifting_stops(&self) -> Caller {
+        self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
+    }
+
+    fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
+        let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
+        let login_time = self.caller.login_time.filter(|_| is_for_it);
+        self.caller.clone().logged_in_at(login_time)
+    }
+}
+
+/// Somebody who is signed in, also without any role.
+pub(in crate::inbox) struct SignedIn(pub(in crate::inbox) Visitor);
+
+impl FromRequestParts<Arc<Inbox>> for SignedIn {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
+        Visitor::read(parts, inbox, false).await.map(Self)
+    }
+}
+
+impl FromRequestParts<Arc<Inbox>> for Visitor {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
+        Self::read(parts, inbox, true).await
+    }
+}
+
+impl Visitor {
+    async fn read(
+        parts: &mut Parts,
+        inbox: &Arc<Inbox>,
+        needs_role: bool,
+    ) -> Result<Self, Response> {
+        let failed = |failure| no_database(failure).into_response();
+        let key = inbox.cookie(&parts.headers, SESSION).map(key_hash);
+        // A page that refreshes itself does not show that somebody is there.
+        let is_use = is_navigation(parts);
+        let session = match key {
+            Some(key) => inbox.sessions.session(&key, is_use).await.map_err(failed)?,
+            None => None,
+        };
+        let (Some(key), Some((session, now))) = (key, session) else {
+            return Err(sign_in_first(parts));
+        };
+        let access = inbox.service.access.borrow().clone();
+        let caller = match access.signed_in(identity(&session), now) {
+            Ok(caller) if caller.holds_any() || !needs_role => caller,
+            caller => {
+                // The rights may come back, but the session does not.
+                inbox.sessions.end_session(&key).await.map_err(failed)?;
+                return Err(match caller {
+                    Ok(_) => no_role(&session.principal, None).into_response(),
+                    Err(_) => sign_in_first(parts),
+                });
+            }
+        };
+        let Ok(fields) = Fields::from_request_parts(parts, &()).await;
+        let namespace = fields.namespace().map_err(|why| {
+            let text = format!("The organisation's name {why}.");
+            Problem::new(StatusCode::BAD_REQUEST, "Something in this address is wrong", text)
+                .into_response()
+        })?;
+        // Without the database, the page itself says what is wrong.
+        let stops = inbox.service.stops.in_force().await.unwrap_or_default();
+        let seen = inbox.service.visible_stops(&caller.calling(Rpc::ListStops), &stops).await;
+        Ok(Self { caller, namespace, now, session, stops: seen.unwrap_or_default() })
+    }
+}
+
+/// Whether a page is that of an approval, or the summary page of some approvals and maybe others.
+/// The whole address counts, because other ids can stand in it where they mean nothing.
+fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
+    let (_, query) = page.split_once('?').unwrap_or_default();
+    let selected = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "approval");
+    let selected = selected.filter_map(|(_, id)| Uuid::try_parse(&id).ok());
+    let selected: Vec<Uuid> = selected.take(MOST).collect();
+    page == page_of(namespace, ids)
+        || page == page_of(namespace, &selected) && ids.iter().all(|id| selected.contains(id))
+}
+
+fn identity(session: &Session) -> Identity {
+    let Session { principal, groups, alias, may_approve, login_time, expire_time, .. } =
+        session.clone();
+    let expires = Some(expire_time);
+    Identity { groups, alias, may_approve, login_time, ..Identity::new(principal, expires) }
+}
+
+/// The page for a failure of the database.
+pub(super) fn no_database(failure: StoreError) -> Problem {
+    let text = grpc_status::message(&failure.into());
+    let next = ("Show what is waiting", "/".to_owned());
+    Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "This did not work", text) }
+}
+
+/// The page for somebody whom the policy gives no role. `no_groups`: why the login names no groups.
+pub(in crate::inbox) fn no_role(principal: &Principal, no_groups: Option<&str>) -> Problem {
+    let no_groups = no_groups.map(|why| format!(" Your login names no groups: {why}."));
+    let text = format!(
+        "You are signed in as {principal}, and the policy gives this name no role.{} Ask whoever runs the approval \
+         authority.",
+        no_groups.unwrap_or_default()
+    );
+    let next = ("Sign in with another account", login_again_path("/"));
+    Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You have no role here", text) }
+}
+
+/// Whether a person follows a link or sends a form, as far as the browser tells (Fetch Metadata).
+fn is_navigation(parts: &Parts) -> bool {
+    parts.headers.get("sec-fetch-mode").is_none_or(|mode| mode == "navigate")
+}
+
+/// Pages lead to the login and back. Forms that change something, and scripts, get an error.
+fn sign_in_first(parts: &Parts) -> Response {
+    // For a form, `again` knows the page.
+    let back = match parts.method {
+        Method::GET => parts.uri.path_and_query().map(|path| path.as_str()),
+        _ => None,
+    };
+    let login = login_path(back.unwrap_or("/"));
+    if parts.method == Method::GET && is_navigation(parts) {
+        // No redirect: the page's policy forbids those that lead from a form, such as the one that
+        // selects requests, to another site.
+        let refresh = [(header::REFRESH, format!("0;url={login}"))];
+        let next = ("Sign in", login);
+        let page = Problem { next, ..Problem::new(StatusCode::OK, "Sign in first", "") };
+        return (refresh, page).into_response();
+    }
+    let text = "Your session has ended, and nothing was changed.";
+    let next = ("Sign in", login);
+    Problem { next, ..Problem::new(StatusCode::UNAUTHORIZED, "Sign in again", text) }
+        .into_response()
+}
+
+/// The link that signs somebody in and leads to a page.
+pub(in crate::inbox) fn login_path(back: &str) -> String {
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", back).finish();
+    format!("/login?{query}")
+}
+
+/// The same, where a decision needs another login.
+pub(in crate::inbox) fn login_again_path(back: &str) -> String {
+    format!("{}&again=1", login_path(back))
+}
+
+/// The cookie of the session.
+pub(super) const SESSION: &str = "session";
+
+/// A new key with 244 random bits from the operating system.
+pub(super) fn new_key() -> String {
+    let bytes = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// The hash by which the database knows a key.
+pub(super) fn key_hash(key: &str) -> KeyHash {
+    Sha256::digest(key).into()
+}
+
+impl Inbox {
+    /// Browsers accept a cookie with the prefix `__Host-` only from this host, over TLS, and for
+    /// all paths (RFC 6265bis, section 4.1.3.2). On plaintext loopback, not all of them do.
+    fn cookie_name(&self, name: &str) -> String {
+        let prefix = if self.is_plaintext() { "" } else { "__Host-" };
+        format!("{prefix}{name}")
+    }
+
+    fn is_plaintext(&self) -> bool {
+        self.public_url.url().scheme() == "http"
+    }
+
+    /// The value of a cookie.
+    pub(in crate::inbox) fn cookie<'a>(
+        &self,
+        headers: &'a HeaderMap,
+        name: &str,
+    ) -> Option<&'a str> {
+        let cookies = self.cookies(headers, name);
+        cookies.into_iter().find(|(rest, _)| rest.is_empty()).map(|(_, value)| value)
+    }
+
+    /// The cookies whose names begin so: the rest of the name, and the value.
+    pub(in crate::inbox) fn cookies<'a>(
+        &self,
+        headers: &'a HeaderMap,
+        prefix: &str,
+    ) -> Vec<(&'a str, &'a str)> {
+        let prefix = self.cookie_name(prefix);
+        let sent = headers.get_all(header::COOKIE).into_iter().filter_map(|one| one.to_str().ok());
+        sent.flat_map(Cookie::split_parse)
+            .flatten()
+            .filter_map(|cookie| {
+                Some((cookie.name_raw()?.strip_prefix(&prefix)?, cookie.value_raw()?))
+            })
+            .collect()
+    }
+
+    /// The header that sets a cookie for some seconds; 0 deletes it. Scripts cannot read it. Other
+    /// sites cannot use it, except to link here.
+    pub(super) fn set_cookie(&self, name: &str, value: &str, seconds: u64) -> String {
+        Cookie::build((self.cookie_name(name), value))
+            .path("/")
+            .max_age(Duration::seconds(seconds.cast_signed()))
+            .http_only(true)
+            .same_site(SameSite::Lax)
+            .secure(!self.is_plaintext())
+            .to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_is_for_one_request_or_one_summary_page() {
+        let [one, two, three] = [1, 2, 3].map(Uuid::from_u128);
+        let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).unwrap());
+        let review = |ids: &[Uuid]| page_of(&usual, ids);
+        for (page, ids, is_for_them) in [
+            (format!("/approvals/{one}"), &[one][..], true),
+            (format!("/approvals/{one}"), &[two], false),
+            (format!("/approvals/{one}"), &[one, two], false),
+            (format!("/approvals/{one}?and={two}"), &[two], false),
+            (format!("/approvals/{one}?and={two}"), &[one], false),
+            (format!("/approvals/{one}?approval={two}"), &[two], false),
+            (format!("/approvals/{one}?namespace=acme"), &[one], false),
+            (review(&[one, two]), &[one, two], true),
+            // Some were decided meanwhile.
+            (review(&[one, two]), &[two], true),
+            (review(&[one, two]), &[one, three], false),
+            (review(&[one, two]) + &format!("&also={three}"), &[three], false),
+            (String::new(), &[one], false),
+            ("/".to_owned(), &[one], false),
+        ] {
+            assert_eq!(is_page_of(&page, &usual, ids), is_for_them, "{page} {ids:?}");
+        }
+        assert!(is_page_of(&page_of(&acme, &[one]), &acme, &[one]));
+        let many: Vec<Uuid> = (1..=MOST as u128 + 1).map(Uuid::from_u128).collect();
+        assert!(!is_page_of(&page_of(&usual, &many), &usual, &[one]), "more than the page shows");
+    }
+}

@@ -1,0 +1,102 @@
+//! The page of one approval: one question, everything that bears on it, and the two answers.
+
+use std::sync::Arc;
+
+use approval_api::display::parameters::Change;
+use approval_core::error::Error;
+use askama::Template;
+use axum::{
+    extract::{Path, State},
+    http::StatusCode,
+    response::Response,
+};
+use uuid::Uuid;
+
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::{SignedIn, Visitor, login_again_path, no_role},
+        view::{
+            buttons::Buttons,
+            card::{Card, Details},
+            layout::{Layout, Problem, show},
+        },
+    },
+    proto::links::{link, page_of},
+};
+
+#[derive(Template)]
+#[template(path = "approval.html")]
+struct Page {
+    layout: Layout,
+    card: Card,
+    details: Details,
+    /// Why the last decision was not recorded. Empty: it was, or there was none.
+    notice: String,
+    /// What the person typed before.
+    reason: String,
+    /// The link that logs the person in again for this decision.
+    login: String,
+    changes: String,
+    /// The link to the receipt. Empty: there is none for this person.
+    receipt: String,
+}
+
+/// The page for the person who wants the operation, and has no role that shows approvals.
+#[derive(Template)]
+#[template(path = "for_you.html")]
+struct ForYou {
+    layout: Layout,
+    state: String,
+}
+
+pub(in crate::inbox) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    SignedIn(visitor): SignedIn,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let id = Uuid::try_parse(&id).map_err(|_| visitor.problem(&Error::ApprovalNotFound))?;
+    let shown = one(&inbox, &visitor, id, String::new(), String::new()).await;
+    if !matches!(&shown, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
+        return shown;
+    }
+    let state = inbox.state_for_its_user(&visitor, id).await;
+    match state.map_err(|error| visitor.problem(&error))? {
+        Some((title, state)) => {
+            let layout = Layout::without_links(title, visitor.name());
+            Ok(show(StatusCode::OK, &ForYou { layout, state }))
+        }
+        None if visitor.caller.holds_any() => shown,
+        None => Err(no_role(&visitor.caller.principal, None)),
+    }
+}
+
+/// The page, with a notice if a decision was refused.
+pub(in crate::inbox) async fn one(
+    inbox: &Inbox,
+    visitor: &Visitor,
+    id: Uuid,
+    notice: String,
+    reason: String,
+) -> Result<Response, Problem> {
+    let namespace = &visitor.namespace;
+    let this = page_of(namespace, &[id]);
+    let read = inbox.read(visitor, id).await;
+    let (card, details) = read.map_err(|error| visitor.problem(&error))?;
+    let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    let receipt = match details.has_receipt {
+        true => link(&format!("/approvals/{id}/receipt"), namespace, &[]),
+        false => String::new(),
+    };
+    let page = Page {
+        layout: visitor.layout(card.title.clone(), ""),
+        card,
+        details,
+        notice,
+        reason,
+        login: login_again_path(&this),
+        changes: link("/changes", namespace, &[]),
+        receipt,
+    };
+    Ok(show(status, &page))
+}

@@ -1,0 +1,11 @@
+//! The handlers of pages and forms. Their HTML is in `templates/`.
+
+pub(super) mod approval;
+pub(super) mod decide;
+pub(super) mod history;
+pub(super) mod pending_list;
+pub(super) mod receipt_download;
+pub(super) mod refresh;
+pub(super) mod resubmit;
+pub(super) mod review;
+pub(super) mod stop;

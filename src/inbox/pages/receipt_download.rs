@@ -1,0 +1,61 @@
+//! The receipt of an approval, to download.
+
+use std::sync::Arc;
+
+use approval_core::{error::Error, evidence::receipt::Receipt};
+use axum::{
+    extract::{Path, State},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use uuid::Uuid;
+
+use crate::inbox::{Inbox, auth::session::Visitor, view::layout::Problem};
+
+pub(in crate::inbox) async fn download(
+    State(inbox): State<Arc<Inbox>>,
+    visitor: Visitor,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let id = Uuid::try_parse(&id).map_err(|_| visitor.problem(&Error::ApprovalNotFound))?;
+    let receipt = inbox.receipt(&visitor, id).await.map_err(|error| visitor.problem(&error))?;
+    let Some(receipt) = receipt else {
+        let problem = visitor.problem(&Error::ApprovalNotFound);
+        let title = "There is no receipt".to_owned();
+        let text = "Its events are not signed yet, they are too old, or they name a workspace that you cannot see. New events are signed within two seconds.";
+        let layout = Box::new(visitor.layout(title, ""));
+        return Err(Problem {
+            layout,
+            status: StatusCode::NOT_FOUND,
+            text: text.to_owned(),
+            ..problem
+        });
+    };
+    let text = receipt.text().map_err(|why| visitor.problem(&Error::internal(why)))?;
+    let name = format!("attachment; filename=\"receipt-{id}.json\"");
+    let headers =
+        [(header::CONTENT_TYPE, "application/json"), (header::CONTENT_DISPOSITION, &name)];
+    Ok((headers, text).into_response())
+}
+
+impl Inbox {
+    /// The receipt of an approval, if the person can see all that it names.
+    async fn receipt(&self, visitor: &Visitor, id: Uuid) -> Result<Option<Receipt>, Error> {
+        let (_, details) = self.read(visitor, id).await?;
+        if !details.has_receipt {
+            return Ok(None);
+        }
+        let store = self.service.store.for_reader(&visitor.caller.principal);
+        match store.trees(Some(&visitor.namespace)).await?.first() {
+            Some(tree) => {
+                let seen = details.seen;
+                let named = |workspace: &str| {
+                    seen.as_ref()
+                        .is_none_or(|seen| seen.iter().any(|one| one.as_str() == workspace))
+                };
+                Ok(store.receipt(tree, id, named).await?)
+            }
+            None => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Tells open pages how much has changed, by server-sent events. The page then fetches itself
+//! again, or offers to do so. So nothing is shown here.
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, PoisonError, Weak},
+    time::Duration,
+};
+
+use approval_api::{names::Principal, proto::WatchApprovalsRequest};
+use axum::{
+    body::Body,
+    extract::State,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures_util::{FutureExt, stream};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    auth::permissions::Rpc,
+    inbox::{Inbox, auth::session::Visitor, form::Fields},
+    rpc::watch::{self, Watch},
+};
+
+/// Most open pages of one person that listen. Hidden pages do not.
+const PAGES: usize = 10;
+
+/// The shortest pause between two messages. Changes in a pause are told together.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// A message that the browser ignores. It shows whether the browser is still there.
+const NOTHING: &str = ":\n\n";
+
+/// The header with the last id that the browser has seen, when it connects again.
+const LAST: &str = "last-event-id";
+
+pub(in crate::inbox) async fn stream(
+    State(inbox): State<Arc<Inbox>>,
+    visitor: Visitor,
+    headers: HeaderMap,
+    query: Fields,
+) -> Response {
+    let service = &inbox.service;
+    let caller = visitor.caller.calling(Rpc::WatchApprovals);
+    let Ok(place) = inbox.listening(&caller.principal).try_acquire_owned() else {
+        return StatusCode::TOO_MANY_REQUESTS.into_response();
+    };
+    let last = headers.get(LAST).and_then(|last| last.to_str().ok());
+    let request = WatchApprovalsRequest {
+        namespace: visitor.namespace.to_string(),
+        after_cursor: last.unwrap_or_else(|| query.get("after")).to_owned(),
+        ..Default::default()
+    };
+    let watch = match watch::start(service, caller, request).await {
+        Ok(watch) => watch,
+        // The page tries again.
+        Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
+    };
+    let draining = service.draining.clone();
+    let messages =
+        stream::unfold((watch, draining, place), async |(mut watch, draining, place)| {
+            let message = next(&mut watch, &draining).await?;
+            Some((Ok::<_, Infallible>(message), (watch, draining, place)))
+        });
+    let kind = [(header::CONTENT_TYPE, "text/event-stream")];
+    (kind, Body::from_stream(messages)).into_response()
+}
+
+impl Inbox {
+    /// The places for the listening pages of a person.
+    fn listening(&self, principal: &Principal) -> Arc<Semaphore> {
+        let mut all = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, places| places.strong_count() > 0);
+        let known = all.get(principal).and_then(Weak::upgrade);
+        known.unwrap_or_else(|| {
+            let places = Arc::new(Semaphore::new(PAGES));
+            all.insert(principal.clone(), Arc::downgrade(&places));
+            places
+        })
+    }
+}
+
+/// The next message. None if the subscription has ended, for example because the person has no role
+/// any more.
+async fn next(watch: &mut Watch, draining: &CancellationToken) -> Option<String> {
+    let mut last = watch.next(draining).await.ok()?;
+    if !last.is_event() {
+        return Some(NOTHING.to_owned());
+    }
+    let mut count = 1;
+    tokio::time::sleep(PAUSE).await;
+    while let Some(more) = watch.next(draining).now_or_never() {
+        last = more.ok()?;
+        count += u32::from(last.is_event());
+    }
+    // With the id, the browser misses nothing and counts nothing twice.
+    Some(format!("id: {}\ndata: {count}\n\n", last.cursor()))
+}

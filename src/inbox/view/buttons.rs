@@ -1,0 +1,117 @@
+//! What a person can do with an approval now, and why not more. The rules are those of the calls:
+//! this only asks them before the person does.
+
+use approval_api::names::{Text, WorkspaceId};
+use approval_core::{
+    approval::{Approval, Decision, State, transition::apply},
+    error::Error,
+};
+use jiff::Timestamp;
+
+use super::change::Change;
+use crate::auth::{Caller, permissions::Rpc};
+
+/// What a person can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::inbox) enum Buttons {
+    /// Approve or deny.
+    Decide,
+    /// Approve or deny, after another login.
+    Login,
+    /// Deny, and not approve.
+    Deny(&'static str),
+    /// The same, after another login.
+    LoginToDeny(&'static str),
+    /// Change it, with a reason.
+    Change(Change),
+    /// The same, after another login.
+    LoginToChange(Change),
+    /// Nothing, for this reason.
+    Nothing(&'static str),
+}
+
+impl Buttons {
+    /// The buttons of a caller. `path` is the approval's workspace and its ancestors.
+    pub(in crate::inbox) fn of(
+        caller: &Caller,
+        approval: &Approval,
+        path: &[WorkspaceId],
+        now: Timestamp,
+    ) -> Self {
+        let may = |rpc: Rpc| {
+            let namespace = &approval.request.namespace;
+            let scope = caller.scope_about(rpc.grants(), namespace, &approval.request.operation);
+            scope.is_some_and(|scope| scope.covers(path))
+        };
+        let action = &approval.request.operation.action;
+        // Logins go by the clock of this server.
+        let must_log_in = caller.confirm(action, Timestamp::now()).is_err();
+        if approval.has_expired(now) {
+            return Self::Nothing("The time to decide is over");
+        }
+        if approval.state() == State::Pending {
+            return match may(Rpc::Decide) {
+                true => Self::of_approver(caller, approval, must_log_in, now),
+                false => Self::Nothing("Somebody else must decide"),
+            };
+        }
+        match Change::of(approval, caller, now).filter(|change| may(change.rpc())) {
+            Some(change) if must_log_in && change.needs_confirmation() => {
+                Self::LoginToChange(change)
+            }
+            Some(change) => Self::Change(change),
+            None => Self::Nothing(""),
+        }
+    }
+
+    fn of_approver(
+        caller: &Caller,
+        approval: &Approval,
+        must_log_in: bool,
+        now: Timestamp,
+    ) -> Self {
+        let deny = if must_log_in { Self::LoginToDeny } else { Self::Deny };
+        if !caller.may_approve {
+            return deny("Your login does not say which person you are, so you cannot approve");
+        }
+        let last_run = approval.last_run.as_ref().map(|run| run.time);
+        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run);
+        let effect = apply(approval, &command, caller.policy.people(), now);
+        match effect.answer {
+            Err(Error::SelfApproval) => deny("You asked for this yourself"),
+            Err(Error::SamePerson) => deny("You or somebody with your name asked for this"),
+            Err(Error::RequestedForCaller) => deny("This is for you or somebody with your name"),
+            Err(_) => Self::Nothing("You cannot decide this now"),
+            Ok(_) if effect.events.is_empty() => {
+                let mut approvers = approval.status.verdicts.iter().map(|one| &one.approver);
+                deny(if approvers.any(|approver| *approver == caller.principal) {
+                    "You have approved. More people must approve"
+                } else {
+                    "Somebody with your name has approved. More people must approve"
+                })
+            }
+            Ok(_) if must_log_in => Self::Login,
+            Ok(_) => Self::Decide,
+        }
+    }
+
+    /// Whether the request waits for this person.
+    pub(in crate::inbox) fn is_mine(self) -> bool {
+        match self {
+            Self::Decide | Self::Login => true,
+            Self::Deny(_)
+            | Self::LoginToDeny(_)
+            | Self::Change(_)
+            | Self::LoginToChange(_)
+            | Self::Nothing(_) => false,
+        }
+    }
+
+    /// Why the person cannot approve. Empty if they can.
+    pub(in crate::inbox) fn obstacle(self) -> &'static str {
+        match self {
+            Self::Deny(why) | Self::LoginToDeny(why) | Self::Nothing(why) => why,
+            Self::Decide | Self::Login | Self::Change(_) | Self::LoginToChange(_) => "",
+        }
+    }
+}

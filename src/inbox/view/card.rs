@@ -1,0 +1,247 @@
+//! One approval as a page shows it.
+
+use approval_api::{
+    digest::Context,
+    display::{
+        self, Line,
+        notices::{Notice, notices},
+        parameters::{Change, Row, rows},
+    },
+    escape::{exact, prose},
+    names::WorkspaceId,
+    proto::{self, ApprovalState},
+};
+use approval_core::{
+    approval::{Approval, State, quorum::Missing},
+    policy::{Policy, severity::Severity},
+};
+use jiff::{SignedDuration, Timestamp};
+use prost_types::Timestamp as ProtoTimestamp;
+
+use super::{
+    buttons::Buttons,
+    fold,
+    text::{self, Html, sentence},
+};
+use crate::proto::{convert, links::page_of};
+
+/// The time left of a request is marked if it is shorter.
+const SOON: SignedDuration = SignedDuration::from_mins(30);
+
+/// One approval for a page. All texts can be shown as they are, except the reasons of lines.
+pub(in crate::inbox) struct Card {
+    pub(in crate::inbox) id: String,
+    pub(in crate::inbox) hash: String,
+    /// The link to its page.
+    pub(in crate::inbox) link: String,
+    /// The title alone, for windows and labels.
+    pub(in crate::inbox) title: String,
+    pub(in crate::inbox) heading: Html,
+    /// What the action does, from the policy.
+    pub(in crate::inbox) effect: String,
+    pub(in crate::inbox) requester: Html,
+    /// The first reason. Empty: none.
+    pub(in crate::inbox) reason: String,
+    /// All reasons.
+    pub(in crate::inbox) reasons: Vec<String>,
+    pub(in crate::inbox) request_time: ProtoTimestamp,
+    pub(in crate::inbox) denials: String,
+    pub(in crate::inbox) notices: Vec<Notice>,
+    pub(in crate::inbox) is_stale: bool,
+    /// The id of the run that the notices show. Empty: none.
+    pub(in crate::inbox) last_run_id: String,
+    pub(in crate::inbox) identifiers: Vec<(&'static str, String)>,
+    pub(in crate::inbox) approvals: Vec<Line>,
+    pub(in crate::inbox) state: Line,
+    /// The time that is left, while it is pending.
+    pub(in crate::inbox) left: String,
+    /// Who must still approve: `one more person, of finance`. Empty if that is any one person.
+    pub(in crate::inbox) missing: Html,
+    pub(in crate::inbox) is_severe: bool,
+    /// Whether it has other values than the rest of its group.
+    pub(in crate::inbox) is_unusual: bool,
+    /// What a search looks at, in lower case.
+    searched: String,
+    /// How long the approval can be used.
+    pub(in crate::inbox) usable: String,
+    /// Why it cannot be approved, whoever tries. Empty if it can, or if nobody knows.
+    pub(in crate::inbox) obstacle: String,
+    pub(in crate::inbox) is_pending: bool,
+    /// The state's class in the stylesheet.
+    pub(in crate::inbox) colour: &'static str,
+    pub(in crate::inbox) buttons: Buttons,
+}
+
+impl Card {
+    /// The approval as a person sees it.
+    pub(in crate::inbox) fn new(
+        approval: &Approval,
+        buttons: Buttons,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Self {
+        let (request, expire_time) = (&approval.request, approval.status.expire_time);
+        let summary = summary(approval, policy, now);
+        let rule = policy.actions().get(&request.operation.action);
+        Self {
+            link: page_of(&request.namespace, &[request.id]),
+            effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
+            requester: sentence(&display::requester_with(&summary, text::name)),
+            heading: sentence(&policy.title_with(&request.operation, text::name)),
+            reason: prose(&summary.reason),
+            reasons: display::reasons(&summary).map(prose).collect(),
+            request_time: summary.create_time.unwrap_or_default(),
+            denials: display::denials(&summary),
+            notices: notices(&summary),
+            is_stale: summary.replace_time.is_some(),
+            last_run_id: summary.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
+            identifiers: display::identifiers(&summary),
+            approvals: display::approvals(&summary).collect(),
+            state: display::state(&summary, now),
+            obstacle: (summary.state() == ApprovalState::Pending)
+                .then(|| policy.obstacle(approval))
+                .flatten()
+                .unwrap_or_default(),
+            left: display::time_left(&summary, now),
+            missing: sentence(&missing(approval, policy)),
+            is_severe: policy.severity(request) == Severity::High,
+            is_unusual: false,
+            searched: [&summary.title, &display::requester(&summary), &summary.reason]
+                .map(|text| text.to_lowercase())
+                .join("\n"),
+            usable: match request.approved_ttl.as_secs() {
+                3_600 => "an hour".to_owned(),
+                seconds => display::length(seconds),
+            },
+            is_pending: summary.state() == ApprovalState::Pending,
+            colour: match summary.state() {
+                ApprovalState::Pending if expire_time.duration_since(now) < SOON => "soon",
+                ApprovalState::Approved | ApprovalState::Consumed => "yes",
+                ApprovalState::Denied | ApprovalState::Revoked => "no",
+                ApprovalState::Pending
+                | ApprovalState::Expired
+                | ApprovalState::Withdrawn
+                | ApprovalState::Unspecified => "",
+            },
+            id: summary.id,
+            hash: summary.request_hash,
+            title: summary.title,
+            buttons,
+        }
+    }
+
+    /// Whether the title, the requester's name or its reason has a word, which is in lower case.
+    pub(in crate::inbox) fn has(&self, word: &str) -> bool {
+        self.searched.contains(word)
+    }
+}
+
+/// Who must still approve. Empty if that is any one person, and nobody else has.
+fn missing(approval: &Approval, policy: &Policy) -> String {
+    let Missing { people, of_groups, groups } = approval.missing(policy.people());
+    let more = if approval.status.verdicts.is_empty() { "" } else { "more " };
+    let count = match people {
+        0 => return String::new(),
+        1 if more.is_empty() && groups.is_empty() => return String::new(),
+        1 => format!("one {more}person"),
+        count => format!("{count} {more}people"),
+    };
+    // Of each of the groups, or of any.
+    let word = if of_groups == groups.len() { " and " } else { " or " };
+    let groups: Vec<String> = groups.iter().map(|group| text::name(group.subject())).collect();
+    match of_groups {
+        0 => count,
+        all if all == people => format!("{count}, of {}", groups.join(word)),
+        some => format!("{count}, {some} of them of {}", groups.join(word)),
+    }
+}
+
+/// The approval without its context, as it stands now.
+pub(in crate::inbox) fn summary(
+    approval: &Approval,
+    policy: &Policy,
+    now: Timestamp,
+) -> proto::Approval {
+    let mut summary = convert::summary(approval, policy);
+    if approval.has_expired(now) {
+        // The authority records it a little later.
+        summary.set_state(ApprovalState::Expired);
+        summary.close_time = summary.expire_time;
+    }
+    summary
+}
+
+/// Most requests on a summary page. Somebody has to read them all.
+pub(in crate::inbox) const MOST: usize = 20;
+
+/// The operation in full: where it is, and its parameters.
+pub(in crate::inbox) struct Details {
+    /// The names of the workspace and its ancestors, from the root.
+    pub(in crate::inbox) place: Vec<String>,
+    pub(in crate::inbox) rows: Vec<Row>,
+    /// When the last approval for the same workspace and action was requested, if there is one to
+    /// compare with.
+    pub(in crate::inbox) compared: Option<ProtoTimestamp>,
+    /// The hosts whose addresses are links.
+    pub(in crate::inbox) link_hosts: Vec<String>,
+    /// Whether there are receipts, and the person may see all workspaces that this one's names.
+    pub(in crate::inbox) has_receipt: bool,
+    /// The workspaces whose names the person may know. None: all.
+    pub(in crate::inbox) seen: Option<Vec<WorkspaceId>>,
+    /// Whom the person can stop from here, and the page that does.
+    pub(in crate::inbox) stop: Option<(Html, String)>,
+    /// The result of an earlier approval for exactly the same, if that was used.
+    pub(in crate::inbox) repeats: Option<Line>,
+}
+
+impl Details {
+    /// Whether anything differs from the earlier request.
+    pub(in crate::inbox) fn differ(&self) -> bool {
+        self.rows.iter().any(|row| row.change != Change::Same)
+    }
+
+    /// What is folded: `52 lines of sql`.
+    pub(in crate::inbox) fn folded(&self) -> Html {
+        let folded = self.rows.iter().filter_map(|row| Some((fold::size(&row.value)?, &row.name)));
+        let folded = folded.map(|(size, name)| format!("{size} of {}", text::isolated(name)));
+        sentence(&folded.collect::<Vec<_>>().join(", "))
+    }
+
+    /// Whether a proxy asked about a request with a body that is too large or no text.
+    pub(in crate::inbox) fn hides_a_body(&self) -> bool {
+        let hashes = ["request.body_sha256", "request.arguments_sha256"];
+        self.rows.iter().any(|row| hashes.contains(&&*row.name) && !row.value.is_empty())
+    }
+
+    /// Compares an approval with an earlier one.
+    pub(in crate::inbox) fn new(
+        approval: &Approval,
+        earlier: Option<&Approval>,
+        place: Vec<String>,
+        has_receipt: bool,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Self {
+        let operation = &approval.request.operation;
+        let required =
+            policy.actions().get(&operation.action).map(|rule| &rule.required_context[..]);
+        // Of several calls that wait for one approval, one runs, and the others ask again.
+        let is_repeated = |earlier: &&Approval| {
+            approval.state() == State::Pending
+                && earlier.state() == State::Consumed
+                && earlier.request.operation.request_hash == operation.request_hash
+        };
+        let state = |earlier| display::state(&convert::summary(earlier, policy), now);
+        let before: Option<&Context> = earlier.map(|earlier| &earlier.request.operation.context);
+        Self {
+            place: place.iter().map(|name| exact(name)).collect(),
+            rows: rows(&operation.context, before, required.unwrap_or_default()),
+            compared: earlier.map(|earlier| convert::timestamp(earlier.request.create_time)),
+            link_hosts: policy.link_hosts().to_vec(),
+            has_receipt,
+            seen: None,
+            stop: None,
+            repeats: earlier.filter(is_repeated).map(state),
+        }
+    }
+}

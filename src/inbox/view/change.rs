@@ -1,0 +1,148 @@
+//! Changes of an approval with a reason: when the page offers each, its form, and its call.
+
+use std::sync::Arc;
+
+use approval_api::{
+    names::{Namespace, Text},
+    proto::{self, LiftDenialRequest, ReportResultRequest, RevokeApprovalRequest},
+};
+use approval_core::{
+    approval::{
+        Approval, OperationResult, State,
+        transition::{Command, apply},
+    },
+    error::Error,
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use crate::{
+    auth::{Caller, permissions::Rpc},
+    rpc::ApprovalService,
+};
+
+/// A change of an approval that is no longer pending.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::inbox) enum Change {
+    /// Revokes an unused approval.
+    Revoke,
+    /// Ends the cooldown of a denial.
+    LiftDenial,
+    /// Records the result of an operation, which is unknown so far.
+    Report,
+}
+
+/// The words of a change's form.
+pub(in crate::inbox) struct ChangeForm {
+    /// Opens the form.
+    pub(in crate::inbox) summary: &'static str,
+    /// The effect. Empty: the summary says it all.
+    pub(in crate::inbox) effect: &'static str,
+    /// The label of the reason.
+    pub(in crate::inbox) question: &'static str,
+    pub(in crate::inbox) buttons: &'static [Button],
+}
+
+/// A button of a change's form.
+pub(in crate::inbox) struct Button {
+    /// The value of the field `change`.
+    pub(in crate::inbox) value: &'static str,
+    pub(in crate::inbox) text: &'static str,
+    /// The class in the style sheet.
+    pub(in crate::inbox) class: &'static str,
+}
+
+impl Change {
+    /// The change that fits an approval, whatever the caller's roles.
+    pub(in crate::inbox) fn of(
+        approval: &Approval,
+        caller: &Caller,
+        now: Timestamp,
+    ) -> Option<Self> {
+        let is_unknown = approval.status.result == Some(OperationResult::Unknown);
+        match approval.state() {
+            State::Approved => Some(Self::Revoke),
+            State::Denied => can_lift(caller, approval, now).then_some(Self::LiftDenial),
+            State::Consumed => is_unknown.then_some(Self::Report),
+            State::Pending | State::Expired | State::Withdrawn | State::Revoked => None,
+        }
+    }
+
+    pub(in crate::inbox) fn rpc(self) -> Rpc {
+        match self {
+            Self::Revoke => Rpc::RevokeApproval,
+            Self::LiftDenial => Rpc::LiftDenial,
+            Self::Report => Rpc::ReportResult,
+        }
+    }
+
+    /// Whether it gives a permission, and so needs the same confirmation as a decision.
+    pub(super) fn needs_confirmation(self) -> bool {
+        match self {
+            Self::LiftDenial => true,
+            Self::Revoke | Self::Report => false,
+        }
+    }
+
+    pub(in crate::inbox) fn form(self) -> ChangeForm {
+        match self {
+            Self::Revoke => ChangeForm {
+                summary: "Take the approval back",
+                effect: "",
+                question: "Reason",
+                buttons: &[Button { value: "revoke", text: "Revoke", class: "no" }],
+            },
+            Self::LiftDenial => ChangeForm {
+                summary: "Take the denial back",
+                effect: "Then the same can be requested again. Nothing is approved by this.",
+                question: "Reason",
+                buttons: &[Button { value: "lift", text: "Allow new requests", class: "main" }],
+            },
+            Self::Report => ChangeForm {
+                summary: "Record the result",
+                effect: "The result is unknown. If you know it, record it. Nothing is approved by this.",
+                question: "How do you know?",
+                buttons: &[
+                    Button { value: "failed", text: "It failed", class: "no" },
+                    Button { value: "succeeded", text: "It succeeded", class: "yes" },
+                ],
+            },
+        }
+    }
+}
+
+/// Makes the call of the button with this value. `None`: no button has it.
+pub(in crate::inbox) async fn call(
+    service: Arc<ApprovalService>,
+    caller: &Caller,
+    button: &str,
+    (namespace, id): (&Namespace, Uuid),
+    reason: String,
+) -> Option<Result<(), Error>> {
+    let (namespace, approval_id) = (namespace.to_string(), id.to_string());
+    Some(match button {
+        "revoke" => {
+            let request = RevokeApprovalRequest { namespace, approval_id, reason };
+            service.revoke(caller.calling(Change::Revoke.rpc()), request).await.map(drop)
+        }
+        "lift" => {
+            let request = LiftDenialRequest { namespace, approval_id, reason };
+            service.lift_denial(caller.calling(Change::LiftDenial.rpc()), request).await.map(drop)
+        }
+        "failed" | "succeeded" => {
+            let result =
+                if button == "failed" { proto::Result::Failed } else { proto::Result::Succeeded };
+            let result = result.into();
+            let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
+            service.report(caller.calling(Change::Report.rpc()), request).await.map(drop)
+        }
+        _ => return None,
+    })
+}
+
+/// Whether the denial is in its cooldown, and the caller was not the one who asked.
+fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
+    let command = Command::LiftDenial { approver: caller.actor(), reason: Text::empty() };
+    let effect = apply(approval, &command, caller.policy.people(), now);
+    caller.may_approve && !effect.events.is_empty()
+}

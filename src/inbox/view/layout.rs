@@ -1,0 +1,158 @@
+//! The common parts of the pages: the header with its links, and the page that explains a problem.
+
+use std::sync::Arc;
+
+use approval_api::{display, escape::quoted, names::Namespace, proto};
+use askama::{Template, filters::HtmlSafeOutput};
+use axum::{
+    http::{StatusCode, header},
+    response::{Html, IntoResponse, Redirect, Response},
+};
+use jiff::Timestamp;
+use prost_types::Timestamp as ProtoTimestamp;
+
+use super::text;
+use crate::proto::links::link;
+
+/// The header of a page.
+#[derive(Default)]
+pub(in crate::inbox) struct Layout {
+    /// For the window's title.
+    pub(in crate::inbox) title: String,
+    /// The person. Empty: nobody is signed in.
+    pub(in crate::inbox) who: String,
+    /// The links, and which of them leads here.
+    pub(in crate::inbox) waiting: String,
+    pub(in crate::inbox) history: String,
+    pub(in crate::inbox) here: &'static str,
+    /// The page that stops everything. Empty: the person cannot.
+    pub(in crate::inbox) stop: String,
+    /// What is stopped.
+    pub(in crate::inbox) stops: Vec<Stopped>,
+    /// The namespace, if it is not the default.
+    pub(in crate::inbox) namespace: String,
+}
+
+/// A stop in force.
+pub(in crate::inbox) struct Stopped {
+    pub(in crate::inbox) id: String,
+    pub(in crate::inbox) line: display::Line,
+}
+
+impl Stopped {
+    pub(in crate::inbox) fn new(stop: &proto::Stop) -> Self {
+        let line = display::Line {
+            word: "stopped",
+            by: quoted(&stop.stopped_by),
+            time: stop.stop_time,
+            note: display::stopped_with(&stop.workspace_id, &stop.requester, text::name),
+            reason: stop.reason.clone(),
+        };
+        Self { id: stop.id.clone(), line }
+    }
+}
+
+impl Layout {
+    /// The header for somebody who is signed in. `here` is a path of the header, or empty.
+    pub(in crate::inbox) fn new(
+        title: String,
+        here: &'static str,
+        who: &str,
+        namespace: &Namespace,
+    ) -> Self {
+        let is_usual = *namespace == Namespace::default_namespace();
+        Self {
+            title,
+            who: who.to_owned(),
+            waiting: link("/", namespace, &[]),
+            history: link("/history", namespace, &[]),
+            here,
+            stop: String::new(),
+            stops: Vec::new(),
+            namespace: if is_usual { String::new() } else { namespace.to_string() },
+        }
+    }
+
+    /// The header for somebody who is signed in and sees no lists.
+    pub(in crate::inbox) fn without_links(title: String, who: &str) -> Self {
+        Self { title, who: who.to_owned(), ..Self::default() }
+    }
+
+    /// The header for somebody who is not signed in.
+    pub(in crate::inbox) fn signed_out(title: impl Into<String>) -> Self {
+        Self { title: title.into(), ..Self::default() }
+    }
+}
+
+/// A time in a page. Without scripts it is in UTC, and with them in the reader's time zone.
+pub(in crate::inbox) fn moment(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
+    let time = Timestamp::from_second(time.seconds).unwrap_or_default();
+    let (iso, text) = (time.strftime("%FT%TZ"), time.strftime("%-d %b %Y, %H:%M UTC"));
+    HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
+}
+
+/// Makes a page.
+pub(in crate::inbox) fn show(status: StatusCode, page: &impl Template) -> Response {
+    match page.render() {
+        Ok(html) => (status, Html(html)).into_response(),
+        Err(error) => {
+            tracing::error!(%error, "cannot make a page");
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
+    }
+}
+
+/// A page that says why another one cannot be shown.
+#[derive(Template)]
+#[template(path = "problem.html")]
+pub(in crate::inbox) struct Problem {
+    pub(in crate::inbox) layout: Box<Layout>,
+    pub(in crate::inbox) status: StatusCode,
+    pub(in crate::inbox) text: String,
+    /// The next step: a label and a link.
+    pub(in crate::inbox) next: (&'static str, String),
+}
+
+impl Problem {
+    /// A problem of somebody who is not signed in.
+    pub(in crate::inbox) fn new(status: StatusCode, title: &str, text: impl Into<String>) -> Self {
+        let next = ("Sign in", "/login".to_owned());
+        Self { layout: Box::new(Layout::signed_out(title)), status, text: text.into(), next }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut response = show(self.status, &self);
+        if [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED].contains(&self.status) {
+            response.extensions_mut().insert(Retry(Arc::new(self)));
+        }
+        response
+    }
+}
+
+/// Stands in a response after which the same form may be sent again. [`again`](crate::inbox::pages::resubmit) shows
+/// the form.
+#[derive(Clone)]
+pub(in crate::inbox) struct Retry(pub(in crate::inbox) Arc<Problem>);
+
+/// Leads the browser to another page after a form. The browser fetches it with GET.
+pub(in crate::inbox) fn redirect(path: &str) -> Response {
+    Redirect::to(path).into_response()
+}
+
+/// The same, and sets cookies.
+pub(in crate::inbox) fn see_with(path: &str, cookies: &[String]) -> Response {
+    let mut response = redirect(path);
+    add_cookies(&mut response, cookies);
+    response
+}
+
+/// Sets cookies.
+pub(in crate::inbox) fn add_cookies(response: &mut Response, cookies: &[String]) {
+    // A cookie of ours is plain ASCII.
+    let cookies = cookies.iter().filter_map(|cookie| cookie.parse().ok());
+    for cookie in cookies {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+}

@@ -1,0 +1,9 @@
+//! The parts that several pages show.
+
+pub(super) mod buttons;
+pub(super) mod card;
+pub(super) mod change;
+pub(super) mod fold;
+pub(super) mod group;
+pub(super) mod layout;
+pub(super) mod text;

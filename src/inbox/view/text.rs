@@ -1,0 +1,76 @@
+//! Texts of others within a page. Each has a direction of its own. So none moves the words around
+//! it, and two different names never look the same: the stylesheet marks those that run from right
+//! to left.
+
+use approval_api::escape::{is_mark, quoted};
+use askama::filters::HtmlSafeOutput;
+
+/// HTML that was escaped here.
+pub(in crate::inbox) type Html = HtmlSafeOutput<String>;
+
+/// Stand around a name in a sentence (Unicode's isolates). A name cannot have them, because
+/// [`quoted`] escapes them.
+const BEGIN: char = '\u{2068}';
+const END: char = '\u{2069}';
+
+/// A name for a [`sentence`].
+pub(in crate::inbox) fn name(name: &str) -> String {
+    isolated(&quoted(name))
+}
+
+/// A text for a [`sentence`], if it is harmless already.
+pub(super) fn isolated(text: &str) -> String {
+    match text {
+        "" => String::new(),
+        text => format!("{BEGIN}{text}{END}"),
+    }
+}
+
+/// A sentence of ours with the names of others.
+pub(in crate::inbox) fn sentence(text: &str) -> Html {
+    let (mut html, mut is_foreign) = (String::with_capacity(text.len()), false);
+    for c in text.chars() {
+        match c {
+            BEGIN => html.push_str("<bdi>"),
+            END => html.push_str("</bdi>"),
+            '&' => html.push_str("&amp;"),
+            '<' => html.push_str("&lt;"),
+            '>' => html.push_str("&gt;"),
+            '"' => html.push_str("&quot;"),
+            '\'' => html.push_str("&#39;"),
+            c if is_foreign && is_mark(c) => {
+                html.extend(["<i>", c.encode_utf8(&mut [0; 4]), "</i>"])
+            }
+            c => html.push(c),
+        }
+        is_foreign = c == BEGIN || is_foreign && c != END;
+    }
+    HtmlSafeOutput(html)
+}
+
+/// A name alone.
+pub(in crate::inbox) fn foreign(text: &str) -> Html {
+    sentence(&isolated(text))
+}
+
+/// A value, which can have several lines. Each has its own direction.
+pub(in crate::inbox) fn value(text: &str) -> Html {
+    let lines = text.split('\n');
+    // Plain English needs no mark-up, and makes most of the lines.
+    let lines = lines.map(|line| if line.is_ascii() { line.to_owned() } else { isolated(line) });
+    sentence(&lines.collect::<Vec<_>>().join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_leave_its_place() {
+        let html = |text: &str| sentence(&format!("Delete {} · now", name(text))).0;
+        assert_eq!(html("w1"), "Delete <bdi>w1</bdi> · now");
+        assert_eq!(html("<b>&"), "Delete <bdi>&lt;b&gt;&amp;</bdi> · now");
+        assert_eq!(html("a\u{2069}b "), "Delete <bdi>a\\u{2069}b<i>·</i></bdi> · now");
+        assert_eq!(value("a\nא").0, "a\n<bdi>א</bdi>");
+    }
+}

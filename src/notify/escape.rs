@@ -1,0 +1,127 @@
+//! Requesters' words in messages. They can name anything, but they cannot become a link, a mention
+//! or another line.
+
+use std::borrow::Cow;
+
+use approval_api::escape::{is_misleading, prose};
+
+/// What stands for the rest of a text that is too long.
+const REST: char = '…';
+
+/// A text on one line, with all that is invisible spelt out. What mail readers and phones would
+/// turn into a link is broken, as in `evil[.]example`.
+pub(super) fn escape(text: &str) -> String {
+    let line = text.split_whitespace().collect::<Vec<&str>>().join(" ");
+    let mut seen = String::with_capacity(line.len());
+    for c in line.chars() {
+        // Names were escaped before, so backslashes stay.
+        if is_misleading(c) { seen.extend(c.escape_unicode()) } else { seen.push(c) }
+    }
+    let words = seen.split(' ').map(|word| match is_link(word) {
+        true => Cow::Owned(word.replace("://", "[:]//").replace(DOTS, "[.]")),
+        false => Cow::Borrowed(word),
+    });
+    words.collect::<Vec<Cow<'_, str>>>().join(" ")
+}
+
+/// Most lines of a text in a message. The page has all of them.
+const LINES: usize = 12;
+
+/// A text with its lines and indentation. Otherwise as [`escape`].
+pub(super) fn escape_lines(text: &str) -> String {
+    let text = prose(text.trim());
+    let mut lines: Vec<String> = text
+        .lines()
+        .take(LINES)
+        .map(|line| {
+            let words = line.trim_start_matches(' ');
+            format!("{}{}", &line[..line.len() - words.len()], escape(words))
+        })
+        .collect();
+    lines.extend(text.lines().nth(LINES).map(|_| REST.to_string()));
+    lines.join("\n")
+}
+
+/// The full stops that domain names can have (UTS #46, section 4).
+const DOTS: [char; 4] = ['.', '\u{3002}', '\u{ff0e}', '\u{ff61}'];
+
+/// Whether a program could take a word for a link: a URL, a domain name, an address of a machine or
+/// of a mailbox.
+fn is_link(word: &str) -> bool {
+    let parts: Vec<&str> = word.split(DOTS).collect();
+    let joined: Vec<&str> = parts
+        .windows(2)
+        // Names can also end with a sign or an accent of their own, as in "i❤.example".
+        .filter(|pair| pair[0].ends_with(|c: char| c.is_alphanumeric() || !c.is_ascii()))
+        .filter(|pair| pair[1].starts_with(char::is_alphanumeric))
+        .map(|pair| pair[1])
+        .collect();
+    // The last part of a domain name has two letters at least. An address of a machine has four
+    // numbers.
+    let is_name = |part: &&str| part.chars().take_while(|c| c.is_alphabetic()).count() >= 2;
+    word.contains("://") || joined.iter().any(is_name) || joined.len() >= 3
+}
+
+/// A text with some characters escaped, and cut if it then has more than `most` bytes.
+pub(super) fn escaped(
+    text: &str,
+    most: usize,
+    escape: impl Fn(char) -> Option<&'static str>,
+) -> String {
+    let mut fitted = String::new();
+    for c in text.chars() {
+        let before = fitted.len();
+        match escape(c) {
+            Some(instead) => fitted.push_str(instead),
+            None => fitted.push(c),
+        }
+        if fitted.len() > most {
+            fitted.truncate(before);
+            fitted.push(REST);
+            break;
+        }
+    }
+    fitted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_becomes_a_link_or_a_line() {
+        for (text, shown) in [
+            ("the test is over. Really.", "the test is over. Really."),
+            ("e.g. v1.2 for 3.50... ok", "e.g. v1.2 for 3.50... ok"),
+            ("see https://evil.example/a.b now", "see https[:]//evil[.]example/a[.]b now"),
+            ("http://3232235777/", "http[:]//3232235777/"),
+            ("evil.example", "evil[.]example"),
+            ("(www.evil.example)", "(www[.]evil[.]example)"),
+            ("10.0.0.1", "10[.]0[.]0[.]1"),
+            ("evil\u{3002}example", "evil[.]example"),
+            ("i❤.example", "i❤[.]example"),
+            ("cafe\u{301}.example", "cafe\u{301}[.]example"),
+            ("mail eve@evil.example", "mail eve@evil[.]example"),
+            ("a\r\nBcc: eve\n\n  b", "a Bcc: eve b"),
+            ("a\u{202e}b\u{200b}", "a\\u{202e}b\\u{200b}"),
+            ("evil.\u{2060}example", "evil.\\u{2060}example"),
+        ] {
+            assert_eq!(escape(text), shown);
+        }
+    }
+
+    #[test]
+    fn a_reason_keeps_its_lines() {
+        assert_eq!(escape_lines("why:\n  - evil.example\n"), "why:\n  - evil[.]example");
+        assert_eq!(escape_lines(&"a\n".repeat(20)).lines().count(), LINES + 1);
+    }
+
+    #[test]
+    fn a_text_is_cut_where_its_escaped_form_would_be_too_long() {
+        let and = |c| (c == '&').then_some("&amp;");
+        assert_eq!(escaped("a&b", 400, and), "a&amp;b");
+        let cut = escaped(&"&".repeat(1_000), 400, and);
+        assert!(cut.len() <= 400 + REST.len_utf8() && cut.ends_with("&amp;…"), "{cut}");
+        assert_eq!(escaped(&"é".repeat(400), 400, |_| None).chars().count(), 201);
+    }
+}

@@ -1,0 +1,100 @@
+//! Sends every event to a program, one after the other.
+
+use std::time::Duration;
+
+use approval_api::names::Namespace;
+use approval_core::{approval::Event, error::Error};
+use tokio::time::Instant;
+
+use super::{
+    delivery::Retries,
+    webhook::Webhook,
+    worker::{Delivery, POLL},
+};
+use crate::{
+    proto::convert,
+    store::{
+        endpoints::EndpointLease,
+        log::{Position, events::LoggedEvent},
+    },
+};
+
+/// How often the cursor is saved while events are sent. After a crash, so many are sent again, with
+/// the same ids.
+const SAVE: Duration = Duration::from_millis(250);
+
+impl Delivery {
+    /// Sends the events of all logs. Returns when the lease is lost, or the server is told to stop.
+    pub(super) async fn send_singly(
+        &self,
+        lease: &EndpointLease,
+        webhook: &Webhook,
+    ) -> Result<(), Error> {
+        let endpoint = &self.endpoint;
+        while !self.draining.is_cancelled() {
+            let news = self.store.logs_with_news(lease, &endpoint.namespaces).await?;
+            if news.is_empty() {
+                self.metrics.waiting_since.set(0);
+                self.pause(POLL).await;
+            }
+            for (namespace, cursor) in news {
+                if !self.send_page(lease, webhook, &namespace, cursor).await? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the next events of one log. False if the lease is lost.
+    async fn send_page(
+        &self,
+        lease: &EndpointLease,
+        webhook: &Webhook,
+        namespace: &Namespace,
+        cursor: Position,
+    ) -> Result<bool, Error> {
+        let (mut reached, page) = self.read(namespace, cursor).await?;
+        let mut saved = Instant::now();
+        for logged in page {
+            if let Some(event) = logged.approval_event()
+                && self.endpoint.hears_of(event, &logged)
+                && !self.send_event(webhook, event, &logged).await?
+            {
+                break;
+            }
+            reached = Position { revision: logged.revision, tag: logged.tag };
+            if saved.elapsed() >= SAVE {
+                if !self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await? {
+                    return Ok(false);
+                }
+                saved = Instant::now();
+            }
+        }
+        Ok(self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await?)
+    }
+
+    /// Sends an event until the receiver has taken it. False if the server is told to stop before.
+    async fn send_event(
+        &self,
+        webhook: &Webhook,
+        event: &Event,
+        logged: &LoggedEvent,
+    ) -> Result<bool, Error> {
+        self.metrics.waiting_since.set(event.time.as_second());
+        // Revisions repeat in other namespaces. A restored database gives a version to another
+        // event, so the tag tells them apart.
+        let approval = &event.approval;
+        let id = format!("event-{}-{}-{:016x}", approval.id(), approval.status.version, logged.tag);
+        let policy = self.access.borrow().policy.clone();
+        let event = convert::event(logged.revision, event, &policy)?;
+        let mut retries = Retries::default();
+        while !self.draining.is_cancelled() {
+            match self.attempt(&mut retries, webhook.send(&id, &event)).await {
+                Ok(()) => return Ok(true),
+                Err(pause) => self.pause(pause).await,
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,368 @@
+//! Converts domain values to messages of the contract.
+
+use approval_api::{
+    names::{Action, Principal},
+    proto,
+};
+use approval_core::{
+    approval::{
+        Approval, Decision, Event, EventKind, Operation, OperationResult, State, Verdict,
+        budget::{AllowedEvent, Excess, Limit},
+        gate::{Allowance, Permission},
+        series::Run,
+        stop::{Stop, StopEvent, is_everywhere},
+        workspace::WorkspaceEvent,
+    },
+    error::Error,
+    policy::{
+        Case, CaseTerms, Confirmation, Policy, Rule, UnlistedActions, severity::Severity,
+        title::Title,
+    },
+};
+use jiff::{SignedDuration, Timestamp};
+use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
+
+use crate::{config::PublicUrl, proto::links::page_of, store::workspaces::Workspace};
+
+/// Converts an approval. Fails if its stored context is not JSON, which would be a bug.
+pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval, Error> {
+    let context = proto::context::object(&approval.request.operation.context);
+    let context = Some(context.map_err(Error::internal)?);
+    Ok(proto::Approval { context, ..summary(approval, policy) })
+}
+
+/// Converts an approval without its context, which can be large.
+pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
+    let (request, status) = (&approval.request, &approval.status);
+    let operation = &request.operation;
+    let closing = approval.closing();
+    proto::Approval {
+        id: request.id.to_string(),
+        namespace: request.namespace.to_string(),
+        workspace_id: operation.workspace_id.to_string(),
+        action: operation.action.to_string(),
+        reason: request.reason.to_string(),
+        context: None,
+        request_hash: operation.request_hash.to_string(),
+        state: state(status.state).into(),
+        requested_by: operation.requested_by.to_string(),
+        on_behalf_of: name(operation.on_behalf_of.as_ref()),
+        approvals_required: request.approvals_required.cast_signed(),
+        verdicts: status.verdicts.iter().map(verdict).collect(),
+        create_time: Some(timestamp(request.create_time)),
+        expire_time: Some(timestamp(status.expire_time)),
+        decide_time: status.decide_time.map(timestamp),
+        consume_time: status.consumption.as_ref().map(|c| timestamp(c.time)),
+        consumed_by: name(status.consumption.as_ref().map(|c| &c.by)),
+        result: status.result.map_or(proto::Result::Unspecified, result).into(),
+        policy_digest: request.policy_digest.to_string(),
+        recent_denials: request.recent_denials.cast_signed(),
+        version: status.version.cast_signed(),
+        self_approval: request.self_approval,
+        title: policy.title(operation),
+        close_time: closing.as_ref().map(|closing| timestamp(closing.time)),
+        closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
+        close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
+        further_reasons: status.further_reasons.iter().map(ToString::to_string).collect(),
+        cooldown_end_time: status.cooldown_end.map(timestamp),
+        approvers_from: names(&request.approvers_from),
+        condition: name(request.condition.as_ref()),
+        high_severity: policy.severity(request) == Severity::High,
+        replace_time: status.replace_time.map(timestamp),
+        replaces: request
+            .series
+            .and_then(|_| policy.actions().get(&operation.action)?.replaces.clone())
+            .unwrap_or_default(),
+        first_request_time: request.first_request_time.map(timestamp),
+        last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
+        budget_excess: request.excess.as_deref().map(excess),
+    }
+}
+
+fn run(run: &Run, shown_with: &Operation) -> proto::Run {
+    proto::Run {
+        id: run.time.as_microsecond().to_string(),
+        title: run.title.clone().unwrap_or_default(),
+        time: Some(timestamp(run.time)),
+        approval_id: name(run.approval_id.as_ref()),
+        result: run.result.map_or(proto::Result::Unspecified, result).into(),
+        same_operation: run.operation == shown_with.request_hash,
+    }
+}
+
+/// Removes the last run from an approval that its requester reads. The title may name the
+/// parameters of another requester's operation.
+pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
+    if approval.requested_by == reader.as_str() {
+        approval.last_run = None;
+    }
+}
+
+/// Converts the gate's response. `inbox` is the address of the inbox page.
+pub fn permission(
+    permission: &Permission,
+    policy: &Policy,
+    inbox: Option<&PublicUrl>,
+) -> Result<proto::RequireApprovalResponse, Error> {
+    let (mut obstacle, mut url) = (None, None);
+    let (outcome, about, retry_after, replayed) = match permission {
+        Permission::Allowed(allowance) => {
+            let (outcome, replayed) =
+                (proto::Outcome::NotRequired.into(), *allowance == Allowance::Replayed);
+            return Ok(proto::RequireApprovalResponse { outcome, replayed, ..Default::default() });
+        }
+        Permission::Approved { approval, replayed } => {
+            (proto::Outcome::Approved, approval, None, *replayed)
+        }
+        Permission::Pending(approval) | Permission::Unused(approval) => {
+            obstacle = policy.obstacle(approval);
+            let page = page_of(&approval.request.namespace, &[approval.id()]);
+            url = inbox.map(|inbox| inbox.join(&page));
+            (proto::Outcome::Pending, approval, None, false)
+        }
+        Permission::Denied { approval, retry_after } => {
+            (proto::Outcome::Denied, approval, Some(duration(*retry_after)), false)
+        }
+    };
+    Ok(proto::RequireApprovalResponse {
+        outcome: outcome.into(),
+        approval: Some(approval(about, policy)?),
+        retry_after,
+        replayed,
+        obstacle: obstacle.unwrap_or_default(),
+        url: url.unwrap_or_default(),
+    })
+}
+
+/// Converts an event.
+pub fn event(revision: i64, event: &Event, policy: &Policy) -> Result<proto::ApprovalEvent, Error> {
+    Ok(proto::ApprovalEvent {
+        revision,
+        r#type: event_type(event.kind).into(),
+        workspace_id: event.workspace_id.to_string(),
+        approval: Some(approval(&event.approval, policy)?),
+        actor: name(event.actor.as_ref()),
+        time: Some(timestamp(event.time)),
+        note: name(event.reason()),
+    })
+}
+
+/// Converts an event about a workspace.
+pub fn workspace_event(revision: i64, event: &WorkspaceEvent) -> proto::WorkspaceEvent {
+    proto::WorkspaceEvent {
+        revision,
+        workspace_id: event.workspace_id.to_string(),
+        parent_id: name(event.parent_id.as_ref()),
+        deleted: event.is_deleted,
+        actor: event.actor.to_string(),
+        time: Some(timestamp(event.time)),
+    }
+}
+
+/// Converts a stop.
+pub fn stop(stop: &Stop) -> proto::Stop {
+    let workspace = (!stop.is_everywhere()).then_some(&stop.workspace_id);
+    proto::Stop {
+        id: stop.id.to_string(),
+        namespace: stop.namespace.to_string(),
+        workspace_id: name(workspace),
+        requester: name(stop.requester.as_ref()),
+        reason: stop.reason.to_string(),
+        stopped_by: stop.stopped_by.to_string(),
+        stop_time: Some(timestamp(stop.stop_time)),
+    }
+}
+
+/// Converts an event about a stop.
+pub fn stop_event(revision: i64, event: &StopEvent) -> proto::StopEvent {
+    let workspace = (!is_everywhere(&event.workspace_id)).then_some(&event.workspace_id);
+    let stop = proto::Stop {
+        id: event.stop_id.to_string(),
+        workspace_id: name(workspace),
+        requester: name(event.requester.as_ref()),
+        reason: event.reason.to_string(),
+        ..Default::default()
+    };
+    proto::StopEvent {
+        revision,
+        resumed: event.resumes,
+        stop: Some(stop),
+        actor: event.actor.to_string(),
+        time: Some(timestamp(event.time)),
+    }
+}
+
+/// Converts the use of a budget.
+pub fn allowed_event(revision: i64, event: &AllowedEvent) -> proto::AllowedEvent {
+    proto::AllowedEvent {
+        revision,
+        workspace_id: event.workspace_id.to_string(),
+        action: event.used.action.to_string(),
+        request_hash: event.used.request_hash.clone(),
+        actor: event.actor.to_string(),
+        on_behalf_of: name(event.on_behalf_of.as_ref()),
+        budget: event.used.budget.clone(),
+        amount: event.used.amount.to_string(),
+        time: Some(timestamp(event.time)),
+    }
+}
+
+/// Converts the reason why an operation did not fit its budget.
+pub fn excess(excess: &Excess) -> proto::BudgetExcess {
+    let limit = match excess.limit {
+        Limit::Sum => proto::BudgetLimit::Sum,
+        Limit::Calls => proto::BudgetLimit::Calls,
+        Limit::Restore => proto::BudgetLimit::Restore,
+        Limit::Blocked => proto::BudgetLimit::Blocked,
+        Limit::OpenRequest => proto::BudgetLimit::OpenRequest,
+        Limit::Stale => proto::BudgetLimit::Stale,
+    };
+    proto::BudgetExcess {
+        budget: excess.budget.clone(),
+        limit: limit.into(),
+        used: excess.used.to_string(),
+        up_to: excess.up_to.to_string(),
+        amount: excess.amount.to_string(),
+        since_time: excess.since.map(timestamp),
+    }
+}
+
+/// Converts the policy.
+pub fn policy(policy: &Policy) -> proto::GetPolicyResponse {
+    let unlisted_actions = match policy.unlisted_actions() {
+        UnlistedActions::Allow => proto::UnlistedActions::Allow,
+        UnlistedActions::Gate => proto::UnlistedActions::Gate,
+        UnlistedActions::Refuse => proto::UnlistedActions::Refuse,
+    };
+    proto::GetPolicyResponse {
+        digest: policy.digest().to_owned(),
+        actions: policy.actions().iter().map(|(name, rule)| action(name, rule)).collect(),
+        unlisted_actions: unlisted_actions.into(),
+    }
+}
+
+/// Converts a workspace.
+pub fn workspace(workspace: &Workspace) -> proto::Workspace {
+    proto::Workspace {
+        namespace: workspace.namespace.to_string(),
+        id: workspace.id.to_string(),
+        parent_id: name(workspace.parent_id.as_ref()),
+        display_name: workspace.display_name.clone(),
+    }
+}
+
+/// Converts the type of an event.
+pub fn event_type(kind: EventKind) -> proto::EventType {
+    match kind {
+        EventKind::Requested => proto::EventType::Requested,
+        EventKind::Escalated => proto::EventType::Escalated,
+        EventKind::Reviewed => proto::EventType::Reviewed,
+        EventKind::Approved => proto::EventType::Approved,
+        EventKind::Denied => proto::EventType::Denied,
+        EventKind::Consumed => proto::EventType::Consumed,
+        EventKind::Expired => proto::EventType::Expired,
+        EventKind::Withdrawn => proto::EventType::Withdrawn,
+        EventKind::Revoked => proto::EventType::Revoked,
+        EventKind::ResultReported => proto::EventType::ResultReported,
+        EventKind::ReasonAdded => proto::EventType::ReasonAdded,
+        EventKind::DenialLifted => proto::EventType::DenialLifted,
+        EventKind::Replaced => proto::EventType::Replaced,
+    }
+}
+
+fn state(state: State) -> proto::ApprovalState {
+    match state {
+        State::Pending => proto::ApprovalState::Pending,
+        State::Approved => proto::ApprovalState::Approved,
+        State::Denied => proto::ApprovalState::Denied,
+        State::Consumed => proto::ApprovalState::Consumed,
+        State::Expired => proto::ApprovalState::Expired,
+        State::Withdrawn => proto::ApprovalState::Withdrawn,
+        State::Revoked => proto::ApprovalState::Revoked,
+    }
+}
+
+fn result(result: OperationResult) -> proto::Result {
+    match result {
+        OperationResult::Succeeded => proto::Result::Succeeded,
+        OperationResult::Failed => proto::Result::Failed,
+        OperationResult::Unknown => proto::Result::Unknown,
+    }
+}
+
+fn verdict(verdict: &Verdict) -> proto::Verdict {
+    let decision = match verdict.decision {
+        Decision::Approve => proto::Decision::Approve,
+        Decision::Deny => proto::Decision::Deny,
+    };
+    proto::Verdict {
+        approver: verdict.approver.to_string(),
+        decision: decision.into(),
+        reason: verdict.reason.to_string(),
+        time: Some(timestamp(verdict.time)),
+        groups: names(&verdict.groups),
+    }
+}
+
+fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
+    let title = rule.title.clone().unwrap_or_else(|| Title::of(name));
+    let confirm = match rule.confirm {
+        None => proto::Confirmation::Unspecified,
+        Some(Confirmation::Login) => proto::Confirmation::Login,
+    };
+    let members = rule.members.iter();
+    proto::ActionPolicy {
+        action: name.to_string(),
+        title: title.as_str().to_owned(),
+        description: rule.description.clone(),
+        approvals_required: rule.approvals_required.cast_signed(),
+        pending_ttl: Some(duration(rule.pending_ttl)),
+        approved_ttl: Some(duration(rule.approved_ttl)),
+        deny_cooldown: Some(duration(rule.deny_cooldown)),
+        escalate_after: rule.escalate_after.iter().copied().map(duration).collect(),
+        max_pending: rule.max_pending.cast_signed(),
+        required_context: rule.required_context.clone(),
+        require_reason: rule.require_reason,
+        replaces: rule.replaces.clone().unwrap_or_default(),
+        series: self::name(rule.series.as_ref()),
+        require_known_person: rule.require_known_person,
+        self_approval: rule.self_approval,
+        confirm: confirm.into(),
+        approvers_from: names(&rule.approvers_from),
+        cases: rule.cases.iter().map(case).collect(),
+        members: members.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
+    }
+}
+
+fn case(case: &Case) -> proto::ActionCase {
+    let when = case.when.text().to_string();
+    let budget = name(case.budget.as_ref().map(|case| &case.budget.name));
+    match &case.terms {
+        CaseTerms::Allow => proto::ActionCase { when, allow: true, budget, ..Default::default() },
+        CaseTerms::Approvals { required, from } => proto::ActionCase {
+            when,
+            allow: false,
+            budget,
+            approvals_required: required.cast_signed(),
+            approvers_from: names(from),
+        },
+    }
+}
+
+fn names(names: &[impl ToString]) -> Vec<String> {
+    names.iter().map(ToString::to_string).collect()
+}
+
+/// A name or a text. Empty if there is none.
+fn name(name: Option<&impl ToString>) -> String {
+    name.map(ToString::to_string).unwrap_or_default()
+}
+
+/// Converts a time.
+pub fn timestamp(time: Timestamp) -> ProtoTimestamp {
+    ProtoTimestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
+}
+
+fn duration(duration: SignedDuration) -> ProtoDuration {
+    ProtoDuration { seconds: duration.as_secs(), nanos: duration.subsec_nanos() }
+}

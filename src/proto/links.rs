@@ -1,0 +1,33 @@
+//! Links to the pages of the inbox.
+
+use approval_api::names::Namespace;
+use uuid::Uuid;
+
+/// The name of the field for the namespace.
+pub(crate) const NAMESPACE: &str = "namespace";
+
+/// A link within the page: a path, the namespace unless it is the default, and other fields.
+pub(crate) fn link(path: &str, namespace: &Namespace, fields: &[(&str, &str)]) -> String {
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    if *namespace != Namespace::default_namespace() {
+        query.append_pair(NAMESPACE, namespace.as_str());
+    }
+    query.extend_pairs(fields);
+    match query.finish() {
+        query if query.is_empty() => path.to_owned(),
+        query => format!("{path}?{query}"),
+    }
+}
+
+/// The page about some approvals: one, or several to decide together.
+pub(crate) fn page_of(namespace: &Namespace, ids: &[Uuid]) -> String {
+    match ids {
+        [id] => link(&format!("/approvals/{id}"), namespace, &[]),
+        ids => {
+            let ids: Vec<String> = ids.iter().map(Uuid::to_string).collect();
+            let fields: Vec<(&str, &str)> =
+                ids.iter().map(|id| ("approval", id.as_str())).collect();
+            link("/review", namespace, &fields)
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The services of the contract, as generated from `proto/approvals/v1/approvals.proto`.
+//! [`approval_api::proto`] has their messages.
+
+use std::{
+    collections::{HashMap, HashSet},
+    io,
+    sync::LazyLock,
+};
+
+use approval_api::{
+    digest::Context,
+    proto::{self, Struct},
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use prost::{Message, Name};
+use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor};
+use prost_types::{
+    DescriptorProto, FileDescriptorSet, OneofDescriptorProto, field_descriptor_proto,
+};
+use serde_json::Value;
+pub use services::*;
+
+use approval_api::json;
+
+pub mod convert;
+pub mod fields;
+pub mod grpc_status;
+pub(crate) mod links;
+
+/// The contract's descriptors, for reflection and for JSON.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));
+
+/// The contract, in which contexts are bytes. As trees of values, they could take hundreds of times
+/// their memory, and requesters choose them.
+static PLAIN: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
+    let mut set = FileDescriptorSet::decode(DESCRIPTORS).ok()?;
+    let contract = set.file.iter_mut().filter(|file| file.package() == "approvals.v1");
+    for DescriptorProto { field, oneof_decl, .. } in
+        contract.flat_map(|file| &mut file.message_type)
+    {
+        for context in
+            field.iter_mut().filter(|field| field.type_name() == ".google.protobuf.Struct")
+        {
+            context.set_type(field_descriptor_proto::Type::Bytes);
+            context.type_name = None;
+            // So that an empty context is written, too.
+            context.proto3_optional = Some(true);
+            context.oneof_index = i32::try_from(oneof_decl.len()).ok();
+            let name = Some(format!("_{}", context.name()));
+            oneof_decl.push(OneofDescriptorProto { name, options: None });
+        }
+    }
+    DescriptorPool::from_file_descriptor_set(set).ok()
+});
+
+/// The calls of the contract, by path.
+static METHODS: LazyLock<HashMap<String, MethodDescriptor>> = LazyLock::new(|| {
+    let services = PLAIN.iter().flat_map(DescriptorPool::services);
+    let services = services.filter(|service| service.package_name() == "approvals.v1");
+    let methods = services.flat_map(|service| service.methods().collect::<Vec<_>>());
+    let path = |method: &MethodDescriptor| {
+        format!("/{}/{}", method.parent_service().full_name(), method.name())
+    };
+    methods.map(|method| (path(&method), method)).collect()
+});
+
+/// The call with this path.
+pub fn method(path: &str) -> Option<&'static MethodDescriptor> {
+    METHODS.get(path)
+}
+
+/// Reads the request of a call from its JSON form. Returns it encoded. The error names the mistake.
+pub fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
+    let mut value = json::parse(json).map_err(|why| format!("is not valid JSON: {why}"))?;
+    if let Some(name) = named_twice(&value, &request) {
+        return Err(format!("has the field {name:?} twice, in two spellings"));
+    }
+    for (name, member) in value.as_object_mut().into_iter().flatten() {
+        let field = request.get_field_by_json_name(name);
+        if member.is_null() || field.is_none_or(|field| field.kind() != Kind::Bytes) {
+            continue;
+        }
+        let Value::Object(members) = member.take() else {
+            return Err(format!("{name} must be an object"));
+        };
+        let context = Context::new(members).map_err(|why| format!("{name} {why}"))?;
+        let encoded = proto::context::object(&context).map_err(|why| why.to_string())?;
+        *member = STANDARD.encode(encoded.as_encoded()).into();
+    }
+    let message = DynamicMessage::deserialize(request, value);
+    Ok(message.map_err(|why| why.to_string())?.encode_to_vec())
+}
+
+/// A field that stands twice: as `workspaceId` and as `workspace_id`.
+fn named_twice(value: &Value, message: &MessageDescriptor) -> Option<String> {
+    let mut seen = HashSet::new();
+    value.as_object()?.iter().find_map(|(name, value)| {
+        let field = message.get_field_by_json_name(name);
+        let field = field.or_else(|| message.get_field_by_name(name))?;
+        if !seen.insert(field.number()) {
+            return Some(name.clone());
+        }
+        match field.kind() {
+            Kind::Message(inner) => named_twice(value, &inner),
+            _ => None,
+        }
+    })
+}
+
+/// The response of a call in its JSON form, on one line.
+pub fn to_json(encoded: &[u8], message: MessageDescriptor) -> io::Result<String> {
+    let message = DynamicMessage::decode(message, encoded).map_err(io::Error::other)?;
+    let json = serde_json::to_string(&message)?;
+    // Within a text, these quotes would be escaped.
+    let mut parts = json.split(r#""context":""#);
+    let mut whole = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (encoded, rest) = part.split_once('"').unwrap_or_default();
+        let object = Struct::from_encoded(STANDARD.decode(encoded).map_err(io::Error::other)?);
+        let context = proto::context::context(&object).map_err(io::Error::other)?;
+        whole.extend([r#""context":"#, context.as_str(), rest]);
+    }
+    Ok(whole)
+}
+
+/// A message of the contract in its JSON form, on one line.
+pub fn line<M: Message + Name>(message: &M) -> io::Result<String> {
+    let descriptor = PLAIN.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
+    let descriptor = descriptor.ok_or_else(|| io::Error::other("not in the contract"))?;
+    to_json(&message.encode_to_vec(), descriptor)
+}
+
+#[allow(clippy::all, clippy::unwrap_used)]
+mod services {
+    tonic::include_proto!("approvals.v1");
+}
+
+/// The part of Envoy's API that the server answers:
+/// `proto/envoy/service/auth/v3/external_auth.proto`.
+#[allow(clippy::all, clippy::unwrap_used)]
+pub mod envoy {
+    tonic::include_proto!("envoy.service.auth.v3");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(json: &str) -> Result<Vec<u8>, String> {
+        let method = method("/approvals.v1.ApprovalService/RequireApproval").expect("a call");
+        from_json(json.as_bytes(), method.input())
+    }
+
+    #[test]
+    fn json_has_one_meaning() {
+        let written =
+            r#"{"workspaceId":"w","reason":"\"context\":\"","context":{"aB":3,"a_b":[2.5,"x"]}}"#;
+        let bytes = read(written).expect("a request");
+        assert_eq!(read(&written.replace("workspaceId", "workspace_id")), Ok(bytes.clone()));
+        let method = method("/approvals.v1.ApprovalService/RequireApproval").expect("a call");
+        assert_eq!(to_json(&bytes, method.input()).expect("JSON"), written);
+        let empty = read(r#"{"context":{}}"#).expect("a request");
+        assert_eq!(to_json(&empty, method.input()).expect("JSON"), r#"{"context":{}}"#);
+        for (json, why) in [
+            ("{", "not valid JSON"),
+            (r#"{"workspaceId":"w","workspaceId":"v"}"#, "twice"),
+            (r#"{"workspaceId":"w","workspace_id":"v"}"#, "twice"),
+            (r#"{"context":{"a":{"b":1,"b":2}}}"#, "twice"),
+            (r#"{"context":"Cg=="}"#, "must be an object"),
+            (r#"{"context":{"a":725653563933458433}}"#, "725653563933458433"),
+            (r#"{"workspace":"w"}"#, "workspace"),
+            (r#"{"workspaceId":1}"#, "string"),
+            ("[]", "map"),
+        ] {
+            let refusal = read(json).expect_err(json);
+            assert!(refusal.contains(why), "{json}: {refusal}");
+        }
+    }
+}

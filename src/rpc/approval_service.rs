@@ -1,0 +1,120 @@
+//! The gRPC service of the contract. It passes each call to the file of its handler.
+
+use std::{pin::Pin, sync::Arc};
+
+use approval_api::proto;
+use approval_core::error::Error;
+use futures_util::Stream;
+use tonic::{Request, Response, Status};
+
+use super::{ApprovalService, read, require, watch};
+use crate::{
+    proto::{approval_service_server, grpc_status::to_status},
+    transport::deadline::run_unary,
+};
+
+#[tonic::async_trait]
+impl approval_service_server::ApprovalService for Arc<ApprovalService> {
+    type WatchApprovalsStream =
+        Pin<Box<dyn Stream<Item = Result<proto::WatchApprovalsResponse, Status>> + Send>>;
+
+    async fn require_approval(
+        &self,
+        request: Request<proto::RequireApprovalRequest>,
+    ) -> Result<Response<proto::RequireApprovalResponse>, Status> {
+        Ok(Response::new(require::require_approval(self, request).await.map_err(to_status)?))
+    }
+
+    async fn request_approval(
+        &self,
+        request: Request<proto::RequestApprovalRequest>,
+    ) -> Result<Response<proto::RequestApprovalResponse>, Status> {
+        Ok(Response::new(require::request_approval(self, request).await.map_err(to_status)?))
+    }
+
+    async fn decide(
+        &self,
+        request: Request<proto::DecideRequest>,
+    ) -> Result<Response<proto::DecideResponse>, Status> {
+        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::decide).await
+    }
+
+    async fn watch_approvals(
+        &self,
+        request: Request<proto::WatchApprovalsRequest>,
+    ) -> Result<Response<Self::WatchApprovalsStream>, Status> {
+        Ok(Response::new(Box::pin(
+            watch::watch_approvals(self.clone(), request).await.map_err(to_status)?,
+        )))
+    }
+
+    async fn get_approval(
+        &self,
+        request: Request<proto::GetApprovalRequest>,
+    ) -> Result<Response<proto::GetApprovalResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::get).await
+    }
+
+    async fn list_approvals(
+        &self,
+        request: Request<proto::ListApprovalsRequest>,
+    ) -> Result<Response<proto::ListApprovalsResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::list).await
+    }
+
+    async fn withdraw_approval(
+        &self,
+        request: Request<proto::WithdrawApprovalRequest>,
+    ) -> Result<Response<proto::WithdrawApprovalResponse>, Status> {
+        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::withdraw).await
+    }
+
+    async fn revoke_approval(
+        &self,
+        request: Request<proto::RevokeApprovalRequest>,
+    ) -> Result<Response<proto::RevokeApprovalResponse>, Status> {
+        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::revoke).await
+    }
+
+    async fn lift_denial(
+        &self,
+        request: Request<proto::LiftDenialRequest>,
+    ) -> Result<Response<proto::LiftDenialResponse>, Status> {
+        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::lift_denial).await
+    }
+
+    async fn report_result(
+        &self,
+        request: Request<proto::ReportResultRequest>,
+    ) -> Result<Response<proto::ReportResultResponse>, Status> {
+        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::report).await
+    }
+
+    async fn stop(
+        &self,
+        request: Request<proto::StopRequest>,
+    ) -> Result<Response<proto::StopResponse>, Status> {
+        run_unary(self, request, Error::LogLocked, ApprovalService::stop).await
+    }
+
+    async fn resume(
+        &self,
+        request: Request<proto::ResumeRequest>,
+    ) -> Result<Response<proto::ResumeResponse>, Status> {
+        run_unary(self, request, Error::LogLocked, ApprovalService::resume).await
+    }
+
+    async fn list_stops(
+        &self,
+        request: Request<proto::ListStopsRequest>,
+    ) -> Result<Response<proto::ListStopsResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::list_stops).await
+    }
+
+    async fn get_policy(
+        &self,
+        request: Request<proto::GetPolicyRequest>,
+    ) -> Result<Response<proto::GetPolicyResponse>, Status> {
+        Ok(Response::new(read::get_policy(request).map_err(to_status)?))
+    }
+}

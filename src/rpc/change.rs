@@ -1,0 +1,181 @@
+//! Calls that change an existing approval: they check the caller, and pass a command to the
+//! executor.
+//! `Decide` is in [`super::decide`].
+
+use std::sync::Arc;
+
+use approval_api::{
+    names::{Namespace, Text},
+    proto,
+};
+use approval_core::{
+    approval::{Approval, transition::Command},
+    error::Error,
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::ApprovalService;
+use crate::{
+    auth::{
+        Caller,
+        commit_rights::{CommitRights, ScopeCheck},
+        permissions::{Grant, READERS_AND_REQUESTER, refusal},
+    },
+    proto::{convert, fields::FieldParser},
+    rpc::scope::is_in_scope,
+};
+
+impl ApprovalService {
+    pub(crate) async fn withdraw(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::WithdrawApprovalRequest,
+    ) -> Result<proto::WithdrawApprovalResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let id = fields.approval_id(&request.approval_id);
+        let reason = fields.check("reason", Text::parse(&request.reason));
+        let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
+            return Err(fields.into_error());
+        };
+        let command = Command::Withdraw { requester: caller.principal.clone(), reason };
+        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        Ok(proto::WithdrawApprovalResponse { approval: Some(approval) })
+    }
+
+    pub(crate) async fn revoke(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::RevokeApprovalRequest,
+    ) -> Result<proto::RevokeApprovalResponse, Error> {
+        let (namespace, id, reason) =
+            with_reason(&request.namespace, &request.approval_id, &request.reason)?;
+        let command = Command::Revoke { approver: caller.principal.clone(), reason };
+        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        Ok(proto::RevokeApprovalResponse { approval: Some(approval) })
+    }
+
+    pub(crate) async fn lift_denial(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::LiftDenialRequest,
+    ) -> Result<proto::LiftDenialResponse, Error> {
+        let (namespace, id, reason) =
+            with_reason(&request.namespace, &request.approval_id, &request.reason)?;
+        let command = Command::LiftDenial { approver: caller.actor(), reason };
+        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        Ok(proto::LiftDenialResponse { approval: Some(approval) })
+    }
+
+    pub(crate) async fn report(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::ReportResultRequest,
+    ) -> Result<proto::ReportResultResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let id = fields.approval_id(&request.approval_id);
+        let result = fields.result(request.result);
+        let detail = fields.check("detail", Text::parse(&request.detail));
+        let (Some(namespace), Some(id), Some(result), Some(detail)) =
+            (namespace, id, result, detail)
+        else {
+            return Err(fields.into_error());
+        };
+        let command = Command::Report { reporter: caller.principal.clone(), result, detail };
+        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        Ok(proto::ReportResultResponse { approval: Some(approval) })
+    }
+
+    /// Applies a command if the caller may give it. The rights are checked on the locked approval.
+    /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is called
+    /// again with the caller as the new policy sees them.
+    pub(super) async fn command(
+        &self,
+        caller: Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        command: impl Fn(&Caller) -> Command,
+    ) -> Result<proto::Approval, Error> {
+        self.with_current_rights(caller, |caller| {
+            let command = command(&caller);
+            async move {
+                if command.can_permit() && !caller.may_approve {
+                    tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
+                    return Err(Error::NotAnApprover);
+                }
+                let scope_check = scope_check(&caller, namespace, &command);
+                if scope_check.is_some() {
+                    // Otherwise callers without a right could lock approvals of others, and make
+                    // logs.
+                    self.visible(&caller, namespace, id).await?;
+                }
+                let rights = CommitRights { scope_check, ..caller.commit_rights() };
+                let changed = self.executor.command(namespace, id, command, rights).await?;
+                convert::approval(&changed, &caller.policy)
+            }
+        })
+        .await
+    }
+
+    /// Returns an approval that the caller may see. Other approvals cause the same error as missing
+    /// ones.
+    pub(crate) async fn visible(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Approval, Error> {
+        let approval = self.store.approval(namespace, id).await?.ok_or(Error::ApprovalNotFound)?;
+        let operation = &approval.request.operation;
+        let scope = caller.scope_about(READERS_AND_REQUESTER, namespace, operation);
+        let scope = scope.ok_or(Error::ApprovalNotFound)?;
+        let is_visible =
+            is_in_scope(&scope, &self.store, namespace, &operation.workspace_id).await?;
+        caller.check_again()?;
+        match is_visible {
+            true => Ok(approval),
+            false => Err(Error::ApprovalNotFound),
+        }
+    }
+}
+
+/// Reads the fields of a request that takes a decision back. It must say why.
+fn with_reason(namespace: &str, id: &str, reason: &str) -> Result<(Namespace, Uuid, Text), Error> {
+    let mut fields = FieldParser::default();
+    let namespace = fields.namespace(namespace);
+    let id = fields.approval_id(id);
+    let reason = fields.required_text("reason", reason, "must say why");
+    match (namespace, id, reason) {
+        (Some(namespace), Some(id), Some(reason)) => Ok((namespace, id, reason)),
+        _ => Err(fields.into_error()),
+    }
+}
+
+/// The check of a caller's rights to the approval that a command names. None: they hold for every
+/// approval, as with most approvers.
+fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<ScopeCheck> {
+    let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
+    if caller.holds_for_all(namespace) && !must_confirm {
+        return None;
+    }
+    let (caller, namespace) = (caller.clone(), namespace.clone());
+    Some(ScopeCheck::new(move |approval, path| {
+        let operation = &approval.request.operation;
+        let part_by = |grants: &[Grant]| {
+            let scope = caller.scope_about(grants, &namespace, operation)?;
+            scope.part_of(path).map(<[_]>::to_vec)
+        };
+        let permitted = match (part_by(READERS_AND_REQUESTER), part_by(caller.grants)) {
+            (Some(_), Some(permitted)) => permitted,
+            (Some(_), None) => return Err(refusal(caller.grants)),
+            // For a caller who may not see it, it does not exist.
+            (None, _) => return Err(Error::ApprovalNotFound),
+        };
+        if must_confirm {
+            caller.confirm(&operation.action, Timestamp::now())?;
+        }
+        Ok(permitted)
+    }))
+}

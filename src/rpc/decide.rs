@@ -1,0 +1,45 @@
+//! `Decide`: an approver's verdict.
+
+use std::sync::Arc;
+
+use approval_api::{names::Text, proto};
+use approval_core::{approval::Decision, error::Error};
+
+use super::ApprovalService;
+use crate::{auth::Caller, proto::fields::FieldParser};
+
+impl ApprovalService {
+    pub(crate) async fn decide(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::DecideRequest,
+    ) -> Result<proto::DecideResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let id = fields.approval_id(&request.approval_id);
+        let decision = fields.decision(request.decision);
+        let reason = match decision {
+            Some(Decision::Deny) => {
+                fields.required_text("reason", &request.reason, "must say why, to deny")
+            }
+            Some(Decision::Approve) | None => fields.check("reason", Text::parse(&request.reason)),
+        };
+        let request_hash = fields.request_hash(&request.request_hash);
+        let last_run = fields.last_run_id(&request.last_run_id);
+        let (
+            Some(namespace),
+            Some(id),
+            Some(decision),
+            Some(reason),
+            Some(request_hash),
+            Some(last_run),
+        ) = (namespace, id, decision, reason, request_hash, last_run)
+        else {
+            return Err(fields.into_error());
+        };
+        let command =
+            |caller: &Caller| caller.verdict(decision, reason.clone(), request_hash, last_run);
+        let approval = self.command(caller, &namespace, id, command).await?;
+        Ok(proto::DecideResponse { approval: Some(approval) })
+    }
+}

@@ -1,0 +1,44 @@
+//! The calls of the contract. Each is in a file of its own, or shares one with its like.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    auth::Access, background::stops::Stops, config::PublicUrl, executor::Executor, feed::Feed,
+    store::Store,
+};
+
+mod approval_service;
+mod change;
+mod decide;
+#[cfg(test)]
+mod fuzz_tests;
+pub(crate) mod read;
+mod renewed_caller;
+pub(crate) mod require;
+mod scope;
+mod stop;
+pub mod wait;
+pub(crate) mod watch;
+pub mod workspaces;
+
+/// The service. Each call keeps a clone while its work continues.
+pub struct ApprovalService {
+    /// For reads.
+    pub store: Store,
+    /// For changes.
+    pub executor: Executor,
+    /// For subscriptions and waiting calls.
+    pub feed: Feed,
+    /// The policy and credentials in force.
+    pub access: tokio::sync::watch::Receiver<Arc<Access>>,
+    /// Longest time for a client to read a message of a stream.
+    pub unread: Duration,
+    /// Cancelled when the server shuts down.
+    pub draining: CancellationToken,
+    /// The address of the inbox page, if there is one.
+    pub inbox: Option<PublicUrl>,
+    /// The stops.
+    pub stops: Stops,
+}

@@ -1,0 +1,170 @@
+//! `GetApproval`, `ListApprovals` and `GetPolicy`.
+
+use std::sync::Arc;
+
+use approval_api::{
+    names::{Action, Namespace, OnBehalfOf, WorkspaceId},
+    proto,
+};
+use approval_core::{approval::State, error::Error};
+use prost::Message;
+use tonic::Request;
+use uuid::Uuid;
+
+use super::ApprovalService;
+use crate::{
+    auth::{Caller, Scope},
+    feed::cursor::Cursor,
+    proto::{convert, fields::FieldParser},
+    rpc::scope::selection,
+    store::{
+        Store,
+        approvals::listing::{Filter, Page, Selection},
+        workspaces::is_below,
+    },
+    transport::auth_layer::{self, AuthenticatedCall},
+};
+
+/// Most actions in a filter. Each is looked up in up to a thousand workspaces.
+const ACTIONS: usize = 50;
+
+/// Largest page of a list, in bytes. Requesters choose the size of an approval, and every unread
+/// page takes memory.
+const PAGE_BYTES: usize = 1024 * 1024;
+
+/// `GetPolicy` needs no database, and so no deadline.
+pub(super) fn get_policy(
+    mut request: Request<proto::GetPolicyRequest>,
+) -> Result<proto::GetPolicyResponse, Error> {
+    let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
+    slot.complete();
+    Ok(convert::policy(&caller.policy))
+}
+
+impl ApprovalService {
+    pub(super) async fn get(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::GetApprovalRequest,
+    ) -> Result<proto::GetApprovalResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let id = fields.approval_id(&request.approval_id);
+        let (Some(namespace), Some(id)) = (namespace, id) else {
+            return Err(fields.into_error());
+        };
+        let approval = self.visible(&caller, &namespace, id).await?;
+        let mut approval = convert::approval(&approval, &caller.policy)?;
+        convert::hide_last_run(&mut approval, &caller.principal);
+        Ok(proto::GetApprovalResponse { approval: Some(approval) })
+    }
+
+    /// At most `size` approvals older than `before` that the caller may list, newest first.
+    pub(crate) async fn find(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        search: Search,
+        before: Option<Uuid>,
+        size: usize,
+    ) -> Result<Page, Error> {
+        let Search { workspaces, include_descendants, states, actions, person } = search;
+        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let store = self.store.for_reader(&caller.principal);
+        let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
+        let filter = Filter { workspaces: selected, states, actions, person };
+        let found = store.approvals(namespace, &filter, before, size).await?;
+        caller.check_again()?;
+        Ok(found)
+    }
+
+    pub(super) async fn list(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::ListApprovalsRequest,
+    ) -> Result<proto::ListApprovalsResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let workspaces =
+            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+        let states = fields.states(&request.states);
+        let parse = |name: &str| Action::parse(name);
+        let actions = fields.names_up_to(ACTIONS, "actions", &request.actions, parse);
+        let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
+        let size = fields.page_size(request.page_size);
+        let before = fields.page_token(&request.page_token, |id| Uuid::try_parse(id).ok());
+        let (
+            Some(namespace),
+            Some(workspaces),
+            Some(states),
+            Some(actions),
+            Some(person),
+            Some(size),
+            Some(before),
+        ) = (namespace, workspaces, states, actions, person, size, before)
+        else {
+            return Err(fields.into_error());
+        };
+        let include_descendants = request.include_descendants;
+        let search = Search { workspaces, include_descendants, states, actions, person };
+        let found = self.find(&caller, &namespace, search, before, size).await?;
+        let (mut approvals, mut bytes) = (Vec::new(), 0);
+        let (mut last, mut rest) = (None, found.rest);
+        for approval in found.approvals {
+            let message = convert::approval(&approval, &caller.policy)?;
+            bytes += message.encoded_len();
+            if last.is_some() && bytes > PAGE_BYTES {
+                rest = last;
+                break;
+            }
+            last = Some(approval.id());
+            approvals.push(message);
+        }
+        let next_page_token = rest.as_ref().map(Uuid::to_string).unwrap_or_default();
+        let watch_cursor = match before {
+            None => Cursor::at_end(&namespace, &found.log).encode(),
+            Some(_) => String::new(),
+        };
+        Ok(proto::ListApprovalsResponse { approvals, next_page_token, watch_cursor })
+    }
+}
+
+/// The search of a caller. Empty lists select all.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Search {
+    /// The workspaces.
+    pub(crate) workspaces: Vec<WorkspaceId>,
+    /// Whether all below them count too.
+    pub(crate) include_descendants: bool,
+    /// The states.
+    pub(crate) states: Vec<State>,
+    /// The actions.
+    pub(crate) actions: Vec<Action>,
+    /// A part of the name of somebody who requested or decided it.
+    pub(crate) person: Option<OnBehalfOf>,
+}
+
+/// The requested workspaces that the caller may see.
+async fn select(
+    store: &Store,
+    namespace: &Namespace,
+    scope: &Scope,
+    asked: &[WorkspaceId],
+    include_descendants: bool,
+) -> Result<Selection, Error> {
+    let roots = match scope {
+        Scope::Subtrees(roots) if !asked.is_empty() => roots,
+        Scope::Subtrees(_) => return Ok(selection(scope)),
+        Scope::All => return Ok(Selection::of(asked, include_descendants)),
+    };
+    let paths = store.paths(namespace, &[asked, roots].concat()).await?;
+    let below = |some: &[WorkspaceId], others: &[WorkspaceId]| -> Vec<WorkspaceId> {
+        some.iter().filter(|id| is_below(&paths, id, others)).cloned().collect()
+    };
+    let visible = below(asked, roots);
+    // Two subtrees are separate, or one contains the other.
+    Ok(match include_descendants {
+        false => Selection::These(visible),
+        true => Selection::Below([visible, below(roots, asked)].concat()),
+    })
+}

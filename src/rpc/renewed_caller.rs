@@ -1,0 +1,110 @@
+//! The rights of a caller during a long call. They are checked again after every reload of policy
+//! and tokens, when the credential expires, and once a minute.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::names::Namespace;
+use approval_core::error::Error;
+use jiff::Timestamp;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
+
+use super::ApprovalService;
+use crate::auth::{Access, Caller, ReadScope};
+
+/// Between two checks.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+impl ApprovalService {
+    /// The caller by the policy and credentials in force.
+    pub(crate) fn renewed(&self, caller: &Caller) -> Result<Caller, Error> {
+        let access = self.access.borrow().clone();
+        caller.renewed(&access, Timestamp::now())
+    }
+
+    /// Does some work for a caller. If a reload comes in between, the work has had no effect, and
+    /// is done again under the new policy.
+    pub(super) async fn with_current_rights<T, Work: Future<Output = Result<T, Error>>>(
+        &self,
+        mut caller: Caller,
+        work: impl Fn(Caller) -> Work,
+    ) -> Result<T, Error> {
+        loop {
+            match work(caller.clone()).await {
+                Err(Error::RightsChanged) => caller = self.renewed(&caller)?,
+                done => return done,
+            }
+        }
+    }
+}
+
+/// The rights of a caller, which may change during the call.
+pub(crate) struct RenewedCaller {
+    access: watch::Receiver<Arc<Access>>,
+    caller: Caller,
+    namespace: Namespace,
+    due: Instant,
+}
+
+impl RenewedCaller {
+    /// The rights of an admitted caller in a namespace.
+    pub(crate) fn new(
+        access: &watch::Receiver<Arc<Access>>,
+        caller: Caller,
+        namespace: Namespace,
+    ) -> Self {
+        let mut rights = Self { access: access.clone(), caller, namespace, due: Instant::now() };
+        rights.schedule();
+        rights
+    }
+
+    /// Checks the rights again.
+    ///
+    /// [`Error::Unauthenticated`] if the credential is not valid any more, [`Error::RoleMissing`]
+    /// if no role opens the call any more.
+    pub(crate) fn read_scope(&mut self) -> Result<ReadScope, Error> {
+        self.renew()?;
+        self.caller.read_scope(&self.namespace).ok_or(Error::RoleMissing)
+    }
+
+    fn renew(&mut self) -> Result<(), Error> {
+        let access = self.access.borrow_and_update().clone();
+        self.caller = self.caller.renewed(&access, Timestamp::now())?;
+        self.schedule();
+        Ok(())
+    }
+
+    /// The caller, by the policy and tokens that were checked last.
+    pub(crate) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Whether the rights should be checked again.
+    pub(crate) fn are_stale(&self) -> bool {
+        self.access.has_changed().unwrap_or(false) || Instant::now() >= self.due
+    }
+
+    /// Waits until the rights should be checked again. Safe to cancel.
+    pub(crate) async fn look_again(&mut self) {
+        let reloaded = async {
+            if self.access.changed().await.is_err() {
+                // Policy and tokens are never read again.
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            () = reloaded => {}
+            () = sleep_until(self.due) => {}
+        }
+    }
+
+    fn schedule(&mut self) {
+        let left = self.caller.expires.map_or(INTERVAL, |expires| {
+            let left = expires.duration_since(Timestamp::now());
+            Duration::try_from(left).unwrap_or(Duration::ZERO)
+        });
+        self.due = Instant::now() + left.min(INTERVAL);
+    }
+}

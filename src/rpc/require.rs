@@ -1,0 +1,295 @@
+//! `RequireApproval` and `RequestApproval`: the fields, the policy, and the gate.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{
+    names::{Action, IdempotencyKey, Namespace, OnBehalfOf, Text, WorkspaceId},
+    proto,
+};
+use approval_core::{
+    approval::{
+        Operation, Terms,
+        gate::{Consumes, Permission, Require},
+    },
+    error::Error,
+    policy::Requirement,
+};
+use prometheus::IntCounter;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::Request;
+use uuid::Uuid;
+
+use super::{ApprovalService, wait::Waiting};
+use crate::{
+    auth::Caller,
+    background::stops::Subject,
+    proto::{convert, fields::FieldParser},
+    rpc::scope::is_in_scope,
+    store::Store,
+    telemetry::metrics::METRICS,
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
+        deadline::{self, with_deadline},
+        limits::CallSlot,
+        timeout_header,
+    },
+};
+
+/// Copies of its context that a waiting call holds: in its request, and in the approval that it
+/// waits for.
+const CONTEXTS: usize = 2;
+
+/// `RequireApproval`: consumes an approval, or requests one.
+pub(super) async fn require_approval(
+    service: &Arc<ApprovalService>,
+    request: Request<proto::RequireApprovalRequest>,
+) -> Result<proto::RequireApprovalResponse, Error> {
+    serve(service, request, |call| call).await
+}
+
+/// `RequestApproval`: the same, but it consumes nothing.
+pub(super) async fn request_approval(
+    service: &Arc<ApprovalService>,
+    request: Request<proto::RequestApprovalRequest>,
+) -> Result<proto::RequestApprovalResponse, Error> {
+    let request = request.map(|request| {
+        let proto::RequestApprovalRequest {
+            namespace,
+            workspace_id,
+            action,
+            reason,
+            context,
+            on_behalf_of,
+        } = request;
+        proto::RequireApprovalRequest {
+            namespace,
+            workspace_id,
+            action,
+            reason,
+            context,
+            on_behalf_of,
+            ..Default::default()
+        }
+    });
+    let only_request = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
+    let proto::RequireApprovalResponse { approval, obstacle, url, .. } =
+        serve(service, request, only_request).await?;
+    Ok(proto::RequestApprovalResponse { approval, obstacle, url })
+}
+
+async fn serve(
+    service: &Arc<ApprovalService>,
+    mut request: Request<proto::RequireApprovalRequest>,
+    adjust: fn(ParsedRequire) -> ParsedRequire,
+) -> Result<proto::RequireApprovalResponse, Error> {
+    let deadline = timeout_header::of(request.metadata());
+    let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
+    let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
+    let response = service.answer(deadline, &slot, caller, call).await?;
+    slot.complete();
+    Ok(response)
+}
+
+/// A parsed call to the gate.
+#[derive(Clone)]
+pub(crate) struct ParsedRequire {
+    pub(crate) namespace: Namespace,
+    pub(crate) operation: Operation,
+    pub(crate) reason: Text,
+    pub(crate) key: Option<IdempotencyKey>,
+    pub(crate) consumes: Consumes,
+    pub(crate) wait: Duration,
+}
+
+impl ParsedRequire {
+    pub(crate) fn parse(
+        request: proto::RequireApprovalRequest,
+        caller: &Caller,
+    ) -> Result<Self, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let workspace_id = fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
+        let action = fields.check("action", Action::parse(&request.action));
+        let reason = fields.check("reason", Text::parse(&request.reason));
+        let context = fields.context(request.context);
+        let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
+            IdempotencyKey::parse(key)
+        });
+        let named = fields.optional("approval_id", &request.approval_id, |id| {
+            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+        });
+        let wait = fields.wait(request.wait);
+        let on_behalf_of =
+            fields.optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
+        let (
+            Some(namespace),
+            Some(workspace_id),
+            Some(action),
+            Some(reason),
+            Some(context),
+            Some(key),
+            Some(named),
+            Some(wait),
+            Some(on_behalf_of),
+        ) = (namespace, workspace_id, action, reason, context, key, named, wait, on_behalf_of)
+        else {
+            return Err(fields.into_error());
+        };
+        let principal = caller.principal.clone();
+        let operation = Operation::new(workspace_id, action, context, principal, on_behalf_of);
+        let consumes = named.map_or(Consumes::Any, Consumes::Only);
+        Ok(Self { namespace, operation, reason, key, consumes, wait })
+    }
+
+    /// The command for the executor.
+    fn call(&self, caller: &Caller, terms: Terms) -> Require {
+        let Self { namespace, operation, reason, key, consumes, .. } = self.clone();
+        let requester_alias = caller.alias.clone();
+        Require { namespace, operation, requester_alias, reason, key, consumes, terms }
+    }
+}
+
+impl ApprovalService {
+    /// Answers a call to the gate within the client's deadline.
+    pub(crate) async fn answer(
+        self: &Arc<Self>,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        caller: Caller,
+        call: ParsedRequire,
+    ) -> Result<proto::RequireApprovalResponse, Error> {
+        let wait = deadline::wait(deadline, call.wait);
+        let contexts = slot.reserve(CONTEXTS * call.operation.context.as_str().len())?;
+        // Cancelled when the client disconnects.
+        let disconnected = CancellationToken::new();
+        let _cancel_on_disconnect = disconnected.clone().drop_guard();
+        let (service, until) = (self.clone(), (!wait.is_zero()).then(|| Instant::now() + wait));
+        let work = Box::pin(async move {
+            let _contexts = contexts;
+            let require = |caller| service.require(caller, &call, until, &disconnected);
+            service.with_current_rights(caller, require).await
+        });
+        with_deadline(deadline, wait, slot.clone(), Error::OutcomeUnknown, work).await
+    }
+
+    /// The policy, then the gate. A pending call waits for a decision `until` then.
+    async fn require(
+        &self,
+        caller: Caller,
+        asked: &ParsedRequire,
+        until: Option<Instant>,
+        disconnected: &CancellationToken,
+    ) -> Result<proto::RequireApprovalResponse, Error> {
+        let stored = self.store.use_aliases(&caller.actor());
+        let terms = match requirement(&caller, &self.store, asked).await? {
+            Requirement::Approval(terms) => terms,
+            Requirement::Nothing => {
+                return self.not_required(&caller, asked, &METRICS.gate_not_required).await;
+            }
+            Requirement::Exempt => {
+                return self.not_required(&caller, asked, &METRICS.gate_exempt).await;
+            }
+        };
+        if let Some(stored) = stored {
+            // If it fails, the next call tries again.
+            let _ = stored.await;
+        }
+        let permission = match until {
+            None => {
+                self.executor
+                    .require(asked.call(&caller, terms), caller.commit_rights(), disconnected)
+                    .await?
+            }
+            // Boxed, so that calls without a wait need no memory for it.
+            Some(until) => Box::pin(self.wait(&caller, asked, until, disconnected)).await?,
+        };
+        match &permission {
+            Permission::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
+            Permission::Approved { replayed: true, .. } => METRICS.gate_repeated.inc(),
+            Permission::Pending(_) | Permission::Unused(_) => METRICS.gate_pending.inc(),
+            Permission::Allowed(_) => METRICS.gate_exempt.inc(),
+            Permission::Denied { .. } => METRICS.gate_denied.inc(),
+        }
+        convert::permission(&permission, &caller.policy, self.inbox.as_ref())
+    }
+
+    /// Asks the gate until somebody decides, each time under the policy in force.
+    async fn wait(
+        &self,
+        caller: &Caller,
+        asked: &ParsedRequire,
+        until: Instant,
+        disconnected: &CancellationToken,
+    ) -> Result<Permission, Error> {
+        let once = |caller: Caller| async move {
+            match requirement(&caller, &self.store, asked).await? {
+                Requirement::Approval(terms) => {
+                    let call = asked.call(&caller, terms);
+                    self.executor
+                        .require(call, caller.commit_rights(), disconnected)
+                        .await
+                        .map(Some)
+                }
+                Requirement::Nothing | Requirement::Exempt => Ok(None),
+            }
+        };
+        let ask = || async move { self.with_current_rights(self.renewed(caller)?, once).await };
+        let released = async {
+            self.draining.run_until_cancelled(disconnected.cancelled()).await;
+        };
+        let ParsedRequire { namespace, operation, consumes, .. } = asked;
+        Waiting { namespace, operation, consumes: *consumes, until }
+            .ask(&self.feed, ask, released)
+            .await
+    }
+
+    /// The response for an operation that needs no approval, unless it is stopped.
+    async fn not_required(
+        &self,
+        caller: &Caller,
+        asked: &ParsedRequire,
+        count: &IntCounter,
+    ) -> Result<proto::RequireApprovalResponse, Error> {
+        let ParsedRequire { namespace, operation, .. } = asked;
+        let subject = Subject {
+            requester: caller.actor(),
+            on_behalf_of: operation.on_behalf_of.as_ref(),
+            people: caller.policy.people(),
+        };
+        self.stops.check(namespace, &operation.workspace_id, &subject).await?;
+        // Nothing may wait between these two checks and the response.
+        caller.check_again()?;
+        count.inc();
+        let outcome = proto::Outcome::NotRequired.into();
+        Ok(proto::RequireApprovalResponse { outcome, ..Default::default() })
+    }
+}
+
+/// Whether and how an operation is gated for a caller. Reads the workspace's path if the caller's
+/// role or the terms depend on it.
+///
+/// If the call names an approval, that approval answers it, also if the policy requires none any
+/// more. Otherwise the approval would stay unused, and permit the same again later.
+pub(crate) async fn requirement(
+    caller: &Caller,
+    store: &Store,
+    asked: &ParsedRequire,
+) -> Result<Requirement, Error> {
+    let ParsedRequire { namespace, operation, reason, consumes, .. } = asked;
+    let Operation { workspace_id, action, .. } = operation;
+    let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+    if !is_in_scope(&scope, store, namespace, workspace_id).await? {
+        return Err(Error::RoleMissing);
+    }
+    let path = match caller.policy.reads_path(action) {
+        true => store.known_path(namespace, workspace_id).await?,
+        false => None,
+    };
+    match caller.policy.gating(operation, reason, path.as_deref())? {
+        Requirement::Nothing | Requirement::Exempt if consumes.named().is_some() => {
+            Ok(Requirement::Approval(caller.policy.terms_of(operation)))
+        }
+        requirement => Ok(requirement),
+    }
+}

@@ -1,0 +1,224 @@
+//! The calls about stops.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use approval_api::{
+    names::{OnBehalfOf, Text, WorkspaceId},
+    proto,
+};
+use approval_core::{
+    approval::stop::{Stop, everywhere, target::Named},
+    error::Error,
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use self::impact::Reach;
+use crate::{
+    auth::{Caller, Scope},
+    proto::{convert, fields::FieldParser},
+    rpc::{ApprovalService, scope::is_in_scope},
+};
+
+pub(crate) mod impact;
+
+/// How long a change of the stops is tried while somebody else holds the lock of the log.
+const LOCK_PATIENCE: Duration = Duration::from_secs(30);
+
+impl ApprovalService {
+    pub(crate) async fn stop(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::StopRequest,
+    ) -> Result<proto::StopResponse, Error> {
+        let mut fields = FieldParser::default();
+        let stop = requested(&mut fields, &caller, &request);
+        let reason = fields.required_text("reason", &request.reason, "must say why");
+        let (Some(stop), Some(reason)) = (stop, reason) else { return Err(fields.into_error()) };
+        self.check_reach(&caller, &stop).await?;
+        let people = caller.policy.people();
+        let aliases =
+            stop.requester.as_ref().map_or_else(Vec::new, |name| Named::new(name, people).keys());
+        let stop = Stop { reason, ..stop };
+        let stop = commit(&caller, || self.store.stop(stop.clone(), &aliases)).await?;
+        tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
+        self.read_stops().await;
+        let reach = self.reach(stop.clone(), people).await;
+        Ok(proto::StopResponse {
+            stop: Some(convert::stop(&stop)),
+            ended_count: reach.ended,
+            warning: reach.warning.to_owned(),
+        })
+    }
+
+    /// Whom a stop would reach. Its reason can be missing.
+    pub(crate) async fn would_reach(
+        &self,
+        caller: &Caller,
+        request: &proto::StopRequest,
+    ) -> Result<Reach, Error> {
+        let mut fields = FieldParser::default();
+        let Some(stop) = requested(&mut fields, caller, request) else {
+            return Err(fields.into_error());
+        };
+        self.check_reach(caller, &stop).await?;
+        Ok(self.reach(stop, caller.policy.people()).await)
+    }
+
+    /// Whom a stop in force has reached, if the caller may begin it.
+    pub(crate) async fn has_reached(&self, caller: &Caller, id: &str) -> Option<Reach> {
+        let stops = self.stops.in_force().await.ok()?;
+        let stop = stops.iter().find(|stop| stop.id.to_string() == id)?;
+        self.check_reach(caller, stop).await.ok()?;
+        Some(self.reach(stop.clone(), caller.policy.people()).await)
+    }
+
+    pub(crate) async fn resume(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::ResumeRequest,
+    ) -> Result<proto::ResumeResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let id = Uuid::try_parse(&request.stop_id).map_err(|_| "must be a UUID".to_owned());
+        let id = fields.check("stop_id", id);
+        let reason = fields.required_text("reason", &request.reason, "must say why");
+        let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
+            return Err(fields.into_error());
+        };
+        if caller.policy.people().distrusted.contains(&caller.principal) {
+            return Err(Error::RoleMissing);
+        }
+        let stops = self.store.stops_in_force().await?.into_iter();
+        let mut stops = stops.filter(|stop| stop.namespace == namespace);
+        // Whoever may lift none is not told which there are.
+        caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
+        self.check_reach(&caller, &stop).await.map_err(|error| match error {
+            Error::NotAnApprover => Error::RoleMissing,
+            error => error,
+        })?;
+        // Without the alias of its issuer, the caller could be anybody.
+        let may_be_theirs =
+            !caller.may_approve || stop.may_name(&caller.actor(), caller.policy.people());
+        if stop.requester.is_some() && may_be_theirs {
+            return Err(Error::OwnStop);
+        }
+        // It gives back the permission for all actions.
+        caller.confirm_all(Timestamp::now())?;
+        let resume = || self.store.resume(&stop, &caller.principal, reason.clone());
+        commit(&caller, resume).await?;
+        tracing::warn!(actor = %caller.principal, %namespace, "operations go on");
+        self.read_stops().await;
+        Ok(proto::ResumeResponse {})
+    }
+
+    pub(crate) async fn list_stops(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::ListStopsRequest,
+    ) -> Result<proto::ListStopsResponse, Error> {
+        let mut fields = FieldParser::default();
+        let Some(namespace) = fields.namespace(&request.namespace) else {
+            return Err(fields.into_error());
+        };
+        caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        let mut stops = self.store.stops_in_force().await?;
+        stops.retain(|stop| stop.namespace == namespace);
+        let stops = self.visible_stops(&caller, &stops).await?;
+        Ok(proto::ListStopsResponse { stops })
+    }
+
+    /// Those of some stops that a caller may see. The reason for a stop of somebody in the whole
+    /// organisation is for those who see all of it.
+    pub(crate) async fn visible_stops(
+        &self,
+        caller: &Caller,
+        stops: &[Stop],
+    ) -> Result<Vec<proto::Stop>, Error> {
+        let mut visible = Vec::new();
+        for stop in stops {
+            let Some(scope) = caller.scope(&stop.namespace) else { continue };
+            let (namespace, workspace) = (&stop.namespace, &stop.workspace_id);
+            if stop.is_everywhere()
+                || is_in_scope(&scope, &self.store, namespace, workspace).await?
+            {
+                let is_private = stop.is_about_somebody_everywhere() && scope != Scope::All;
+                let reason = if is_private { Text::empty() } else { stop.reason.clone() };
+                visible.push(convert::stop(&Stop { reason, ..stop.clone() }));
+            }
+        }
+        Ok(visible)
+    }
+
+    /// Whether a caller may begin or lift a stop. For a whole organisation, it takes a role in all
+    /// its workspaces.
+    async fn check_reach(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
+        let scope = caller.scope(&stop.namespace).ok_or(Error::NotAnApprover)?;
+        let reaches = match stop.is_everywhere() {
+            true => scope == Scope::All,
+            false => is_in_scope(&scope, &self.store, &stop.namespace, &stop.workspace_id).await?,
+        };
+        if reaches { Ok(()) } else { Err(Error::NotAnApprover) }
+    }
+
+    /// So that this server goes by a change at once. The others follow.
+    async fn read_stops(&self) {
+        if let Err(failure) = self.stops.read().await {
+            failure.log("cannot read the stops yet");
+        }
+    }
+}
+
+/// Commits a change of the stops. Goes on if somebody else holds the lock of the log: nothing is
+/// more urgent than a stop. The caller's rights are checked before each attempt.
+async fn commit<Changed, Changing>(
+    caller: &Caller,
+    change: impl Fn() -> Changing,
+) -> Result<Changed, Error>
+where
+    Changing: Future<Output = Result<Changed, Error>>,
+{
+    let begun = Instant::now();
+    loop {
+        let commit = caller.commit_rights().begin_commit()?;
+        let changed = change().await;
+        drop(commit);
+        match changed {
+            Err(Error::LogLocked) if begun.elapsed() < LOCK_PATIENCE => {}
+            changed => return changed,
+        }
+    }
+}
+
+/// The stop that a request asks for, without its reason. The database sets its time.
+fn requested(
+    fields: &mut FieldParser,
+    caller: &Caller,
+    request: &proto::StopRequest,
+) -> Option<Stop> {
+    let namespace = fields.namespace(&request.namespace);
+    let workspace =
+        fields.optional("workspace_id", &request.workspace_id, |id| WorkspaceId::parse(id));
+    let requester =
+        fields.optional("requester", &request.requester, |name| OnBehalfOf::parse(name));
+    let (namespace, workspace, requester) = (namespace?, workspace?, requester?);
+    let workspace_id = match workspace {
+        Some(workspace) => workspace,
+        None => fields.check("workspace_id", everywhere())?,
+    };
+    Some(Stop {
+        id: Uuid::new_v4(),
+        namespace,
+        workspace_id,
+        requester,
+        users: Vec::new(),
+        reason: Text::empty(),
+        stopped_by: caller.principal.clone(),
+        stop_time: Timestamp::now(),
+        is_lifted: false,
+    })
+}

@@ -1,0 +1,67 @@
+//! Calls to the gate that wait for a decision.
+
+use std::time::Duration;
+
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{
+        Operation,
+        gate::{Consumes, Permission},
+    },
+    error::Error,
+};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::feed::Feed;
+
+/// How long a call waits for the first reader of its log. Normally this takes one commit.
+const TAIL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A call that waits.
+pub struct Waiting<'a> {
+    /// The namespace.
+    pub namespace: &'a Namespace,
+    /// The operation.
+    pub operation: &'a Operation,
+    /// The approval that it may consume.
+    pub consumes: Consumes,
+    /// The end of the wait.
+    pub until: Instant,
+}
+
+impl Waiting<'_> {
+    /// Asks the gate, and asks again after each change while the approval is pending. Ends with a
+    /// decision, at `until`, or when `released` is ready.
+    ///
+    /// `ask` returns `None` if the policy requires no approval. That is no answer for a call whose
+    /// request approvers have seen.
+    pub async fn ask<Answer: Future<Output = Result<Option<Permission>, Error>>>(
+        self,
+        feed: &Feed,
+        ask: impl Fn() -> Answer,
+        released: impl Future<Output = ()>,
+    ) -> Result<Permission, Error> {
+        // Before the first call, so that no decision is missed.
+        let mut waiter = feed.wait_for(self.namespace, self.operation);
+        // Without the database, the call below fails at once.
+        let _ = timeout(TAIL_PATIENCE, waiter.ready()).await;
+        tokio::pin!(released);
+        let mut permission = ask().await?.ok_or(Error::RightsChanged)?;
+        while let Permission::Pending(joined) = &permission {
+            tokio::select! {
+                biased;
+                () = &mut released => break,
+                () = waiter.wake() => {}
+                () = sleep_until(self.until) => break,
+            }
+            // Another call would request again what somebody has just withdrawn, unless it names
+            // the approval.
+            if self.consumes.named().is_none() && waiter.was_withdrawn(joined.id()) {
+                break;
+            }
+            let Some(next) = ask().await? else { break };
+            permission = next;
+        }
+        Ok(permission)
+    }
+}

@@ -1,0 +1,423 @@
+//! `WatchApprovals`: sends a subscription's events with cursors and bookmarks.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use approval_api::{
+    names::{Namespace, Principal, Text, WorkspaceId},
+    proto::{
+        self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse,
+        watch_approvals_response::Message,
+    },
+};
+use approval_core::{
+    approval::{
+        Approval, Entry,
+        stop::{StopEvent, is_everywhere},
+    },
+    error::Error,
+    policy::Policy,
+};
+use futures_util::Stream;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status};
+use uuid::Uuid;
+
+use super::{ApprovalService, renewed_caller::RenewedCaller};
+use crate::{
+    auth::{Caller, ReadScope, Scope},
+    feed::{Feed, Subscription, cursor::Cursor},
+    proto::{convert, fields::FieldParser},
+    rpc::scope::selection,
+    store::{
+        Store,
+        approvals::listing::Selection,
+        log::{Log, events::LoggedEvent},
+    },
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
+        deadline::with_deadline,
+        timeout_header,
+    },
+};
+
+mod delivery;
+
+/// The interval between bookmarks on a quiet stream.
+const QUIET: Duration = Duration::from_secs(15);
+
+/// Pending approvals that are read at once.
+const PENDING_PAGE: usize = 16;
+
+/// `WatchApprovals`. The client's deadline limits only the start of the stream.
+pub(super) async fn watch_approvals(
+    service: Arc<ApprovalService>,
+    mut request: Request<WatchApprovalsRequest>,
+) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
+    let deadline = timeout_header::of(request.metadata());
+    let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
+    let (unread, draining) = (service.unread, service.draining.clone());
+    let start = Box::pin(async move { start(&service, caller, request.into_inner()).await });
+    let late = Error::StoreUnavailable;
+    let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), late, start).await?;
+    Ok(delivery::stream(watch, slot, unread, draining))
+}
+
+/// A message before its conversion. A converted context takes more memory.
+pub(crate) struct Update {
+    what: What,
+    /// Empty while the stream cannot be resumed.
+    cursor: String,
+    /// Has the titles of approvals.
+    policy: Arc<Policy>,
+    subscriber: Principal,
+}
+
+enum What {
+    Event(Arc<LoggedEvent>),
+    Pending(Box<Approval>),
+    Bookmark(proto::Bookmark),
+}
+
+impl Update {
+    fn new(what: What, cursor: String, subscriber: &Caller) -> Self {
+        let (policy, subscriber) = (subscriber.policy.clone(), subscriber.principal.clone());
+        Self { what, cursor, policy, subscriber }
+    }
+
+    /// About how much memory the message uses.
+    pub(crate) fn bytes(&self) -> usize {
+        match &self.what {
+            What::Event(logged) => logged.bytes(),
+            What::Pending(approval) => approval.text_bytes(),
+            What::Bookmark(_) => 0,
+        }
+    }
+
+    /// The position after the message. Empty while the stream cannot be resumed.
+    pub(crate) fn cursor(&self) -> &str {
+        &self.cursor
+    }
+
+    /// Whether something has happened.
+    pub(crate) fn is_event(&self) -> bool {
+        matches!(self.what, What::Event(_))
+    }
+
+    /// Converts the message.
+    pub(crate) fn into_message(self) -> Result<WatchApprovalsResponse, Error> {
+        let policy = &*self.policy;
+        let message = match self.what {
+            What::Event(logged) => match &logged.entry {
+                Entry::Approval(event) => {
+                    let mut event = convert::event(logged.revision, event, policy)?;
+                    if let Some(approval) = &mut event.approval {
+                        convert::hide_last_run(approval, &self.subscriber);
+                    }
+                    Message::Event(event)
+                }
+                Entry::Workspace(event) => {
+                    Message::WorkspaceEvent(convert::workspace_event(logged.revision, event))
+                }
+                Entry::Allowed(event) => {
+                    Message::AllowedEvent(convert::allowed_event(logged.revision, event))
+                }
+                Entry::Stop(event) => {
+                    Message::StopEvent(convert::stop_event(logged.revision, event))
+                }
+            },
+            What::Pending(approval) => {
+                let mut approval = convert::approval(&approval, policy)?;
+                convert::hide_last_run(&mut approval, &self.subscriber);
+                Message::PendingApproval(approval)
+            }
+            What::Bookmark(bookmark) => Message::Bookmark(bookmark),
+        };
+        Ok(WatchApprovalsResponse { message: Some(message), cursor: self.cursor })
+    }
+}
+
+/// The events that a subscriber gets.
+struct Filter {
+    read_scope: ReadScope,
+    workspaces: Vec<WorkspaceId>,
+    include_descendants: bool,
+    types: Vec<EventType>,
+}
+
+impl Filter {
+    fn passes(&self, logged: &LoggedEvent) -> bool {
+        let concerns_all = match &logged.entry {
+            Entry::Stop(event) => is_everywhere(&event.workspace_id),
+            Entry::Approval(_) | Entry::Workspace(_) | Entry::Allowed(_) => false,
+        };
+        if concerns_all {
+            return self.types.is_empty() && self.read_scope.scope != Scope::Subtrees(Vec::new());
+        }
+        let addressed = if self.workspaces.is_empty() {
+            true
+        } else if self.include_descendants {
+            logged.path.iter().any(|workspace| self.workspaces.contains(workspace))
+        } else {
+            self.workspaces.contains(logged.entry.workspace_id())
+        };
+        let has_type = self.types.is_empty()
+            || logged
+                .approval_event()
+                .is_some_and(|event| self.types.contains(&convert::event_type(event.kind)));
+        addressed && has_type && (self.is_own(logged) || self.is_in_scope(logged))
+    }
+
+    /// An event as the subscriber sees it. The reason for a stop of somebody in the whole
+    /// organisation is for those who see all of it.
+    fn shown(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
+        match &logged.entry {
+            Entry::Stop(event)
+                if is_everywhere(&event.workspace_id)
+                    && event.requester.is_some()
+                    && self.read_scope.scope != Scope::All =>
+            {
+                let event = StopEvent { reason: Text::empty(), ..event.clone() };
+                Arc::new(LoggedEvent { entry: Entry::Stop(event), ..(*logged).clone() })
+            }
+            Entry::Approval(_) | Entry::Workspace(_) | Entry::Stop(_) | Entry::Allowed(_) => logged,
+        }
+    }
+
+    fn is_in_scope(&self, logged: &LoggedEvent) -> bool {
+        let scope = &self.read_scope.scope;
+        scope.covers(&logged.path) && scope.covers(&logged.origin)
+    }
+
+    /// Whether the subscriber has requested the approval. It does not learn before which other
+    /// workspaces it was brought.
+    fn is_own(&self, logged: &LoggedEvent) -> bool {
+        logged.approval_event().is_some_and(|event| {
+            let operation = &event.approval.request.operation;
+            self.read_scope.requested_by.as_ref() == Some(&operation.requested_by)
+                && event.workspace_id == operation.workspace_id
+        })
+    }
+}
+
+/// A valid subscription and its start.
+pub(crate) struct Watch {
+    store: Store,
+    /// The remaining pending approvals, as they were at the start.
+    pending: VecDeque<Uuid>,
+    /// Messages to send before the first event: pending approvals, and then the bookmark.
+    first: VecDeque<Update>,
+    subscription: Subscription,
+    filter: Filter,
+    namespace: Namespace,
+    epoch: Uuid,
+    /// The position: everything up to here was sent or filtered out.
+    revision: i64,
+    tag: i64,
+    /// The time of the next bookmark.
+    quiet_until: Instant,
+    rights: RenewedCaller,
+    /// During a shutdown: the last revision to send.
+    last: Option<i64>,
+}
+
+/// Checks a request and finds its start.
+pub(crate) async fn start(
+    service: &ApprovalService,
+    caller: Caller,
+    request: WatchApprovalsRequest,
+) -> Result<Watch, Error> {
+    let store = &service.store.for_reader(&caller.principal);
+    let feed = &service.feed.for_reader(&caller.principal);
+    let mut fields = FieldParser::default();
+    let namespace = fields.namespace(&request.namespace);
+    let workspaces =
+        fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+    let types = event_types(&mut fields, &request.event_types);
+    let from = Start::try_from(request.start);
+    if from.is_err() {
+        fields.refuse("start", "is no Start");
+    }
+    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != Start::Unspecified) {
+        fields.refuse("start", "must be unset with after_cursor");
+        return Err(fields.into_error());
+    }
+    let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
+        (namespace, workspaces, types, from)
+    else {
+        return Err(fields.into_error());
+    };
+    let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
+    let read_scope = rights.read_scope()?;
+    let include_descendants = request.include_descendants;
+    let filter = Filter { read_scope, workspaces, include_descendants, types };
+    let mut pending = None;
+    let cursor = match from {
+        _ if !request.after_cursor.is_empty() => {
+            let checked = Cursor::decode(&request.after_cursor, &namespace)?.check(store).await;
+            checked.inspect_err(|error| {
+                if *error == Error::HistoryChanged {
+                    // Only a hint: anybody can make such a cursor.
+                    let hint = "was the database restored without `migrate --new-history`?";
+                    tracing::info!(%namespace, hint, "a cursor is ahead of the log, or of another");
+                }
+            })?
+        }
+        Start::Unspecified => Cursor::at_end(&namespace, &store.confirmed_log(&namespace).await?),
+        Start::Oldest => {
+            let log = store.log(&namespace).await?;
+            let (revision, tag) = (log.floor, log.floor_tag);
+            Cursor { namespace, epoch: log.epoch, revision, tag }
+        }
+        Start::Pending => {
+            let ReadScope { scope, requested_by } = &filter.read_scope;
+            let addressed = Selection::of(&filter.workspaces, include_descendants);
+            let visible = (&selection(scope), requested_by.as_ref());
+            let (ids, log) = store.pending(&namespace, visible, &addressed).await?;
+            pending = Some(ids);
+            Cursor::at_end(&namespace, &log)
+        }
+    };
+    Ok(Watch::at(store, feed, filter, cursor, pending, rights))
+}
+
+fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>> {
+    fields.few("event_types", types)?;
+    let parsed = types.iter().map(|number| match EventType::try_from(*number) {
+        Ok(EventType::Unspecified) | Err(_) => Err(format!("holds {number}, which is no type")),
+        Ok(known) => Ok(known),
+    });
+    fields.check("event_types", parsed.collect())
+}
+
+impl Watch {
+    fn at(
+        store: &Store,
+        feed: &Feed,
+        filter: Filter,
+        cursor: Cursor,
+        pending: Option<Vec<Uuid>>,
+        rights: RenewedCaller,
+    ) -> Self {
+        let pending_complete = pending.is_some();
+        let mut watch = Self {
+            store: store.clone(),
+            pending: pending.unwrap_or_default().into(),
+            first: VecDeque::new(),
+            subscription: feed.subscribe(&cursor.namespace, cursor.position()),
+            filter,
+            namespace: cursor.namespace,
+            epoch: cursor.epoch,
+            revision: cursor.revision,
+            tag: cursor.tag,
+            quiet_until: Instant::now() + QUIET,
+            rights,
+            last: None,
+        };
+        let bookmark = watch.bookmark(pending_complete);
+        watch.first.push_back(bookmark);
+        watch
+    }
+
+    /// Waits for the next message. An error ends the stream.
+    pub(crate) async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
+        if self.rights.are_stale() {
+            let read_scope = self.rights.read_scope()?;
+            if read_scope != self.filter.read_scope && !self.first.is_empty() {
+                // The remaining messages were chosen for the old rights.
+                return Err(Error::StoreUnavailable);
+            }
+            self.filter.read_scope = read_scope;
+        }
+        if !self.first.is_empty() && draining.is_cancelled() {
+            return Err(Error::Draining);
+        }
+        while !self.pending.is_empty() && self.first.len() <= 1 {
+            Box::pin(self.read_pending()).await?;
+        }
+        if let Some(first) = self.first.pop_front() {
+            return Ok(first);
+        }
+        loop {
+            if self.last.is_some_and(|last| self.revision >= last) {
+                return Err(Error::Draining);
+            }
+            // The page has another event, so there is nothing to wait for.
+            let logged = match self.subscription.in_hand() {
+                Some(logged) => logged,
+                None => tokio::select! {
+                    biased;
+                    // Events up to now are still sent.
+                    () = draining.cancelled(), if self.last.is_none() => {
+                        self.last = Some(Box::pin(self.subscription.head()).await?);
+                        continue;
+                    }
+                    () = self.rights.look_again() => {
+                        self.filter.read_scope = self.rights.read_scope()?;
+                        continue;
+                    }
+                    () = tokio::time::sleep_until(self.quiet_until) => {
+                        self.quiet_until = Instant::now() + QUIET;
+                        return Ok(self.bookmark(false));
+                    }
+                    logged = self.subscription.next() => logged?,
+                },
+            };
+            if self.epoch == Log::NONE.epoch {
+                // The log is newer than the stream.
+                self.epoch = Box::pin(self.store.log(&self.namespace)).await?.epoch;
+            }
+            (self.revision, self.tag) = (logged.revision, logged.tag);
+            if self.filter.passes(&logged) {
+                self.quiet_until = Instant::now() + QUIET;
+                return Ok(self.told(What::Event(self.filter.shown(logged))));
+            }
+        }
+    }
+
+    /// About how much memory the messages use that were read ahead.
+    pub(crate) fn in_hand(&self) -> usize {
+        let first: usize = self.first.iter().map(Update::bytes).sum();
+        self.pending.len() * size_of::<Uuid>() + first + self.subscription.bytes_in_hand()
+    }
+
+    /// Drops the messages that were read ahead. They are read again when the client continues.
+    pub(crate) fn drop_read_ahead(&mut self) {
+        self.subscription.drop_read_ahead();
+    }
+
+    /// Reads more pending approvals, and the bookmark at their end.
+    async fn read_pending(&mut self) -> Result<(), Error> {
+        let ids: Vec<Uuid> = self.pending.drain(..PENDING_PAGE.min(self.pending.len())).collect();
+        if self.pending.is_empty() {
+            // Otherwise its memory would be kept until the stream ends.
+            self.pending = VecDeque::new();
+        }
+        let bookmark = self.first.pop_back();
+        let approvals = self.store.approvals_as_of(&self.namespace, &ids, self.revision).await?;
+        if approvals.len() < ids.len() {
+            // Retention has deleted events that are needed to restore these approvals.
+            return Err(Error::CursorExpired);
+        }
+        let caller = self.rights.caller();
+        self.first.extend(approvals.into_iter().map(|approval| {
+            let what = What::Pending(Box::new(approval));
+            Update::new(what, String::new(), caller)
+        }));
+        self.first.extend(bookmark);
+        Ok(())
+    }
+
+    /// A bookmark with the current position.
+    fn bookmark(&self, pending_complete: bool) -> Update {
+        let revision = self.revision;
+        self.told(What::Bookmark(proto::Bookmark { revision, pending_complete }))
+    }
+
+    fn told(&self, what: What) -> Update {
+        let Self { namespace, epoch, revision, tag, .. } = self;
+        let cursor =
+            Cursor { namespace: namespace.clone(), epoch: *epoch, revision: *revision, tag: *tag };
+        Update::new(what, cursor.encode(), self.rights.caller())
+    }
+}

@@ -1,0 +1,126 @@
+//! Approvals that are due to expire or escalate, and their ancestors.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::ApprovalKey;
+use jiff::{SignedDuration, Timestamp};
+use tokio_postgres::Statement;
+use uuid::Uuid;
+
+use crate::store::{
+    Connection, Store, StoreError,
+    client::{
+        rows::{Columns, parts},
+        transaction::Transaction,
+    },
+};
+
+/// About the most pending approvals that are counted.
+const COUNTED: i64 = 1000;
+
+/// Most due approvals of one namespace at once.
+pub const LIMIT_PER_NAMESPACE: i64 = 128;
+
+/// One index lookup for each namespace, in random order, so that busy namespaces do not delay the
+/// others.
+const DUE: &str = "-- due(): open approvals that may have to expire or escalate
+SELECT d.namespace, d.approval_id FROM (
+    SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()
+) AS l
+CROSS JOIN LATERAL (
+    SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
+    WHERE o.namespace = l.namespace AND o.wake_time <= $3 ORDER BY o.namespace, o.wake_time LIMIT $1
+) AS d LIMIT $2";
+
+pub(in crate::store) const PUT_OFF: &str =
+    "-- put_off(): the keeper comes back when these approvals are due next
+UPDATE approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
+FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
+WHERE o.namespace = q.namespace AND o.approval_id = q.id";
+
+/// One index lookup for each namespace, and about a thousand rows in all. Each namespace counts its
+/// oldest.
+const COUNT_PENDING: &str =
+    "-- count_pending(): how many approvals are pending, and since when the oldest is
+SELECT count(*), min(p.create_time) FROM approval_authority.logs AS l
+CROSS JOIN LATERAL (
+    SELECT a.create_time FROM approval_authority.open_approvals AS o
+    CROSS JOIN LATERAL (
+        SELECT a.create_time FROM approval_authority.approvals AS a
+        WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+    ) AS a
+    WHERE o.namespace = l.namespace ORDER BY o.namespace, o.approval_id
+    LIMIT greatest(1, $1 / (SELECT count(*) FROM approval_authority.logs AS all_logs))
+) AS p";
+
+const PATHS: &str = "-- paths_of(): the workspaces of some approvals with their ancestors
+WITH RECURSIVE path (namespace, approval_id, id, distance) AS (
+    SELECT a.namespace, a.id, a.workspace_id, 0 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+    JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
+    UNION
+    SELECT p.namespace, p.approval_id, w.parent_id, p.distance + 1 FROM path AS p
+    JOIN approval_authority.workspaces AS w ON w.namespace = p.namespace AND w.id = p.id
+    WHERE w.parent_id IS NOT NULL AND p.distance < 1000)
+SELECT p.namespace, p.approval_id, p.id FROM path AS p ORDER BY p.namespace, p.approval_id, p.distance";
+
+impl Store {
+    /// At most `limit` approvals of all namespaces that may be due.
+    pub async fn due(&self, limit: i64) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
+        let now = self.clock().await?;
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(DUE, &[&LIMIT_PER_NAMESPACE, &limit, &now]).await?;
+        rows.iter()
+            .map(|row| {
+                let mut columns = Columns::of(row);
+                Ok((columns.name(Namespace::parse)?, columns.next()?))
+            })
+            .collect()
+    }
+
+    /// The number of pending approvals, up to about a thousand, and the age of the oldest.
+    pub async fn count_pending(&self) -> Result<(i64, Duration), StoreError> {
+        let now = self.clock().await?;
+        let lease = self.reading_connection().await?;
+        let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&COUNTED])).await?;
+        let mut columns = Columns::of(&row);
+        let (count, since): (i64, Option<Timestamp>) = (columns.next()?, columns.next()?);
+        let oldest = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since));
+        Ok((count, Duration::try_from(oldest).unwrap_or_default()))
+    }
+}
+
+/// Runs `PUT_OFF` for approvals that the keeper has looked at. Those that are closed now are left
+/// out.
+pub(in crate::store) async fn put_off(
+    connection: &Connection,
+    statement: &Statement,
+    keys: &[ApprovalKey],
+) -> Result<(), tokio_postgres::Error> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let (namespaces, ids) = parts(keys);
+    connection.execute(statement, &[&namespaces, &ids]).await?;
+    Ok(())
+}
+
+/// For each approval, its workspace and ancestors, nearest first. While the log is locked, the tree
+/// does not change.
+pub(in crate::store) async fn paths(
+    tx: &Transaction,
+    keys: &[ApprovalKey],
+) -> Result<BTreeMap<ApprovalKey, Vec<WorkspaceId>>, StoreError> {
+    let mut paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>> = BTreeMap::new();
+    if keys.is_empty() {
+        return Ok(paths);
+    }
+    let (namespaces, ids) = parts(keys);
+    for row in &tx.rows(PATHS, &[&namespaces, &ids]).await? {
+        let mut columns = Columns::of(row);
+        let key = (columns.name(Namespace::parse)?, columns.next()?);
+        paths.entry(key).or_default().push(columns.name(WorkspaceId::parse)?);
+    }
+    Ok(paths)
+}

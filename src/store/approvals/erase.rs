@@ -1,0 +1,124 @@
+//! Erases what a closed approval says about people. Its leaves and their hashes stay.
+
+use approval_api::names::Namespace;
+use approval_core::evidence::{leaf::Texts, tree::Hash};
+use tokio_postgres::types::ToSql;
+use uuid::Uuid;
+
+use super::columns;
+use crate::store::{
+    Store, StoreError,
+    client::rows::Columns,
+    evidence::leaves::{self, APPROVALS, EVENTS},
+};
+
+/// Why nothing was erased.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotErased {
+    /// There is no such approval.
+    Missing,
+    /// It is open, or its denial still refuses the same request.
+    InForce,
+    /// It was erased before.
+    Already,
+}
+
+const LOCK: &str = "-- lock_to_erase(): whether the approval still decides something, and whether it was erased
+SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false), a.erase_time IS NOT NULL
+FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
+
+/// The names and reasons of some verdicts are erased. Decisions and times stay.
+macro_rules! erased_verdicts {
+    ($verdicts:literal) => {
+        concat!(
+            "(
+        SELECT coalesce(jsonb_agg(jsonb_build_object('approver', 'erased:' || v.place, 'decision', v.verdict -> 'decision',
+            'reason', '', 'time', v.verdict -> 'time') ORDER BY v.place), '[]')
+        FROM jsonb_array_elements(",
+            $verdicts,
+            ") WITH ORDINALITY AS v (verdict, place))"
+        )
+    };
+}
+
+const ERASE_EVENTS: &str = concat!(
+    "-- erase_events(): the hashes of the private parts stay
+UPDATE approval_authority.events AS e
+SET salt = NULL, private_hash = n.private_hash, note = NULL,
+    actor = CASE WHEN e.actor IS NOT NULL THEN 'erased:erased' END,
+    consumed_by = CASE WHEN e.consumed_by IS NOT NULL THEN 'erased:erased' END,
+    verdicts = ",
+    erased_verdicts!("e.verdicts"),
+    "
+FROM unnest($2::bigint[], $3::bytea[]) AS n (revision, private_hash)
+WHERE e.namespace = $1 AND e.revision = n.revision"
+);
+
+const ERASE_APPROVAL: &str = concat!(
+    "-- erase_approval(): workspace, action, state and times stay
+UPDATE approval_authority.approvals AS a
+SET erase_time = approval_authority.clock(), ",
+    columns::erased!(),
+    ", verdicts = ",
+    erased_verdicts!("a.verdicts"),
+    "
+WHERE a.namespace = $1 AND a.id = $2"
+);
+
+const ERASE_RUN: &str =
+    "-- erase_run(): the title names parts of the context; the time and the result stay
+UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
+WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
+
+impl Store {
+    /// Erases the names, the reasons and the context of a closed approval. For the schema's owner:
+    /// the service may not do this.
+    pub async fn erase(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Result<(), NotErased>, StoreError> {
+        let tx = self.begin().await?;
+        let name = namespace.as_str();
+        let locked = tx.rows(LOCK, &[&name, &id]).await?;
+        let refusal = match locked.first().map(|row| (row.get(0), row.get(1))) {
+            None => Some(NotErased::Missing),
+            Some((true, _)) => Some(NotErased::InForce),
+            Some((false, true)) => Some(NotErased::Already),
+            Some((false, false)) => None,
+        };
+        if let Some(refusal) = refusal {
+            tx.rollback().await?;
+            return Ok(Err(refusal));
+        }
+        let approvals = tx.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
+        let approval = approvals.first().map(leaves::approval).transpose()?;
+        let (mut revisions, mut hashes): (Vec<i64>, Vec<Option<Vec<u8>>>) =
+            (Vec::new(), Vec::new());
+        for row in &tx.rows(EVENTS, &[&name, &id, &id]).await? {
+            let mut event = leaves::event(row, approval.as_ref())?;
+            revisions.push(Columns::of(row).next()?);
+            hashes.push(match event.leaf_hash {
+                Some(leaf_hash) => {
+                    Some(private_hash(event.texts().map_err(StoreError::corrupt)?, leaf_hash)?)
+                }
+                None => None,
+            });
+        }
+        let events: [&(dyn ToSql + Sync); 3] = [&name, &revisions, &hashes];
+        tx.with_timeout(tx.execute(ERASE_EVENTS, &events)).await?;
+        tx.with_timeout(tx.execute(ERASE_APPROVAL, &[&name, &id])).await?;
+        tx.with_timeout(tx.execute(ERASE_RUN, &[&name, &id])).await?;
+        tx.commit().await?;
+        Ok(Ok(()))
+    }
+}
+
+/// The hash that a leaf has of its private part. Nothing is erased that was altered: the proof of
+/// it would be gone.
+fn private_hash(texts: Texts, leaf_hash: Hash) -> Result<Vec<u8>, StoreError> {
+    if texts.hash() != leaf_hash {
+        return Err(StoreError::corrupt("an event was altered; run `approval-authority audit`"));
+    }
+    Ok(texts.private_hash.to_vec())
+}

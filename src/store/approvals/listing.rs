@@ -1,0 +1,205 @@
+//! Lists of approvals, in pages.
+
+use std::collections::{HashMap, HashSet};
+
+use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
+use approval_core::approval::{Approval, ApprovalKey, State, case_fold::fold};
+use uuid::Uuid;
+
+use super::newest::{Listed, Source, newest};
+use crate::store::{
+    Lease, Store, StoreError, approvals,
+    log::{self, Log},
+    workspaces::{paths, subtrees},
+};
+
+/// Selects approvals. An empty list selects all.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    /// The workspaces.
+    pub workspaces: Selection,
+    /// The states.
+    pub states: Vec<State>,
+    /// The actions.
+    pub actions: Vec<Action>,
+    /// A part of the name of somebody who requested or decided it.
+    pub person: Option<OnBehalfOf>,
+}
+
+/// Selects workspaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// All, also those that are not in the tree.
+    All,
+    /// These.
+    These(Vec<WorkspaceId>),
+    /// These, and all below them.
+    Below(Vec<WorkspaceId>),
+}
+
+impl Selection {
+    /// The selection of a caller who may see everything.
+    pub fn of(asked: &[WorkspaceId], include_descendants: bool) -> Self {
+        match (asked, include_descendants) {
+            ([], _) => Self::All,
+            (asked, false) => Self::These(asked.to_vec()),
+            (asked, true) => Self::Below(asked.to_vec()),
+        }
+    }
+}
+
+/// A page of a list.
+#[derive(Clone, Debug)]
+pub struct Page {
+    /// The approvals, newest first. There can be more even if the page is short or empty: see
+    /// `rest`.
+    pub approvals: Vec<Approval>,
+    /// The list continues with approvals older than this. None: it ends.
+    pub rest: Option<Uuid>,
+    /// The log at the time of reading. Later changes are after its head.
+    pub log: Log,
+}
+
+/// Few enough workspaces to read the approvals of each.
+const FEW: usize = 200;
+
+/// Most approvals that are read at once.
+const WINDOW: usize = 1_000;
+
+/// About the most approvals that are searched for one page. So the time for a page is limited, and
+/// it can be short or even empty before the end of the list (AIP-158).
+const SEARCHED: usize = 10_000;
+
+/// Most bytes of contexts on a page with more than one approval.
+const CONTEXT_BYTES: i32 = 1024 * 1024;
+
+impl Store {
+    /// At most `size` approvals older than `before`, newest first.
+    pub async fn approvals(
+        &self,
+        namespace: &Namespace,
+        filter: &Filter,
+        before: Option<Uuid>,
+        size: usize,
+    ) -> Result<Page, StoreError> {
+        let tx = self.begin_snapshot().await?;
+        let log = log::read(&tx, namespace).await?;
+        let (approvals, rest) = page(&tx, namespace, filter, before, size).await?;
+        tx.rollback().await?;
+        Ok(Page { approvals, rest, log })
+    }
+}
+
+async fn page(
+    on: &Lease,
+    namespace: &Namespace,
+    filter: &Filter,
+    before: Option<Uuid>,
+    size: usize,
+) -> Result<(Vec<Approval>, Option<Uuid>), StoreError> {
+    let before = before.unwrap_or(Uuid::max());
+    // One approval more than the page tells whether the list continues.
+    let search = Search { on, namespace, filter };
+    let Found { listed, searched_to } = search.find(before, size + 1).await?;
+    let fitting = fitting(&listed).min(size);
+    let keys: Vec<ApprovalKey> =
+        listed.iter().take(fitting).map(|one| (namespace.clone(), one.id)).collect();
+    let approvals = approvals::find(on, &keys).await?.into_values().rev().collect();
+    let rest = if fitting < listed.len() { keys.last().map(|(_, id)| *id) } else { searched_to };
+    Ok((approvals, rest))
+}
+
+/// How many approvals fit on a page with their contexts; at least one.
+fn fitting(listed: &[Listed]) -> usize {
+    let bytes = listed.iter().scan(0, |bytes: &mut i32, one| {
+        *bytes = bytes.saturating_add(one.text_bytes);
+        Some(*bytes)
+    });
+    bytes.take_while(|bytes| *bytes <= CONTEXT_BYTES).count().max(1)
+}
+
+/// The result of a search.
+struct Found {
+    /// The selected approvals, newest first.
+    listed: Vec<Listed>,
+    /// Older approvals were not searched. None: there are none, or enough were found.
+    searched_to: Option<Uuid>,
+}
+
+/// Searches for a page.
+struct Search<'a> {
+    on: &'a Lease,
+    namespace: &'a Namespace,
+    filter: &'a Filter,
+}
+
+impl Search<'_> {
+    /// Reads a window of the newest approvals older than `before`, and picks those that are
+    /// selected. Goes on with a larger window until `enough` are found, or many are searched.
+    async fn find(&self, mut before: Uuid, enough: usize) -> Result<Found, StoreError> {
+        let source = self.source().await?;
+        let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
+        let mut is_selected: HashMap<WorkspaceId, bool> = HashMap::new();
+        let (mut listed, mut searched, mut size) = (Vec::new(), 0, enough.min(WINDOW));
+        while searched < SEARCHED {
+            let (on, namespace, with_names) = (self.on, self.namespace, person.is_some());
+            let window = newest(on, namespace, &source, before, size, with_names).await?;
+            let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
+            let unknown: HashSet<WorkspaceId> = unknown.map(|one| one.workspace.clone()).collect();
+            is_selected.extend(self.selected(Vec::from_iter(unknown)).await?);
+            let (is_full, last) = (window.len() == size, window.last().map(|last| last.id));
+            listed.extend(window.into_iter().filter(|one| {
+                let Filter { states, actions, .. } = self.filter;
+                let is_about = |person: &String| fold(&one.names).contains(person);
+                is_selected.get(&one.workspace) == Some(&true)
+                    && (states.is_empty() || states.contains(&one.state))
+                    && (actions.is_empty() || actions.contains(&one.action))
+                    && person.as_ref().is_none_or(is_about)
+            }));
+            match last {
+                Some(last) if is_full && listed.len() < enough => before = last,
+                Some(_) | None => return Ok(Found { listed, searched_to: None }),
+            }
+            searched += size;
+            size = (4 * size).min(WINDOW);
+        }
+        Ok(Found { listed, searched_to: Some(before) })
+    }
+
+    /// The smallest source that has all selected approvals.
+    async fn source(&self) -> Result<Source, StoreError> {
+        let Filter { workspaces, states, .. } = self.filter;
+        let few = match workspaces {
+            Selection::All => None,
+            Selection::These(these) => Some(these.clone()),
+            Selection::Below(roots) => {
+                Some(subtrees(self.on, self.namespace, roots, FEW + 1).await?)
+            }
+        };
+        Ok(match few {
+            Some(few) if few.len() <= FEW => Source::Of(few),
+            _ if !states.is_empty() && states.iter().all(|state| state.is_open()) => Source::Open,
+            _ => Source::All,
+        })
+    }
+
+    /// Whether each of some workspaces is selected.
+    async fn selected(
+        &self,
+        some: Vec<WorkspaceId>,
+    ) -> Result<HashMap<WorkspaceId, bool>, StoreError> {
+        Ok(match &self.filter.workspaces {
+            Selection::All => some.into_iter().map(|id| (id, true)).collect(),
+            Selection::These(these) => {
+                let these: HashSet<&WorkspaceId> = these.iter().collect();
+                some.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
+            }
+            Selection::Below(roots) => {
+                let roots: HashSet<&WorkspaceId> = roots.iter().collect();
+                let paths = paths(self.on, self.namespace, &some).await?;
+                let is_below = |path: &[WorkspaceId]| path.iter().any(|id| roots.contains(id));
+                paths.into_iter().map(|(id, path)| (id, is_below(&path))).collect()
+            }
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! The uses of budgets, which a trigger writes, and the operations that are blocked from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::names::{Namespace, Principal};
+use approval_core::approval::{
+    batch::BlockKey,
+    budget::{Budget, Usage},
+    gate::{Require, RequireInputs},
+};
+use jiff::Timestamp;
+use tokio_postgres::{Statement, types::ToSql};
+
+use crate::store::{
+    Connection, Lease, Store, StoreError,
+    client::rows::{Columns, column, milliseconds},
+};
+
+/// Uses from the future count, too: after a failover, the clock can be behind.
+const USAGES: &str = "-- usages(): of some budgets, within their windows
+SELECT u.sum::text, u.calls::integer, u.since,
+    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time)
+FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
+CROSS JOIN LATERAL (SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time) AS w
+CROSS JOIN LATERAL (
+    SELECT coalesce(sum(u.amount), 0) AS sum, count(*) AS calls, min(u.use_time) AS since FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal AND u.use_time > w.begin_time
+) AS u
+ORDER BY q.ordinal";
+
+pub(super) const END_BLOCKS: &str = "-- end_budget_blocks(): of operations that have consumed an approval
+DELETE FROM approval_authority.budget_blocks AS b USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
+WHERE b.namespace = n.namespace AND b.denial_hash = n.denial_hash";
+
+pub(super) const START_BLOCKS: &str = "-- start_budget_blocks(): a block is never shortened
+INSERT INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start_time)
+SELECT n.namespace, n.denial_hash, n.start_time FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
+ON CONFLICT (namespace, denial_hash) DO UPDATE SET start_time = greatest(b.start_time, excluded.start_time)";
+
+/// One total.
+type Account<'a> = (&'a Namespace, &'a Principal, &'a Budget);
+
+impl Store {
+    /// How much of a budget a principal has used. It may change at once.
+    pub async fn usage(
+        &self,
+        namespace: &Namespace,
+        principal: &Principal,
+        budget: &Budget,
+    ) -> Result<Usage, StoreError> {
+        let now = self.clock().await?;
+        let lease = self.reading_connection().await?;
+        let usage = usages(&lease, &[(namespace, principal, budget)], now).await?.pop();
+        usage.ok_or_else(|| StoreError::corrupt("a budget without its usage"))
+    }
+}
+
+/// Adds the usages to the inputs of the calls that have budgets. They are exact
+/// while the logs are locked.
+pub(super) async fn add_inputs(
+    tx: &Lease,
+    calls: &[&Require],
+    inputs: &mut [RequireInputs],
+    now: Timestamp,
+) -> Result<(), StoreError> {
+    let charged = calls.iter().zip(inputs).filter(|(call, _)| !call.terms.charges.is_empty());
+    let (calls, inputs): (Vec<&Require>, Vec<_>) =
+        charged.map(|(call, inputs)| (*call, inputs)).unzip();
+    if calls.is_empty() {
+        return Ok(());
+    }
+    let mut distinct = Vec::new();
+    for account in calls.iter().flat_map(|call| accounts(call)) {
+        if !distinct.contains(&account) {
+            distinct.push(account);
+        }
+    }
+    let usages = usages(tx, &distinct, now).await?;
+    for (call, inputs) in calls.iter().zip(inputs) {
+        let usage = |account| usages.get(distinct.iter().position(|one| *one == account)?);
+        inputs.usages = accounts(call).map_while(usage).cloned().collect();
+    }
+    Ok(())
+}
+
+/// Runs `END_BLOCKS`.
+pub(super) async fn end_blocks(
+    connection: &Connection,
+    statement: &Statement,
+    blocks: &BTreeSet<BlockKey>,
+) -> Result<(), tokio_postgres::Error> {
+    if !blocks.is_empty() {
+        let (namespaces, hashes) = block_keys(blocks.iter());
+        connection.execute(statement, &[&namespaces, &hashes]).await?;
+    }
+    Ok(())
+}
+
+/// Runs `START_BLOCKS`.
+pub(super) async fn start_blocks(
+    connection: &Connection,
+    statement: &Statement,
+    blocks: &BTreeMap<BlockKey, Timestamp>,
+) -> Result<(), tokio_postgres::Error> {
+    if !blocks.is_empty() {
+        let (namespaces, hashes) = block_keys(blocks.keys());
+        let times: Vec<&Timestamp> = blocks.values().collect();
+        connection.execute(statement, &[&namespaces, &hashes, &times]).await?;
+    }
+    Ok(())
+}
+
+fn block_keys<'a>(keys: impl Iterator<Item = &'a BlockKey>) -> (Vec<&'a str>, Vec<&'a [u8]>) {
+    keys.map(|(namespace, hash)| (namespace.as_str(), hash.as_bytes().as_slice())).unzip()
+}
+
+fn accounts(call: &Require) -> impl Iterator<Item = Account<'_>> {
+    let charges = call.terms.charges.iter();
+    charges.map(|charge| (&call.namespace, &call.operation.requested_by, &charge.budget))
+}
+
+async fn usages(
+    on: &Lease,
+    accounts: &[Account<'_>],
+    now: Timestamp,
+) -> Result<Vec<Usage>, StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 5] = [
+        &column(accounts, |(namespace, ..)| namespace.as_str()),
+        &column(accounts, |(_, principal, _)| principal.as_str()),
+        &column(accounts, |(.., budget)| &budget.name),
+        &column(accounts, |(.., budget)| milliseconds(budget.within)),
+        &now,
+    ];
+    let usage = |mut columns: Columns<'_>| {
+        let (sum, calls) = (columns.name(str::parse)?, columns.count()?);
+        Ok(Usage { sum, calls, since: columns.next()?, restore_time: columns.next()? })
+    };
+    on.rows(USAGES, &parameters).await?.iter().map(Columns::of).map(usage).collect()
+}

@@ -1,0 +1,301 @@
+//! The inputs of a call to the gate: the open approval, the denial and the consumed approval that
+//! concern it, and the counts for a new request.
+
+use std::collections::{BTreeSet, HashMap};
+
+use approval_api::names::WorkspaceId;
+use approval_core::approval::{
+    Operation,
+    budget::EarlierUse,
+    gate::{self, Require, RequireInputs},
+};
+use jiff::Timestamp;
+use tokio_postgres::{Row, Statement, types::ToSql};
+use uuid::Uuid;
+
+use crate::store::{
+    Connection, Store, StoreError,
+    approvals::columns::{approval, request, status},
+    client::rows::Columns,
+    stops::{self, stop},
+};
+
+/// Up to six index lookups for each call. Each part names all columns of its index, so that the
+/// plan suits every namespace. The parts `use` and `block` have a time instead of an approval.
+///
+/// The key's use of a budget is looked up even if the operation has no budget, because a reload may
+/// have removed it since.
+pub(super) const LOOKUP: &str = concat!(
+    "-- look_up(): the approvals that bear on each of some calls to the gate
+SELECT q.ordinal, f.part, approval_authority.clock(), current_setting('synchronous_standby_names') <> '',
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over),
+    f.time, f.is_same_operation, ",
+    request!("a."),
+    ", ",
+    status!("a."),
+    "
+FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
+    WITH ORDINALITY AS q (namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, ordinal)
+CROSS JOIN LATERAL (
+    SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time, NULL::boolean AS is_same_operation
+    FROM approval_authority.open_approvals AS o
+    WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id AND o.request_hash = q.request_hash
+        AND o.requested_by = q.requested_by AND o.on_behalf_of = q.on_behalf_of
+    UNION ALL
+    SELECT 'denial', (
+        SELECT d.approval_id FROM approval_authority.denials AS d
+        WHERE d.namespace = q.namespace AND d.denial_hash = q.denial_hash
+        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1), NULL, NULL
+    UNION ALL
+    SELECT 'key', k.id, NULL, NULL FROM approval_authority.approvals AS k
+    WHERE k.namespace = q.namespace AND k.requested_by = q.requested_by AND k.consumed_key = q.key
+    UNION ALL
+    SELECT 'named', q.named, NULL, NULL WHERE q.named IS NOT NULL
+    UNION ALL
+    SELECT 'use', NULL, u.use_time, u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
+    FROM approval_authority.budget_uses AS u WHERE u.namespace = q.namespace AND u.principal = q.requested_by AND u.key = q.key
+    UNION ALL
+    SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
+    WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
+) AS f
+LEFT JOIN LATERAL (
+    SELECT ",
+    request!("a."),
+    ", ",
+    status!("a."),
+    " FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
+) AS a ON true
+WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
+);
+
+/// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
+/// calls for the same share it. It stops at a thousand denials.
+///
+/// The states are read only if so many approvals are open that the limit may be reached.
+pub(super) const FACTS: &str = "-- facts(): what bears on new requests
+SELECT q.ordinal, (
+        SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
+    ), (
+        SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
+            SELECT count(*) FROM (
+                SELECT p.state FROM approval_authority.open_approvals AS o
+                CROSS JOIN LATERAL (
+                    SELECT p.state FROM approval_authority.approvals AS p
+                    WHERE p.namespace = o.namespace AND p.id = o.approval_id AND p.state = 'PENDING' AND p.expire_time > i.now OFFSET 0
+                ) AS p
+                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id LIMIT q.max_pending) AS counted
+        ) END FROM (
+            SELECT count(*) AS count FROM (
+                SELECT o.namespace FROM approval_authority.open_approvals AS o
+                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id LIMIT q.few) AS counted
+        ) AS open
+    ), (
+        SELECT count(*) FROM (
+            SELECT d.approval_id FROM approval_authority.denials AS d
+            WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id AND d.action = q.action
+                AND d.deny_time > i.now - interval '24 hours' LIMIT 1000) AS counted
+    )
+FROM (SELECT approval_authority.clock() AS now) AS i
+CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[]) WITH ORDINALITY
+    AS q (namespace, workspace_id, action, max_pending, few, ordinal)";
+
+/// The number of columns before `f.time`, and before those of the approval.
+const BEFORE_TIME: usize = 5;
+const BEFORE_APPROVAL: usize = 7;
+
+impl Store {
+    /// Looks up the inputs of some calls, without locks. Also returns the time of the lookup, if
+    /// anything was found.
+    ///
+    /// If this answers a call, it also waits for the synchronous standby. So no failover removes an
+    /// approval after a caller was told of it.
+    pub async fn look_up(
+        &self,
+        calls: &[&Require],
+    ) -> Result<Vec<(RequireInputs, Option<Timestamp>)>, StoreError> {
+        let lease = self.connection().await?;
+        let rows = lease
+            .with_timeout(async {
+                let statement = lease.prepare_cached(LOOKUP).await?;
+                look_up(&lease, &statement, calls).await
+            })
+            .await?;
+        let mut found = vec![(RequireInputs::default(), None); calls.len()];
+        let mut is_stopped = false;
+        for row in &rows {
+            let place = place(row, calls.len())?;
+            found[place].1 = Some(Columns::after(row, 2).next()?);
+            is_stopped |= Columns::after(row, 4).next::<bool>()?;
+            fill(&mut found[place].0, row)?;
+        }
+        if is_stopped {
+            for row in &stops::of_calls(&lease, calls).await? {
+                let place = place(row, calls.len())?;
+                found[place].0.stops.push(stop(&mut Columns::after(row, 1))?);
+            }
+        }
+        let has_standby = match rows.first() {
+            Some(row) => Columns::after(row, 3).next()?,
+            None => false,
+        };
+        let mut joins = calls
+            .iter()
+            .zip(&found)
+            .filter_map(|(call, (inputs, now))| gate::join(call, inputs, (*now)?));
+        if has_standby && joins.next().is_some() {
+            self.confirm(lease).await?;
+        }
+        Ok(found)
+    }
+}
+
+/// Runs `LOOKUP`.
+pub(super) async fn look_up(
+    connection: &Connection,
+    statement: &Statement,
+    calls: &[&Require],
+) -> Result<Vec<Row>, StoreError> {
+    if calls.is_empty() {
+        return Ok(Vec::new());
+    }
+    let operations = || calls.iter().map(|call| &call.operation);
+    let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
+    let workspaces: Vec<&str> = operations().map(|o| o.workspace_id.as_str()).collect();
+    let hashes: Vec<&[u8]> = operations().map(|o| o.request_hash.as_bytes().as_slice()).collect();
+    let requesters: Vec<&str> = operations().map(|o| o.requested_by.as_str()).collect();
+    let on_behalf_of: Vec<&str> =
+        operations().map(|o| o.on_behalf_of.as_ref().map_or("", |name| name.as_str())).collect();
+    let keys: Vec<Option<&str>> =
+        calls.iter().map(|call| call.key.as_ref().map(|key| key.as_str())).collect();
+    let denials: Vec<&[u8]> = operations().map(|o| o.denial_hash.as_bytes().as_slice()).collect();
+    let named: Vec<Option<Uuid>> = calls.iter().map(|call| call.consumes.named()).collect();
+    let parameters: [&(dyn ToSql + Sync); 8] =
+        [&namespaces, &workspaces, &hashes, &requesters, &on_behalf_of, &keys, &denials, &named];
+    Ok(connection.query(statement, &parameters).await?)
+}
+
+/// Runs `FACTS`. The facts of each call, in order.
+pub(super) async fn facts(
+    connection: &Connection,
+    statement: &Statement,
+    calls: &[&Require],
+) -> Result<Vec<Facts>, StoreError> {
+    let mut place_of: HashMap<[&str; 3], usize> = HashMap::new();
+    let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
+    // For each kind: the largest and the smallest limit.
+    let (mut kinds, mut limits): (Vec<[&str; 3]>, Vec<[i64; 2]>) = (Vec::new(), Vec::new());
+    let mut places = Vec::with_capacity(calls.len());
+    for call in calls {
+        let Operation { workspace_id, action, .. } = &call.operation;
+        let kind = [call.namespace.as_str(), workspace_id.as_str(), action.as_str()];
+        let limit = i64::from(call.terms.max_pending);
+        let place = *place_of.entry(kind).or_insert(kinds.len());
+        if place == kinds.len() {
+            kinds.push(kind);
+            limits.push([limit; 2]);
+        }
+        let [most, least] = limits[place];
+        limits[place] = [most.max(limit), least.min(limit)];
+        *in_workspace.entry([kind[0], kind[1]]).or_default() += 1;
+        places.push(place);
+    }
+    if kinds.is_empty() {
+        return Ok(Vec::new());
+    }
+    let [namespaces, workspaces, actions] =
+        [0, 1, 2].map(|part| kinds.iter().map(|kind| kind[part]).collect::<Vec<&str>>());
+    let most: Vec<i64> = limits.iter().map(|[most, _]| *most).collect();
+    // With fewer open approvals, the requests of this batch cannot reach the limit.
+    let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, least])| {
+        (least - in_workspace[&[*namespace, *workspace]]).max(0)
+    });
+    let parameters: [&(dyn ToSql + Sync); 5] =
+        [&namespaces, &workspaces, &actions, &most, &few.collect::<Vec<i64>>()];
+    let rows = connection.query(statement, &parameters).await?;
+    let mut facts = vec![None; kinds.len()];
+    for row in &rows {
+        let mut columns = Columns::of(row);
+        let place = index(columns.next()?, kinds.len())?;
+        facts[place] = Some(Facts {
+            parent: columns.optional_name(WorkspaceId::parse)?,
+            pending: count(columns.next()?)?,
+            recent_denials: count(columns.next()?)?,
+        });
+    }
+    let facts = places.into_iter().map(|place| facts[place].clone());
+    facts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its facts"))
+}
+
+/// What bears on a new request.
+#[derive(Clone)]
+pub(in crate::store) struct Facts {
+    parent: Option<WorkspaceId>,
+    pending: u32,
+    recent_denials: u32,
+}
+
+/// The inputs of some calls. `facts` are those of all calls but the ones at the places in `using`.
+pub(in crate::store) fn inputs(
+    looked_up: &[Row],
+    stops: &[Row],
+    facts: Vec<Facts>,
+    calls: usize,
+    using: &BTreeSet<usize>,
+) -> Result<Vec<RequireInputs>, StoreError> {
+    let mut facts = facts.into_iter();
+    let mut found = Vec::with_capacity(calls);
+    for place in 0..calls {
+        let facts = if using.contains(&place) { None } else { facts.next() };
+        let facts = facts.map(|Facts { parent, pending, recent_denials }| RequireInputs {
+            parent,
+            pending,
+            recent_denials,
+            ..RequireInputs::default()
+        });
+        found.push(facts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
+    }
+    for row in looked_up {
+        let place = place(row, found.len())?;
+        fill(&mut found[place], row)?;
+    }
+    for row in stops {
+        let place = place(row, found.len())?;
+        found[place].stops.push(stop(&mut Columns::after(row, 1))?);
+    }
+    Ok(found)
+}
+
+fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
+    let part: &str = Columns::after(row, 1).next()?;
+    let found = || approval(&mut Columns::after(row, BEFORE_APPROVAL)).map(Some);
+    let mut columns = Columns::after(row, BEFORE_TIME);
+    match part {
+        "open" => inputs.open = found()?,
+        "denial" => inputs.denial = found()?,
+        "key" => inputs.consumed_with_key = found()?,
+        "named" => inputs.named = found()?,
+        "use" => {
+            let (time, is_same_operation) = (columns.next()?, columns.next()?);
+            inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
+        }
+        "block" => inputs.block_start = Some(columns.next()?),
+        other => return Err(StoreError::corrupt(format!("part {other}"))),
+    }
+    Ok(())
+}
+
+fn place(row: &Row, calls: usize) -> Result<usize, StoreError> {
+    index(Columns::of(row).next()?, calls)
+}
+
+/// An ordinal of SQL, which begins at 1, as an index into `calls`.
+fn index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
+    match usize::try_from(ordinal) {
+        Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),
+        _ => Err(StoreError::corrupt(format!("ordinal {ordinal}"))),
+    }
+}
+
+fn count(count: i64) -> Result<u32, StoreError> {
+    u32::try_from(count).map_err(StoreError::corrupt)
+}

@@ -1,0 +1,264 @@
+//! The reads and writes of a batch of commands, in one transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Namespace, WorkspaceId},
+};
+use approval_core::approval::{
+    Approval, ApprovalKey,
+    batch::{Changes, Snapshot},
+    gate::{Require, RequireInputs},
+    series::SeriesKey,
+};
+use tokio_postgres::Statement;
+
+use self::related::Relation;
+use super::{
+    Lease, Store, StoreError,
+    approvals::{self, columns, due},
+    client::transaction::Transaction,
+    log::{
+        self,
+        append::{APPEND, NewEvents},
+    },
+    stops,
+};
+
+pub(super) mod budgets;
+pub(super) mod lookup;
+pub mod related;
+pub(super) mod series;
+
+/// Whether to wait for rows that somebody else has locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Locks {
+    /// Wait, but not for ever.
+    Awaited,
+    /// Leave out rows that are not free.
+    Free,
+}
+
+/// The subjects of the commands in a batch.
+#[derive(Debug, Default)]
+pub struct Subjects<'a> {
+    /// The namespaces.
+    pub namespaces: BTreeSet<Namespace>,
+    /// The approvals that a command names.
+    pub named: BTreeSet<ApprovalKey>,
+    /// Those among them that are denied.
+    pub denied: Vec<ApprovalKey>,
+    /// Those among them whose workspaces' ancestors matter.
+    pub with_path: Vec<ApprovalKey>,
+    /// The calls to the gate.
+    pub calls: Vec<&'a Require>,
+    /// The places of those among them that will probably use an approval. The facts for new
+    /// requests are not read for them.
+    pub using: BTreeSet<usize>,
+    /// The approvals that their lookups have found.
+    pub found: BTreeSet<ApprovalKey>,
+}
+
+impl Subjects<'_> {
+    /// The open approvals that the commands depend on besides their own, in the namespaces whose
+    /// logs are locked.
+    async fn related(
+        &self,
+        tx: &Lease,
+        found: &Found,
+    ) -> Result<BTreeSet<ApprovalKey>, StoreError> {
+        let is_locked = |namespace: &Namespace| found.heads.contains_key(namespace);
+        let mut relations = BTreeSet::new();
+        let denied = self.denied.iter().filter(|(namespace, _)| is_locked(namespace));
+        for Approval { request, .. } in denied.filter_map(|key| found.snapshot.approvals.get(key)) {
+            relations.insert(Relation::same_operation(&request.namespace, &request.operation));
+        }
+        for call in self.calls.iter().filter(|call| call.reads_other_approvals()) {
+            if is_locked(&call.namespace) {
+                relations.insert(Relation::same_operation(&call.namespace, &call.operation));
+                let series = call.terms.series.as_ref().map(|membership| membership.series);
+                relations.extend(series.map(|hash| Relation::in_series(&call.namespace, hash)));
+            }
+        }
+        related::find(tx, relations).await
+    }
+
+    /// The series of the calls and of some approvals, each with the operation's denial hash.
+    fn series(
+        &self,
+        approvals: &BTreeMap<ApprovalKey, Approval>,
+    ) -> BTreeSet<(SeriesKey, RequestHash)> {
+        let of_calls = self.calls.iter().filter_map(|call| {
+            Some((&call.namespace, call.terms.series.as_ref()?.series, &call.operation))
+        });
+        let of_approvals = approvals.values().filter_map(|Approval { request, .. }| {
+            Some((&request.namespace, request.series?, &request.operation))
+        });
+        let all = of_calls.chain(of_approvals);
+        all.map(|(namespace, series, operation)| {
+            ((namespace.clone(), series), operation.denial_hash)
+        })
+        .collect()
+    }
+}
+
+/// The rows that a batch depends on, read under its locks.
+#[derive(Debug)]
+pub struct Found {
+    /// The last revision of each log that is locked.
+    pub heads: BTreeMap<Namespace, i64>,
+    /// The locked approvals, their series, and the time, which was read under the locks.
+    pub snapshot: Snapshot,
+    /// The approvals that are needed and not in the snapshot. Somebody else has locked them, or
+    /// they do not exist. Empty if the batch has waited for its locks.
+    pub blocked: BTreeSet<ApprovalKey>,
+    /// The inputs of each call, in order.
+    pub inputs: Vec<RequireInputs>,
+    /// For each approval in `with_path`, its workspace and ancestors, nearest first.
+    pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
+}
+
+impl Store {
+    /// Begins a transaction: locks approvals, then logs, each in one order. Then reads what the
+    /// commands depend on.
+    ///
+    /// Every change to an approval appends to the log. So nothing that was read here can change
+    /// before the transaction ends, and limits, cooldowns and keys are exact.
+    ///
+    /// [`StoreError::NoLog`] if a namespace has no log yet.
+    pub async fn lock_and_read(
+        &self,
+        subjects: &Subjects<'_>,
+        locks: Locks,
+    ) -> Result<(Transaction, Found), StoreError> {
+        let mut to_lock: BTreeSet<ApprovalKey> =
+            subjects.named.union(&subjects.found).cloned().collect();
+        loop {
+            let (tx, mut found) = self.lock(subjects, &to_lock, locks).await?;
+            let mut related = subjects.related(&tx, &found).await?;
+            related.retain(|key| !to_lock.contains(key));
+            let approvals = &mut found.snapshot.approvals;
+            if !related.is_empty() {
+                // Waiting now could deadlock: whoever has locked one of these waits for the log.
+                let [lock_free] = prepare(&tx, [approvals::LOCK_FREE]).await?;
+                approvals
+                    .extend(tx.with_timeout(approvals::read(&tx, &lock_free, &related)).await?);
+            }
+            let has_related = related.iter().all(|key| approvals.contains_key(key));
+            to_lock.extend(related);
+            match locks {
+                Locks::Free => {
+                    to_lock.retain(|key| !approvals.contains_key(key));
+                    found.blocked = to_lock;
+                }
+                Locks::Awaited if has_related => {}
+                Locks::Awaited => {
+                    tx.rollback().await?;
+                    continue;
+                }
+            }
+            let Found { snapshot, inputs, paths, .. } = &mut found;
+            *paths = due::paths(&tx, &subjects.with_path).await?;
+            snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
+            budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
+            stops::add_those_of_attempts(&tx, &subjects.calls, inputs).await?;
+            return Ok((tx, found));
+        }
+    }
+
+    /// Locks some approvals and the logs, and looks up the calls, in one round trip.
+    async fn lock(
+        &self,
+        subjects: &Subjects<'_>,
+        to_lock: &BTreeSet<ApprovalKey>,
+        locks: Locks,
+    ) -> Result<(Transaction, Found), StoreError> {
+        // BEGIN is sent together with the locks.
+        let tx = self.new_transaction().await?;
+        let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
+        let (lock_approvals, lock_logs) = match locks {
+            Locks::Awaited => (approvals::LOCK, log::LOCK),
+            Locks::Free => (approvals::LOCK_FREE, log::LOCK_FREE),
+        };
+        let [lock_approvals, lock_logs, heads] =
+            prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
+        let [lookup, facts] = prepare(&tx, [lookup::LOOKUP, lookup::FACTS]).await?;
+        let new = subjects.calls.iter().enumerate();
+        let new = new.filter(|(place, _)| !subjects.using.contains(place));
+        let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
+        // The time comes last: what is pending by the facts must not have expired before it.
+        let flight = async {
+            tokio::try_join!(
+                biased;
+                tx.send_begin(),
+                approvals::read(&tx, &lock_approvals, to_lock),
+                log::lock_for_batch(&tx, &lock_logs, &namespaces),
+                lookup::look_up(&tx, &lookup, &subjects.calls),
+                lookup::facts(&tx, &facts, &new),
+                log::heads_and_time(&tx, &heads, &namespaces),
+            )
+        };
+        let ((), approvals, locked_logs, looked_up, facts, (mut heads, now, is_stopped)) =
+            tx.pipelined(flight).await?;
+        let has_lock = locks == Locks::Free || locked_logs.len() == namespaces.len();
+        if heads.len() < namespaces.len() || !has_lock {
+            tx.rollback().await?;
+            return Err(StoreError::NoLog);
+        }
+        heads.retain(|namespace, _| locked_logs.contains(namespace));
+        let stops = match is_stopped {
+            true => stops::of_calls(&tx, &subjects.calls).await?,
+            false => Vec::new(),
+        };
+        let (calls, using) = (subjects.calls.len(), &subjects.using);
+        let inputs = lookup::inputs(&looked_up, &stops, facts, calls, using)?;
+        let snapshot = Snapshot { approvals, series: BTreeMap::new(), now };
+        let (blocked, paths) = Default::default();
+        Ok((tx, Found { heads, snapshot, blocked, inputs, paths }))
+    }
+}
+
+/// Writes the changes of a batch and commits, even if there are none. [`StoreError::Unknown`] if the
+/// server did not confirm it. `events` are the entries of `changes`. `kept` are the approvals that
+/// the keeper has looked at.
+pub async fn write_and_commit(
+    tx: Transaction,
+    events: &NewEvents<'_>,
+    changes: &Changes,
+    kept: &[ApprovalKey],
+) -> Result<(), StoreError> {
+    let [append, update, insert, put_off] =
+        prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::PUT_OFF]).await?;
+    let [end_blocks, start_blocks, write_series] =
+        prepare(&tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
+    let (new, changed) =
+        approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
+    // The events come first: the database compares the approvals with them. An expired approval has
+    // to leave the unique index before its successor enters it.
+    let writes = async {
+        tokio::try_join!(
+            biased;
+            events.append(&tx, &append),
+            columns::update(&tx, &update, &changed),
+            columns::insert(&tx, &insert, &new),
+            due::put_off(&tx, &put_off, kept),
+            budgets::end_blocks(&tx, &end_blocks, &changes.ended_blocks),
+            budgets::start_blocks(&tx, &start_blocks, &changes.started_blocks),
+            series::write(&tx, &write_series, changes),
+        )
+        .map(drop)
+    };
+    tx.commit_with(writes).await
+}
+
+async fn prepare<const N: usize>(
+    lease: &Lease,
+    statements: [&str; N],
+) -> Result<[Statement; N], StoreError> {
+    let mut prepared = Vec::with_capacity(N);
+    for statement in statements {
+        prepared.push(lease.with_timeout(lease.prepare_cached(statement)).await?);
+    }
+    prepared.try_into().map_err(|_| StoreError::Internal("a statement was not prepared".to_owned()))
+}

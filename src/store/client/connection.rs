@@ -1,0 +1,422 @@
+//! Connections: how they are made, lent out, and given up.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use approval_core::error::Error;
+use deadpool::managed::{Manager, Metrics, Object, RecycleError, RecycleResult};
+use deadpool_postgres::ClientWrapper;
+use futures_util::{
+    FutureExt,
+    stream::{BoxStream, FuturesUnordered, StreamExt, poll_fn},
+};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_postgres::{
+    AsyncMessage, Client, Config, NoTls, Row, Socket,
+    config::{SslMode, TargetSessionAttrs},
+    error::Severity,
+    tls::TlsStream,
+    types::ToSql,
+};
+use tokio_postgres_rustls_improved::MakeRustlsConnect;
+
+use super::{tls, url::Url};
+use crate::{
+    store::{StoreError, schema},
+    telemetry::metrics::METRICS,
+};
+
+/// How long one host may take from the first packet to its first answer.
+pub(in crate::store) const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+
+/// How long the host that answered last is tried alone; also the pause before a host is tried
+/// again. As in RFC 8305 section 5.
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// PostgreSQL's own, where a URL names none.
+const PORT: u16 = 5432;
+
+/// How long a statement may take before this end stops waiting: a little longer than the server's
+/// own timeout (`SETTINGS`, `transaction::BEGIN`), for a server that has stopped answering.
+const STATEMENT_PATIENCE: Duration = Duration::from_secs(6);
+
+/// The same for statements that are sent together, two of which wait for locks: each of them has
+/// the server's timeout, of 5 s for the first and 3 s for one lock.
+const FLIGHT_PATIENCE: Duration = Duration::from_secs(9);
+
+/// A session with the database, and how many warnings the server has sent on it.
+pub struct Connection {
+    client: ClientWrapper,
+    warnings: Arc<AtomicU64>,
+    generation: u64,
+    newest: Arc<AtomicU64>,
+}
+
+impl Connection {
+    /// Warnings received so far. A notice that the server sends before an answer is counted before
+    /// the answer is handed over, since one task reads both from one socket, in order.
+    pub(super) fn warnings(&self) -> u64 {
+        self.warnings.load(Ordering::Acquire)
+    }
+
+    /// The server does not answer. The pool drops this connection and all that are as old.
+    fn retire_generation(&self) {
+        self.newest.fetch_max(self.generation + 1, Ordering::AcqRel);
+    }
+}
+
+impl Deref for Connection {
+    type Target = ClientWrapper;
+
+    fn deref(&self) -> &ClientWrapper {
+        &self.client
+    }
+}
+
+/// A connection on loan. It returns to the pool, unless a statement failed, timed out or left a
+/// transaction open. Then it is closed, which rolls back.
+pub struct Lease {
+    connection: Option<Object<Connector>>,
+    is_broken: AtomicBool,
+    _places: [Option<OwnedSemaphorePermit>; 2],
+}
+
+impl Lease {
+    pub(in crate::store) fn new(
+        connection: Object<Connector>,
+        places: [Option<OwnedSemaphorePermit>; 2],
+    ) -> Self {
+        let is_broken = AtomicBool::new(false);
+        Self { connection: Some(connection), is_broken, _places: places }
+    }
+
+    /// The connection will be closed, not returned to the pool, if the lease ends now.
+    pub(super) fn mark_broken(&self) {
+        self.is_broken.store(true, Ordering::Release);
+    }
+
+    pub(super) fn mark_healthy(&self) {
+        self.is_broken.store(false, Ordering::Release);
+    }
+
+    /// The rows of a statement, which is planned once for each connection.
+    pub(in crate::store) async fn rows(
+        &self,
+        statement: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, StoreError> {
+        self.with_timeout(async {
+            let statement = self.prepare_cached(statement).await?;
+            self.query(&statement, parameters).await
+        })
+        .await
+    }
+
+    /// Waits for one statement on this connection, no longer than `STATEMENT_PATIENCE`.
+    pub(in crate::store) fn with_timeout<T, E: Into<StoreError>>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, StoreError>> {
+        self.within(STATEMENT_PATIENCE, work)
+    }
+
+    /// Waits for statements that were sent together, no longer than `FLIGHT_PATIENCE`.
+    pub(in crate::store) fn pipelined<T, E: Into<StoreError>>(
+        &self,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, StoreError>> {
+        self.within(FLIGHT_PATIENCE, work)
+    }
+
+    /// Not an `async fn`: its future would hold `work` twice.
+    fn within<T, E: Into<StoreError>>(
+        &self,
+        patience: Duration,
+        work: impl Future<Output = Result<T, E>>,
+    ) -> impl Future<Output = Result<T, StoreError>> {
+        tokio::time::timeout(patience, work).map(|done| match done {
+            Ok(Ok(done)) => Ok(done),
+            Ok(Err(error)) => {
+                self.mark_broken();
+                Err(error.into())
+            }
+            Err(_) => Err(self.give_up()),
+        })
+    }
+
+    /// The server has not answered in time.
+    pub(super) fn give_up(&self) -> StoreError {
+        self.mark_broken();
+        self.retire_generation();
+        silent()
+    }
+}
+
+impl Deref for Lease {
+    type Target = Connection;
+
+    #[allow(clippy::expect_used)]
+    fn deref(&self) -> &Connection {
+        self.connection.as_ref().expect("taken in drop alone")
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.is_broken.load(Ordering::Acquire) {
+            drop(self.connection.take().map(Object::take));
+        }
+    }
+}
+
+/// A client, and the server's other messages. Somebody must read these, or the client makes no
+/// progress.
+pub(in crate::store) type Driven =
+    (Client, BoxStream<'static, Result<AsyncMessage, tokio_postgres::Error>>);
+
+/// One host of a database.
+#[derive(Clone)]
+struct Endpoint {
+    /// As the URL has it, with its port.
+    name: Arc<str>,
+    config: Config,
+    /// None for plaintext.
+    tls: Option<MakeRustlsConnect>,
+}
+
+impl Endpoint {
+    async fn connect(&self) -> Result<Driven, StoreError> {
+        match &self.tls {
+            // Boxed: their types are nested so deeply that the compiler would not follow them.
+            None => self.config.connect(NoTls).boxed().await.map(driven),
+            Some(tls) => self.config.connect(tls.clone()).boxed().await.map(driven),
+        }
+        .map_err(StoreError::connecting)
+    }
+}
+
+fn driven<S>(session: (Client, tokio_postgres::Connection<Socket, S>)) -> Driven
+where
+    S: TlsStream + Unpin + Send + 'static,
+{
+    let (client, mut driver) = session;
+    (client, poll_fn(move |cx| driver.poll_message(cx)).boxed())
+}
+
+/// Each statement is planned once per connection, without its parameters: planning takes as long as
+/// executing, and a plan for one namespace does not suit another (`migrations/V1__schema.sql`). The
+/// planner overestimates the cost of such plans, so we switch off jit, which would compile them for
+/// longer than they run. Our statements are made of index lookups. The other joins read whole
+/// tables, which looks cheap to the planner while the statistics are old. A bitmap scan reads a
+/// whole log to find its last event.
+///
+/// `statement_timeout` ends a statement that we no longer wait for. Without it, the statement would
+/// go on waiting for its lock, and each retry would add another. Transactions set their own
+/// (`transaction::BEGIN`).
+///
+/// A pooler loses them. There, they have to belong to the login ([`super::pooler`]).
+pub(super) const SETTINGS: [(&str, &str); 7] = [
+    ("plan_cache_mode", "force_generic_plan"),
+    ("jit", "off"),
+    ("statement_timeout", "5000"),
+    ("enable_bitmapscan", "off"),
+    ("enable_hashjoin", "off"),
+    ("enable_mergejoin", "off"),
+    ("enable_seqscan", "off"),
+];
+
+/// Makes the pool's connections. deadpool-postgres drops notices, and only a notice shows that the
+/// standby did not confirm a COMMIT.
+#[derive(Clone)]
+pub(in crate::store) struct Connector {
+    /// The same database on each of its hosts, in the order given.
+    hosts: Arc<[Endpoint]>,
+    /// The place of the host that answered last.
+    answered: Arc<AtomicUsize>,
+    newest: Arc<AtomicU64>,
+}
+
+impl Connector {
+    /// For the database that the configuration's `key` names.
+    pub(in crate::store) fn new(key: &str, url: &Url) -> Result<Self, Error> {
+        let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
+        let (answered, newest) = (Arc::default(), Arc::default());
+        Ok(Self { hosts: hosts.into(), answered, newest })
+    }
+
+    /// A session that the caller drives, without the checks of the pool's: for migrations and for
+    /// LISTEN.
+    pub(in crate::store) async fn connect_unchecked(&self) -> Result<Driven, StoreError> {
+        self.first_that_answers(|mut host| async move {
+            host.config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+            host.connect().await
+        })
+        .await
+    }
+
+    /// The first session that a host gives.
+    ///
+    /// The host that answered last begins, and the others follow after `HEAD_START`. While a host
+    /// is silent, we go on trying those that have failed: the standby may become the primary long
+    /// before we give up on a dead machine.
+    async fn first_that_answers<T, F>(
+        &self,
+        attempt: impl Fn(Endpoint) -> F,
+    ) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        let attempt_after = |pause: Duration, place: usize| {
+            let attempt = attempt(self.hosts[place].clone());
+            async move {
+                tokio::time::sleep(pause).await;
+                let attempted = tokio::time::timeout(CONNECT_PATIENCE, attempt).await;
+                (place, attempted.unwrap_or_else(|_| Err(silent())))
+            }
+        };
+        let first = self.answered.load(Ordering::Relaxed);
+        let pause = |place| if place == first { Duration::ZERO } else { HEAD_START };
+        let places = 0..self.hosts.len();
+        let mut attempts: FuturesUnordered<_> =
+            places.clone().map(|place| attempt_after(pause(place), place)).collect();
+        let mut failures: Vec<Option<StoreError>> = places.map(|_| None).collect();
+        while let Some((place, attempted)) = attempts.next().await {
+            match attempted {
+                Ok(session) => {
+                    self.answered.store(place, Ordering::Relaxed);
+                    return Ok(session);
+                }
+                Err(failure) => failures[place] = Some(failure),
+            }
+            if failures.iter().all(Option::is_some) {
+                break;
+            }
+            attempts.push(attempt_after(HEAD_START, place));
+        }
+        let named = self.hosts.iter().zip(failures.into_iter().flatten());
+        let all = named.fold(None, |before: Option<StoreError>, (host, failure)| {
+            Some(failure.of_host(&host.name, before.as_ref()))
+        });
+        Err(all.unwrap_or_else(|| StoreError::Unavailable("the URL names no host".to_owned())))
+    }
+
+    /// Opens a session for the pool, on a primary that keeps its commits.
+    async fn connect_to(&self, host: Endpoint) -> Result<Connection, StoreError> {
+        let generation = self.newest.load(Ordering::Acquire);
+        let (client, mut messages) = host.connect().await?;
+        let warnings = Arc::new(AtomicU64::new(0));
+        let counter = warnings.clone();
+        let task = tokio::spawn(async move {
+            while let Some(message) = messages.next().await {
+                match message {
+                    Ok(AsyncMessage::Notice(notice)) => {
+                        if is_warning(notice.parsed_severity()) {
+                            counter.fetch_add(1, Ordering::AcqRel);
+                            let code = notice.code().code();
+                            tracing::warn!(code, message = notice.message(), "database warning");
+                        }
+                    }
+                    Ok(_) => {}
+                    Err(error) => {
+                        StoreError::from(error).log("a connection was lost");
+                        return;
+                    }
+                }
+            }
+        });
+        let client = ClientWrapper::new(client, task);
+        let connection = Connection { client, warnings, generation, newest: self.newest.clone() };
+        schema::check_server(&connection).await?;
+        let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();
+        connection.batch_execute(&settings).await?;
+        Ok(connection)
+    }
+}
+
+impl Manager for Connector {
+    type Type = Connection;
+    type Error = StoreError;
+
+    async fn create(&self) -> Result<Connection, StoreError> {
+        // Boxed: it is rare, and large, and within each future that may have to wait for a
+        // connection.
+        let connected = self.first_that_answers(|host| self.connect_to(host)).boxed().await;
+        connected.inspect_err(|_| METRICS.connections_failed.inc())
+    }
+
+    async fn recycle(&self, connection: &mut Connection, _: &Metrics) -> RecycleResult<StoreError> {
+        if connection.client.is_closed() {
+            return Err(RecycleError::message("closed"));
+        }
+        if connection.generation < self.newest.load(Ordering::Acquire) {
+            return Err(RecycleError::message("as old as one that was not answered"));
+        }
+        Ok(())
+    }
+}
+
+/// One endpoint for each host of a URL that names several.
+fn each_host(url: &Url) -> Result<Vec<Endpoint>, String> {
+    let config = &url.config;
+    let ports = config.get_ports();
+    let hosts = config.get_hosts().iter().enumerate();
+    let needs_tls = |(index, host)| url.needs_tls(index, host);
+    let tls =
+        if hosts.clone().any(needs_tls) { Some(tls::connector(url.ca.as_deref())?) } else { None };
+    let endpoints = hosts.map(|(index, host)| {
+        let mut one = Config::new();
+        let port = ports.get(index).or(ports.first()).copied().unwrap_or(PORT);
+        let name = match host {
+            tokio_postgres::config::Host::Tcp(name) => {
+                one.host(name);
+                format!("{name}:{port}")
+            }
+            tokio_postgres::config::Host::Unix(path) => {
+                one.host_path(path);
+                format!("{}:{port}", path.display())
+            }
+        };
+        one.port(port);
+        url.address(index, host).map(|address| one.hostaddr(address));
+        let tls = tls.clone().filter(|_| needs_tls((index, host)));
+        one.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
+        config.get_user().map(|user| one.user(user));
+        config.get_password().map(|password| one.password(password));
+        config.get_dbname().map(|name| one.dbname(name));
+        config.get_options().map(|options| one.options(options));
+        one.application_name(config.get_application_name().unwrap_or("approval-authority"));
+        one.ssl_negotiation(config.get_ssl_negotiation());
+        one.target_session_attrs(config.get_target_session_attrs());
+        one.channel_binding(config.get_channel_binding());
+        one.keepalives(config.get_keepalives());
+        one.keepalives_idle(config.get_keepalives_idle());
+        config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
+        config.get_keepalives_retries().map(|retries| one.keepalives_retries(retries));
+        one.connect_timeout(CONNECT_PATIENCE);
+        // The host is gone if it does not acknowledge data within this time.
+        let unacknowledged = config.get_tcp_user_timeout().copied();
+        one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_PATIENCE));
+        Endpoint { name: name.into(), config: one, tls }
+    });
+    Ok(endpoints.collect())
+}
+
+fn silent() -> StoreError {
+    StoreError::Unavailable("the database did not answer in time".to_owned())
+}
+
+/// Unknown severities count as warnings.
+fn is_warning(severity: Option<Severity>) -> bool {
+    match severity {
+        Some(Severity::Debug | Severity::Log | Severity::Info | Severity::Notice) => false,
+        Some(Severity::Warning | Severity::Error | Severity::Fatal | Severity::Panic) | None => {
+            true
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! The PostgreSQL client: connections, TLS, poolers, transactions and rows.
+
+pub(super) mod connection;
+pub mod pooler;
+pub(super) mod rows;
+pub(super) mod tls;
+pub mod transaction;
+pub(super) mod url;

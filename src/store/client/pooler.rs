@@ -1,0 +1,117 @@
+//! Finds out what a pooler on the way to the database loses.
+//!
+//! A pooler of transactions can give each transaction another session. Then the settings of a
+//! session are lost, and its locks and notifications. Before PgBouncer 1.21, its prepared
+//! statements are, too.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use tokio::time::timeout;
+use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
+use uuid::Uuid;
+
+use super::connection::SETTINGS;
+use crate::store::{Store, StoreError};
+
+/// How long to wait for a notification, or for a session of the pooler's.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How many transactions are begun to take the session away from another client.
+const OTHERS: usize = 3;
+
+/// The sessions of this store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Sessions {
+    /// Everything.
+    Whole,
+    /// Everything that the service needs, but a new session lacks the settings. Holds the
+    /// statements that give them to the login.
+    WithoutSettings(String),
+    /// Each transaction can have another session, with all that it needs.
+    Pooled,
+    /// Notifications do not arrive.
+    WithoutNotifications,
+    /// Prepared statements are lost.
+    WithoutStatements,
+}
+
+impl Store {
+    /// Tries out what the sessions of this store keep.
+    pub async fn sessions(&self) -> Result<Sessions, StoreError> {
+        let client = self.unpooled().await?;
+        if !self.hears(&client).await? {
+            return Ok(Sessions::WithoutNotifications);
+        }
+        // Another server may have given its own statement the same name.
+        let mark = Uuid::new_v4().to_string();
+        let marked = client.prepare(&format!("SELECT '{mark}'::text")).await;
+        if !is_pooled(self, &client).await? {
+            return Ok(Sessions::Whole);
+        }
+        let row = match &marked {
+            Ok(marked) => client.query_one(marked, &[]).await,
+            Err(_) => return Ok(Sessions::WithoutStatements),
+        };
+        let found = row.and_then(|row| row.try_get::<_, String>(0));
+        if !found.is_ok_and(|found| found == mark) {
+            return Ok(Sessions::WithoutStatements);
+        }
+        let missing = text(&client, &missing_settings()).await?;
+        Ok(missing.map_or(Sessions::Pooled, Sessions::WithoutSettings))
+    }
+
+    /// Whether the listening connection hears a notification from another one.
+    async fn hears(&self, other: &Client) -> Result<bool, StoreError> {
+        let channel = format!("approval_authority_{}", Uuid::new_v4().simple());
+        let (listener, mut messages) = self.listener.connect_unchecked().await?;
+        let heard = tokio::spawn(async move {
+            while let Some(Ok(message)) = messages.next().await {
+                if matches!(message, AsyncMessage::Notification(_)) {
+                    return true;
+                }
+            }
+            false
+        });
+        listener.batch_execute(&format!("LISTEN {channel}")).await?;
+        other.batch_execute(&format!("NOTIFY {channel}")).await?;
+        Ok(matches!(timeout(PATIENCE, heard).await, Ok(Ok(true))))
+    }
+}
+
+/// Whether a client's session changes while others are in a transaction.
+async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
+    const SESSION: &str = "SELECT pg_backend_pid()";
+    let session = text(client, SESSION).await?;
+    let mut others = Vec::new();
+    for _ in 0..OTHERS {
+        let other = store.unpooled().await?;
+        other.batch_execute("BEGIN").await?;
+        others.push(other);
+        if text(client, SESSION).await? != session {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// A query for the statements that give the login the settings that a new session lacks.
+fn missing_settings() -> String {
+    let needed = SETTINGS.map(|(name, value)| format!("('{name}', '{value}')")).join(", ");
+    format!(
+        "SELECT string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ')
+        FROM (VALUES {needed}) AS n (name, value)
+        JOIN pg_catalog.pg_settings AS s ON s.name = n.name AND s.reset_val <> n.value"
+    )
+}
+
+/// The first column of the first row. Without a prepared statement.
+async fn text(client: &Client, query: &str) -> Result<Option<String>, StoreError> {
+    let messages = timeout(PATIENCE, client.simple_query(query)).await;
+    let messages =
+        messages.map_err(|_| StoreError::Unavailable("the pooler has no session".to_owned()))??;
+    Ok(messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        _ => None,
+    }))
+}

@@ -1,0 +1,50 @@
+//! TLS with the database.
+
+use std::{fs, path::Path, sync::Arc};
+
+use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
+use tokio_postgres_rustls_improved::MakeRustlsConnect;
+
+use crate::pem;
+
+/// The name of PostgreSQL's protocol in a TLS handshake.
+const POSTGRESQL: &[u8] = b"postgresql";
+
+/// Makes TLS connections. `ca` is the file of `database.ca`, if it is set.
+pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
+    let roots = match ca {
+        None => system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
+        Some(path) => {
+            let pem = fs::read(path).map_err(|error| {
+                format!("needs database.ca, but {} cannot be read: {error}", path.display())
+            })?;
+            pem::roots(&pem)
+                .map_err(|why| format!("needs database.ca, but {} {why}", path.display()))?
+        }
+    };
+    Ok(MakeRustlsConnect::new(client(roots)?))
+}
+
+/// The configuration for connections to the database. Its certificate must come from one of these
+/// authorities and name the host that we connect to.
+fn client(roots: RootCertStore) -> Result<ClientConfig, String> {
+    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    config.alpn_protocols = vec![POSTGRESQL.to_vec()];
+    Ok(config)
+}
+
+/// The certificate authorities of the operating system.
+fn system_roots() -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    let found = rustls_native_certs::load_native_certs();
+    let (added, _) = roots.add_parsable_certificates(found.certs);
+    match found.errors.first() {
+        _ if added > 0 => Ok(roots),
+        Some(error) => Err(format!("the system's certificates cannot be read: {error}")),
+        None => Err("the system has no certificates (install ca-certificates)".to_owned()),
+    }
+}

@@ -1,0 +1,180 @@
+//! Transactions. Only this module commits.
+
+use std::{ops::Deref, pin::pin, time::Duration};
+
+use futures_util::future::poll_immediate;
+
+use crate::store::{Lease, Store, StoreError};
+
+/// How long to wait for COMMIT, and the statements that are sent with it, before the outcome counts
+/// as unknown. PostgreSQL does not apply its `statement_timeout` while it waits for a standby.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(9);
+
+/// Settings for this transaction only, so that they also work behind a pooler.
+/// `client_min_messages` lets the warning through that tells of a COMMIT without its standby.
+///
+/// PostgreSQL ends a server that hangs while it holds a lock: others wait for it, and maybe a stop.
+/// The time of a statement or a COMMIT does not count as idle, however slow the disk is.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
+    SET LOCAL client_min_messages = warning; \
+    SET LOCAL statement_timeout = '5s'; \
+    SET LOCAL lock_timeout = '3s'; \
+    SET LOCAL idle_in_transaction_session_timeout = '2s'";
+
+/// Writes to PostgreSQL's log, so that COMMIT waits for the synchronous standby. Without one there
+/// is nothing to wait for.
+const CONFIRM: &str = "-- confirm(): what was read before
+SELECT CASE WHEN current_setting('synchronous_standby_names') <> ''
+    THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END";
+
+/// For reads that have to see the same state.
+const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
+    SET LOCAL statement_timeout = '5s'; \
+    SET LOCAL idle_in_transaction_session_timeout = '15s'";
+
+/// A transaction. Dropped without [`commit`](Self::commit), it closes its connection and changes
+/// nothing.
+pub struct Transaction {
+    lease: Lease,
+    /// Whether it may write while `migrate --new-history` keeps servers from writing.
+    pub(in crate::store) writes_new_history: bool,
+    /// Whether new events get leaves.
+    pub(in crate::store) writes_leaves: bool,
+}
+
+impl Store {
+    /// Begins a transaction that writes.
+    pub async fn begin(&self) -> Result<Transaction, StoreError> {
+        self.begin_on(self.writing_connection().await?, BEGIN).await
+    }
+
+    async fn writing_connection(&self) -> Result<Lease, StoreError> {
+        match self.halted.get() {
+            Some(why) => Err(StoreError::Unavailable(why.clone())),
+            None => self.connection().await,
+        }
+    }
+
+    /// Begins a transaction that writes, in the turn of readers: no crowd of them delays a
+    /// decision.
+    pub(in crate::store) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
+        self.begin_on(self.reading_connection().await?, BEGIN).await
+    }
+
+    /// Begins a transaction whose reads all see the same state.
+    pub async fn begin_snapshot(&self) -> Result<Transaction, StoreError> {
+        self.begin_on(self.reading_connection().await?, BEGIN_SNAPSHOT).await
+    }
+
+    /// Returns once everything that this connection has read is durable, on the synchronous standby
+    /// too.
+    ///
+    /// A plain read also sees changes that the next failover removes: after a COMMIT whose wait for
+    /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
+    /// standby confirms a COMMIT only together with all that was committed before.
+    pub(in crate::store) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
+        let tx = self.begin_on(lease, &format!("{BEGIN}; {CONFIRM}")).await?;
+        match tx.commit().await {
+            Err(StoreError::Unknown) => Err(StoreError::Unavailable(
+                "the standby does not confirm what was read".to_owned(),
+            )),
+            confirmed => confirmed,
+        }
+    }
+
+    async fn begin_on(&self, lease: Lease, statement: &str) -> Result<Transaction, StoreError> {
+        let tx = self.unopened(lease);
+        tx.with_timeout(tx.batch_execute(statement)).await?;
+        Ok(tx)
+    }
+
+    /// A transaction that has not begun: its first statements are sent together with
+    /// [`send_begin`](Transaction::send_begin).
+    pub(in crate::store) async fn new_transaction(&self) -> Result<Transaction, StoreError> {
+        Ok(self.unopened(self.writing_connection().await?))
+    }
+
+    fn unopened(&self, lease: Lease) -> Transaction {
+        lease.mark_broken();
+        let Self { writes_new_history, writes_leaves, .. } = *self;
+        Transaction { lease, writes_new_history, writes_leaves }
+    }
+}
+
+impl Transaction {
+    /// Begins it. The first of the statements that are sent together.
+    pub(in crate::store) async fn send_begin(&self) -> Result<(), StoreError> {
+        Ok(self.batch_execute(BEGIN).await?)
+    }
+
+    /// Commits. When this returns, the change is durable, also on the synchronous standby.
+    ///
+    /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it took too
+    /// long, or a warning came with the answer, as when the wait for the standby is cancelled.
+    /// Never call this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and
+    /// no error.
+    pub async fn commit(self) -> Result<(), StoreError> {
+        self.commit_with(std::future::ready(Ok(()))).await
+    }
+
+    /// Sends the last statements together with COMMIT, which saves a round trip. `writes` must send
+    /// all of them when it is first polled.
+    ///
+    /// If the server refuses one of them, that is the failure, and nothing was changed: it answers
+    /// COMMIT with ROLLBACK. All other failures are those of [`commit`](Self::commit).
+    pub(in crate::store) async fn commit_with(
+        &self,
+        writes: impl Future<Output = Result<(), tokio_postgres::Error>>,
+    ) -> Result<(), StoreError> {
+        let before = self.lease.warnings();
+        let mut writes = pin!(writes);
+        // If a statement could not be sent, COMMIT must not follow.
+        let are_answered = match poll_immediate(&mut writes).await {
+            Some(Err(unsent)) => return Err(unsent.into()),
+            Some(Ok(())) => true,
+            None => false,
+        };
+        let written = async { if are_answered { Ok(()) } else { writes.await } };
+        let commit = async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), written) };
+        match tokio::time::timeout(COMMIT_PATIENCE, commit).await {
+            Ok((_, Err(refused))) if refused.code().is_some() => Err(refused.into()),
+            Ok((Ok(()), Ok(()))) if self.lease.warnings() == before => {
+                self.lease.mark_healthy();
+                Ok(())
+            }
+            Ok((Ok(()), Ok(()))) => {
+                tracing::warn!("COMMIT came back with a warning: its outcome is unknown");
+                Err(StoreError::Unknown)
+            }
+            Ok((Err(error), _) | (_, Err(error))) => {
+                tracing::warn!(%error, "COMMIT failed: its outcome is unknown");
+                Err(StoreError::Unknown)
+            }
+            Err(_) => {
+                self.lease.give_up();
+                tracing::warn!("COMMIT was not answered: its outcome is unknown");
+                Err(StoreError::Unknown)
+            }
+        }
+    }
+
+    /// Changes nothing.
+    pub async fn rollback(self) -> Result<(), StoreError> {
+        self.end().await.map(drop)
+    }
+
+    /// Changes nothing, and returns the connection for another transaction.
+    pub(in crate::store) async fn end(self) -> Result<Lease, StoreError> {
+        self.with_timeout(self.lease.batch_execute("ROLLBACK")).await?;
+        self.lease.mark_healthy();
+        Ok(self.lease)
+    }
+}
+
+impl Deref for Transaction {
+    type Target = Lease;
+
+    fn deref(&self) -> &Lease {
+        &self.lease
+    }
+}

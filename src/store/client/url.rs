@@ -1,0 +1,207 @@
+//! Reads database URLs, and decides which hosts need TLS.
+//!
+//! tokio-postgres parses the URL. Here we refuse the options that would have no effect, so that
+//! nobody relies on them.
+
+use std::{
+    error::Error as _,
+    net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
+};
+
+use approval_core::error::Error;
+use tokio_postgres::{
+    Config,
+    config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
+};
+
+/// A database.
+#[derive(Debug)]
+pub(in crate::store) struct Url {
+    /// The URL's content.
+    pub(in crate::store) config: Config,
+    /// `database.ca`: a PEM file of authorities for its certificate. None: the authorities that the
+    /// system trusts.
+    pub(in crate::store) ca: Option<PathBuf>,
+}
+
+impl Url {
+    /// Reads a `postgres://` URL or a `key=value` list. No error repeats it, since it may hold a
+    /// password.
+    pub(in crate::store) fn parse(
+        key: &str,
+        url: &str,
+        ca: Option<PathBuf>,
+    ) -> Result<Self, Error> {
+        let config: Config = url.parse().map_err(|error| Error::invalid(key, fault(&error)))?;
+        let refusals = [
+            (config.get_hosts().is_empty(), "names no host"),
+            (
+                config.get_connect_timeout().is_some(),
+                "has connect_timeout, which is not supported: each host has 3 seconds",
+            ),
+            (
+                config.get_load_balance_hosts() != LoadBalanceHosts::Disable,
+                "has load_balance_hosts, which is not supported: only one host is the primary",
+            ),
+            (
+                config.get_target_session_attrs() == TargetSessionAttrs::ReadOnly,
+                "has target_session_attrs=read-only, but the service writes",
+            ),
+            (
+                config.get_ssl_mode() == SslMode::Disable && ca.is_some(),
+                "has sslmode=disable, which ignores database.ca",
+            ),
+        ];
+        match refusals.into_iter().find(|(applies, _)| *applies) {
+            Some((_, why)) => Err(Error::invalid(key, why)),
+            None => Ok(Self { config, ca }),
+        }
+    }
+
+    /// The address of a host, if the URL has it or if the host is this machine.
+    ///
+    /// `localhost` is 127.0.0.1 only: any local user could listen on `::1`.
+    pub(in crate::store) fn address(&self, index: usize, host: &Host) -> Option<IpAddr> {
+        let given = self.config.get_hostaddrs().get(index).copied();
+        match host {
+            Host::Tcp(name) if name == "localhost" => given.or(Some(Ipv4Addr::LOCALHOST.into())),
+            Host::Tcp(name) => given.or_else(|| name.parse().ok()),
+            Host::Unix(_) => None,
+        }
+    }
+
+    /// Whether connections to a host use TLS. The certificate is always verified. PostgreSQL has no
+    /// TLS on unix sockets.
+    pub(super) fn needs_tls(&self, index: usize, host: &Host) -> bool {
+        match (host, self.config.get_ssl_mode()) {
+            (Host::Unix(_), _) | (_, SslMode::Disable) => false,
+            (Host::Tcp(_), SslMode::Prefer) if self.ca.is_none() => {
+                !self.address(index, host).is_some_and(|address| address.is_loopback())
+            }
+            (Host::Tcp(_), _) => true,
+        }
+    }
+}
+
+/// Why tokio-postgres does not read a URL. It repeats the names of unknown options, which can be
+/// parts of a password.
+fn fault(error: &tokio_postgres::Error) -> String {
+    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+    if cause == "unknown option `sslrootcert`" {
+        "has sslrootcert, which is not supported: name the file in database.ca".to_owned()
+    } else if cause == "invalid value for option `sslmode`" {
+        "must have sslmode=require, prefer or disable; certificates are always verified".to_owned()
+    } else if cause.starts_with("invalid value for option") {
+        format!("is no database URL: {cause}")
+    } else {
+        "is no database URL, or has an unknown option".to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(url: &str, ca: Option<&str>) -> Result<Url, String> {
+        let parsed = Url::parse("database.url", url, ca.map(PathBuf::from));
+        parsed.map_err(|error| format!("{error:?}"))
+    }
+
+    /// For each of its hosts, whether it needs TLS.
+    fn tls(url: &str, ca: Option<&str>) -> Vec<bool> {
+        let url = parse(url, ca).expect(url);
+        let hosts = url.config.get_hosts().iter().enumerate();
+        hosts.map(|(index, host)| url.needs_tls(index, host)).collect()
+    }
+
+    #[test]
+    fn hosts_elsewhere_need_tls_unless_the_url_disables_it() {
+        for (hosts, expected) in [
+            ("db", true),
+            ("10.0.0.1", true),
+            ("localhost.example.com", true),
+            ("127.0.0.1", false),
+            ("127.9.9.9", false),
+            ("::1", false),
+            ("localhost", false),
+            ("/run/postgresql", false),
+            ("db hostaddr=127.0.0.1", false),
+            ("localhost hostaddr=10.0.0.1", true),
+        ] {
+            for (mode, expected) in
+                [("", expected), ("sslmode=prefer", expected), ("sslmode=disable", false)]
+            {
+                let url = format!("host={hosts} user=u {mode}");
+                assert_eq!(tls(&url, None), [expected], "{url}");
+            }
+        }
+        assert_eq!(tls("postgres://u@localhost,db:5433,[::1]/d", None), [false, true, false]);
+        assert_eq!(tls("postgres://u:a?sslmode=disable@db/d", None), [true], "in a password");
+    }
+
+    #[test]
+    fn with_require_or_an_authority_loopback_needs_tls_too() {
+        for (mode, ca) in [("sslmode=require", None), ("", Some("ca.pem"))] {
+            assert_eq!(tls(&format!("host=127.0.0.1,db,/run {mode}"), ca), [true, true, false]);
+            assert_eq!(tls(&format!("postgres://u@localhost/d?{mode}"), ca), [true]);
+        }
+    }
+
+    #[test]
+    fn localhost_is_one_address() {
+        let url = parse("host=localhost,db,::1", None).expect("well-formed");
+        let hosts = url.config.get_hosts().iter().enumerate();
+        let addresses: Vec<_> = hosts.map(|(index, host)| url.address(index, host)).collect();
+        let [v4, v6] = ["127.0.0.1", "::1"].map(|address| address.parse().ok());
+        assert_eq!(addresses, [v4, None, v6]);
+    }
+
+    #[test]
+    fn options_without_effect_are_refused() {
+        for (option, ca, why) in [
+            ("sslrootcert=ca.pem", None, "database.ca"),
+            ("sslmode=verify-full", None, "always verified"),
+            ("sslmode=disable", Some("ca.pem"), "database.ca"),
+            ("connect_timeout=7", None, "connect_timeout"),
+            ("load_balance_hosts=random", None, "load_balance_hosts"),
+            ("target_session_attrs=read-only", None, "read-only"),
+            ("nonsense=1", None, "unknown option"),
+        ] {
+            for url in [format!("postgres://u:secret@db/d?{option}"), format!("host=db {option}")] {
+                let refused = parse(&url, ca).expect_err(&url);
+                assert!(refused.contains(why) && !refused.contains("secret"), "{refused}");
+            }
+        }
+        assert!(parse("user=u", None).expect_err("no host").contains("names no host"));
+    }
+
+    #[test]
+    fn the_password_cannot_be_printed() {
+        for url in ["postgres://u:s3cret@h/d", "host=h user=u password=s3cret"] {
+            let read = parse(url, None).expect(url);
+            let (url, notify_url) = (url.to_owned(), Some(url.to_owned()));
+            let config = crate::store::StoreConfig { url, notify_url, ca: None, pool_size: 8 };
+            assert!(!format!("{config:?}{read:?}").contains("s3cret"), "{config:?} {read:?}");
+        }
+    }
+
+    #[test]
+    fn no_typing_error_shows_the_password() {
+        for url in [
+            "postgres://u:s3cret@h:port/d",
+            "postgres://u:s3cret@h/d?x",
+            "postgres://u:s3cret@h/d?connect_timeout=s",
+            "postgres://u:12@s3cret:x@h/d",
+            "postgres//u:s3cret@h/d",
+            "host=h user=u password='s3cret",
+            "host=h user=u password=12 s3cret=x",
+            "host=h user=u password=12 s3cret",
+            "host=h port=s3cret user=u",
+            "s3cret",
+        ] {
+            let refused = parse(url, None).expect_err(url);
+            assert!(!refused.contains("s3cret"), "{refused}");
+        }
+    }
+}

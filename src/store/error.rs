@@ -1,0 +1,164 @@
+//! Failures of the database.
+
+use std::{borrow::Cow, time::Duration};
+
+use approval_core::error::Error;
+use tokio_postgres::error::SqlState;
+
+use crate::telemetry::outage::Outage;
+
+/// The log of failures to reach the database.
+pub static REACHING: Outage =
+    Outage::with_calm(Cow::Borrowed("the database"), Duration::from_secs(2));
+
+/// The log of changes for which the database has no space.
+pub static WRITING: Outage =
+    Outage::with_calm(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
+
+/// Begins the reason of a failure if the database refuses the user or the password.
+const REFUSED: &str = "the login is refused";
+
+/// The reason why the store failed.
+#[derive(Debug)]
+pub enum StoreError {
+    /// The database cannot be reached, or cannot work now. Nothing was changed. Try again.
+    Unavailable(String),
+    /// The database has no space left. Nothing was changed.
+    Full(String),
+    /// The database refused a statement, or holds an unexpected value. Nothing was changed. Trying
+    /// again does not help.
+    Internal(String),
+    /// The login lacks a right. Nothing was changed.
+    Denied(String),
+    /// Another transaction held a lock for too long. Nothing was changed.
+    Busy(String),
+    /// COMMIT was sent, and its outcome is unknown.
+    Unknown,
+    /// The namespace has no log yet.
+    NoLog,
+}
+
+impl StoreError {
+    /// A connection could not be made.
+    pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
+        let why = describe(&error);
+        let is_refused = error.code().is_some_and(|code| code.code().starts_with("28"));
+        Self::Unavailable(if is_refused { format!("{REFUSED}: {why}") } else { why })
+    }
+
+    /// Logs a failure of work that will be done again.
+    pub fn log(&self, work: &str) {
+        match self {
+            Self::Unavailable(why) if why.contains(REFUSED) => REACHING.refuses(why),
+            Self::Unavailable(why) => REACHING.fails(why),
+            Self::Full(why) => WRITING.refuses(why),
+            failure => tracing::warn!(%failure, "{work}"),
+        }
+    }
+
+    /// Adds the host, and the failures of the hosts before it.
+    pub(super) fn of_host(self, host: &str, before: Option<&Self>) -> Self {
+        let words = |why: &str| match before.and_then(Self::why) {
+            Some(before) => format!("{before}; {host}: {why}"),
+            None => format!("{host}: {why}"),
+        };
+        match self {
+            Self::Unavailable(why) => Self::Unavailable(words(&why)),
+            Self::Full(why) => Self::Full(words(&why)),
+            Self::Internal(why) => Self::Internal(words(&why)),
+            Self::Denied(why) => Self::Denied(words(&why)),
+            Self::Busy(why) => Self::Busy(words(&why)),
+            Self::Unknown | Self::NoLog => self,
+        }
+    }
+
+    fn why(&self) -> Option<&str> {
+        match self {
+            Self::Unavailable(why)
+            | Self::Full(why)
+            | Self::Internal(why)
+            | Self::Denied(why)
+            | Self::Busy(why) => Some(why),
+            Self::Unknown | Self::NoLog => None,
+        }
+    }
+
+    /// The database holds a value that this server does not write.
+    pub(super) fn corrupt(what: impl std::fmt::Display) -> Self {
+        Self::Internal(format!("unexpected value in the database: {what}"))
+    }
+}
+
+impl std::fmt::Display for StoreError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Unavailable(why) => write!(f, "database unavailable: {why}"),
+            Self::Full(why) => write!(f, "database full: {why}"),
+            Self::Busy(why) => write!(f, "database busy: {why}"),
+            Self::Internal(why) => write!(f, "database fault: {why}"),
+            Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
+            Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
+            Self::NoLog => f.write_str("the namespace has no log"),
+        }
+    }
+}
+
+impl std::error::Error for StoreError {}
+
+impl From<tokio_postgres::Error> for StoreError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        match error.code() {
+            // No answer: the connection is gone.
+            None => Self::Unavailable(describe(&error)),
+            Some(&(SqlState::LOCK_NOT_AVAILABLE | SqlState::QUERY_CANCELED)) => {
+                Self::Busy(describe(&error))
+            }
+            Some(&SqlState::DISK_FULL) => Self::Full(describe(&error)),
+            Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Self::Denied(describe(&error)),
+            Some(code) if is_transient(code) => Self::Unavailable(describe(&error)),
+            Some(_) => Self::Internal(describe(&error)),
+        }
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(failure: StoreError) -> Self {
+        match failure {
+            StoreError::Unavailable(_) | StoreError::Busy(_) => {
+                failure.log("a call failed");
+                Self::StoreUnavailable
+            }
+            StoreError::Full(_) => {
+                failure.log("a call failed");
+                Self::StoreFull
+            }
+            StoreError::Unknown => Self::OutcomeUnknown,
+            StoreError::Internal(_) | StoreError::Denied(_) | StoreError::NoLog => {
+                Self::internal(failure)
+            }
+        }
+    }
+}
+
+/// Whether the same statement may succeed later or elsewhere (PostgreSQL documentation, appendix
+/// A).
+fn is_transient(code: &SqlState) -> bool {
+    let class = code.code().get(..2).unwrap_or_default();
+    // Connection exceptions, transaction rollbacks, insufficient resources, operator intervention
+    // and system errors; a server that has become a standby.
+    matches!(class, "08" | "40" | "53" | "57" | "58")
+        || *code == SqlState::READ_ONLY_SQL_TRANSACTION
+        // This server was frozen, and PostgreSQL has rolled back.
+        || *code == SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT
+}
+
+/// The server's message and code, without the statement's parameters.
+fn describe(error: &tokio_postgres::Error) -> String {
+    match error.as_db_error() {
+        Some(db) => format!("{} ({})", db.message(), db.code().code()),
+        None => match std::error::Error::source(error) {
+            Some(source) => format!("{error}: {source}"),
+            None => error.to_string(),
+        },
+    }
+}

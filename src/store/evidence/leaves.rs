@@ -1,0 +1,203 @@
+//! Reads events as their leaves say them. Nothing is copied from their rows.
+
+use std::borrow::Cow;
+
+use approval_core::{
+    approval::{Approval, Decision, EventKind, OperationResult, State},
+    evidence::{
+        audit::{StoredEvent, StoredPlainEvent},
+        leaf::{Hex, Leaf, PlainLeaf, Private, PrivateRequest, StoredVerdict, Terms},
+        tree::Hash,
+    },
+};
+use serde::Deserialize;
+use tokio_postgres::{
+    Row,
+    types::{FromSql, Json, Type, accepts},
+};
+
+use crate::store::{StoreError, approvals::columns, client::rows::Columns};
+
+/// The events of approvals after an id, up to another.
+pub(in crate::store) const EVENTS: &str = "-- events_to_check(): by approval
+SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.stop_id::text, e.requester, e.budget_use::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.event_time, e.replace_time, e.batch_id
+FROM approval_authority.events AS e
+WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
+ORDER BY e.namespace, e.approval_id, e.version";
+
+/// The events without an approval. The same index finds them.
+pub(super) const PLAIN_EVENTS: &str = "-- plain_events_to_check()
+SELECT e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.note, e.event_time, e.actor, e.batch_id, e.leaf_hash,
+    num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
+        e.replace_time, e.salt, e.private_hash)
+FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL";
+
+/// Approvals from an id on.
+pub(in crate::store) const APPROVALS: &str = concat!(
+    "-- approvals_to_check(): by id
+SELECT ",
+    columns::request!("a."),
+    ", ",
+    columns::status!("a."),
+    "
+FROM approval_authority.approvals AS a
+WHERE a.namespace = $1 AND a.id >= $2 ORDER BY a.namespace, a.id LIMIT $3"
+);
+
+/// A time as microseconds since 1970.
+pub(in crate::store) struct Microseconds(pub(in crate::store) i64);
+
+impl<'a> FromSql<'a> for Microseconds {
+    fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
+        // PostgreSQL counts from 2000.
+        Ok(Self(i64::from_be_bytes(raw.try_into()?) + 946_684_800_000_000))
+    }
+
+    accepts!(TIMESTAMPTZ);
+}
+
+fn time(columns: &mut Columns<'_>) -> Result<i64, StoreError> {
+    columns.next().map(|Microseconds(time)| time)
+}
+
+fn optional_time(columns: &mut Columns<'_>) -> Result<Option<i64>, StoreError> {
+    columns.next::<Option<Microseconds>>().map(|time| time.map(|Microseconds(time)| time))
+}
+
+fn text<'a>(columns: &mut Columns<'a>) -> Result<Cow<'a, str>, StoreError> {
+    columns.next().map(Cow::Borrowed)
+}
+
+fn optional_text<'a>(columns: &mut Columns<'a>) -> Result<Option<Cow<'a, str>>, StoreError> {
+    columns.next::<Option<&str>>().map(|text| text.map(Cow::Borrowed))
+}
+
+/// 32 bytes.
+fn hash(columns: &mut Columns<'_>) -> Result<Option<Hash>, StoreError> {
+    let hash: Option<&[u8]> = columns.next()?;
+    hash.map(Hash::try_from).transpose().map_err(StoreError::corrupt)
+}
+
+fn count(columns: &mut Columns<'_>) -> Result<u32, StoreError> {
+    columns.next::<i32>().map(i32::cast_unsigned)
+}
+
+/// A verdict as the database has it.
+#[derive(Deserialize)]
+struct JsonVerdict<'a> {
+    #[serde(borrow)]
+    approver: Cow<'a, str>,
+    alias: Option<Cow<'a, str>>,
+    decision: Decision,
+    #[serde(borrow)]
+    reason: Cow<'a, str>,
+    time: jiff::Timestamp,
+    #[serde(borrow, default)]
+    path: Vec<Cow<'a, str>>,
+    #[serde(borrow, default)]
+    groups: Vec<Cow<'a, str>>,
+}
+
+impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
+    fn from(verdict: JsonVerdict<'a>) -> Self {
+        Self {
+            approver: verdict.approver,
+            approver_alias: verdict.alias,
+            decision: verdict.decision,
+            reason: verdict.reason,
+            verdict_time: verdict.time.as_microsecond(),
+            path: verdict.path,
+            groups: verdict.groups,
+        }
+    }
+}
+
+fn verdicts<'a>(columns: &mut Columns<'a>) -> Result<Vec<StoredVerdict<'a>>, StoreError> {
+    let Json(verdicts): Json<Vec<JsonVerdict<'_>>> = columns.next()?;
+    Ok(verdicts.into_iter().map(StoredVerdict::from).collect())
+}
+
+/// Reads a row of `APPROVALS`.
+pub(in crate::store) fn approval(row: &Row) -> Result<Approval, StoreError> {
+    columns::approval(&mut Columns::of(row))
+}
+
+/// Reads a row of `EVENTS`. Its approval has the request and the idempotency key.
+pub(in crate::store) fn event<'a>(
+    row: &'a Row,
+    approval: Option<&'a Approval>,
+) -> Result<StoredEvent<'a>, StoreError> {
+    let columns = &mut Columns::of(row);
+    let revision = columns.next::<i64>()?.cast_unsigned();
+    let approval_id = columns.next()?;
+    let (salt, private_hash, leaf_hash) = (hash(columns)?, hash(columns)?, hash(columns)?);
+    if columns.next::<Option<&str>>()?.is_some() {
+        return Err(StoreError::corrupt("the parent of a workspace in the event of an approval"));
+    }
+    let r#type = columns.name(EventKind::parse)?;
+    let (workspace_id, version) = (text(columns)?, count(columns)?);
+    let state = columns.name(State::parse)?;
+    let verdicts = verdicts(columns)?;
+    let (expire_time, decide_time) = (time(columns)?, optional_time(columns)?);
+    let (consume_time, consumed_by) = (optional_time(columns)?, optional_text(columns)?);
+    let cooldown_end = optional_time(columns)?;
+    let result = columns.optional_name(OperationResult::parse)?;
+    let (actor, note) = (optional_text(columns)?, optional_text(columns)?);
+    let event_time = time(columns)?;
+    let first = approval.filter(|_| r#type == EventKind::Requested);
+    let leaf = Leaf {
+        r#type,
+        approval_id,
+        version,
+        state,
+        workspace_id,
+        event_time,
+        expire_time,
+        decide_time,
+        consume_time,
+        cooldown_end,
+        result,
+        replace_time: optional_time(columns)?,
+        batch_id: columns.next()?,
+        request: first.map(|approval| Terms::from(&*approval.request)),
+        private: Hex::default(),
+    };
+    let private = Private {
+        salt: salt.map(Hex),
+        actor,
+        note,
+        consumed_by,
+        consumed_key: approval
+            .filter(|_| r#type == EventKind::Consumed)
+            .and_then(|approval| approval.status.consumption.as_ref()?.key.as_ref())
+            .map(|key| key.as_str().into()),
+        verdicts,
+        request: first.map(|approval| PrivateRequest::from(&*approval.request)),
+    };
+    Ok(StoredEvent { revision, leaf, private, private_hash, leaf_hash })
+}
+
+/// Reads a row of `PLAIN_EVENTS`.
+pub(super) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
+    let columns = &mut Columns::of(row);
+    let revision = columns.next::<i64>()?.cast_unsigned();
+    let leaf = PlainLeaf {
+        r#type: columns.next()?,
+        workspace_id: columns.next()?,
+        parent_id: columns.next()?,
+        moved_from: columns.next()?,
+        stop_id: columns.next()?,
+        requester: columns.next()?,
+        budget_use: columns.next::<Option<Json<_>>>()?.map(|Json(used)| used),
+        note: columns.next()?,
+        event_time: columns.next()?,
+        actor: columns.next()?,
+        batch_id: columns.next()?,
+    };
+    let leaf_hash = hash(columns)?;
+    match columns.next::<i32>()? {
+        0 => Ok(StoredPlainEvent { revision, leaf, leaf_hash }),
+        _ => Err(StoreError::corrupt("columns of an approval in the event of a workspace")),
+    }
+}

@@ -1,0 +1,5 @@
+//! The stored evidence: leaves, Merkle trees and the proofs that are read from them.
+
+pub(super) mod leaves;
+pub(super) mod proofs;
+pub mod trees;

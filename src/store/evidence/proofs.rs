@@ -1,0 +1,249 @@
+//! Reads what proves events: all of a log for an audit, or the events of one approval for a
+//! receipt.
+
+use std::sync::Arc;
+
+use approval_api::names::Namespace;
+use approval_core::evidence::{
+    VerifyError,
+    audit::{Audit, Log},
+    checkpoint::{Checkpoint, InclusionProof},
+    counts::Counts,
+    receipt::Receipt,
+    tree::{Hash, Tiles, root_by},
+};
+use futures_util::future::try_join_all;
+use tokio::sync::Mutex;
+use tokio_postgres::{Client, Row, types::ToSql};
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use super::{
+    leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS},
+    trees::Tree,
+};
+use crate::store::{Store, StoreError};
+
+/// Approvals that are read at once.
+const CHUNK: i64 = 2_000;
+
+/// Connections that read at once. While the database sends to some, the events of the others are
+/// checked.
+const READERS: usize = 4;
+
+/// All reads of an audit see one state. Indexes have the order that it needs: to sort the wide rows
+/// takes longer than to read them.
+const SNAPSHOT: &str =
+    "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL enable_sort = off";
+
+const SHARE: &str = "-- share_snapshot(): so that other connections see the same state
+SELECT pg_catalog.pg_export_snapshot()";
+
+const ENDS: &str = "-- ends(): the last revision that retention has deleted, the newest one, the time, and that of the oldest event
+SELECT l.floor_revision, coalesce(e.revision, l.floor_revision), approval_authority.clock(), (
+        SELECT o.event_time FROM approval_authority.events AS o
+        WHERE o.namespace = l.namespace AND o.revision > l.floor_revision ORDER BY o.namespace, o.revision LIMIT 1
+    )
+FROM approval_authority.logs AS l
+LEFT JOIN LATERAL (
+    SELECT e.revision FROM approval_authority.events AS e
+    WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
+) AS e ON true
+WHERE l.namespace = $1";
+
+const LEVEL: &str = "-- level_of_tree(): all its tiles, in order
+SELECT t.hashes FROM approval_authority.tree_tiles AS t
+WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $3 ORDER BY t.position";
+
+impl Store {
+    /// Checks all events of a log against signed heads of its tree.
+    pub async fn audit(
+        &self,
+        tree: &Tree,
+        heads: &[Checkpoint],
+    ) -> Result<Result<Counts, VerifyError>, StoreError> {
+        let client = self.unpooled().await?;
+        client.batch_execute(SNAPSHOT).await?;
+        let name = tree.namespace.as_str();
+        // What is after the signed heads proves nothing yet.
+        let signed = heads.iter().map(|head| head.size).max().unwrap_or(0);
+        let signed = usize::try_from(signed).map_err(StoreError::corrupt)?;
+        let mut leaves = hashes(&client, tree, 0).await?;
+        leaves.truncate(signed);
+        let roots = hashes(&client, tree, 1).await?;
+        let ends = client.query_one(ENDS, &[&name]).await?;
+        let (floor, newest): (i64, i64) = (ends.try_get(0)?, ends.try_get(1)?);
+        let Microseconds(time) = ends.try_get(2)?;
+        let oldest_time =
+            ends.try_get::<_, Option<Microseconds>>(3)?.map(|Microseconds(time)| time);
+        let (floor, newest) = (floor.cast_unsigned(), newest.cast_unsigned());
+        let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
+        let snapshot: String = client.query_one(SHARE, &[]).await?.try_get(0)?;
+        let next = Arc::new(Mutex::new(Some(Uuid::nil())));
+        let readers = (0..READERS).map(async |_| {
+            let reader = Reader {
+                client: self.unpooled().await?,
+                namespace: tree.namespace.clone(),
+                next: next.clone(),
+            };
+            let import = format!("{SNAPSHOT}; SET TRANSACTION SNAPSHOT '{snapshot}'");
+            reader.client.batch_execute(&import).await?;
+            let checking = tokio::spawn(reader.check_all(Audit::new(log.clone())));
+            AbortOnDropHandle::new(checking)
+                .await
+                .map_err(|panic| StoreError::Internal(panic.to_string()))?
+        });
+        let mut audit = Audit::new(log.clone());
+        for part in try_join_all(readers).await? {
+            audit.add(part);
+        }
+        for row in &client.query(PLAIN_EVENTS, &[&name]).await? {
+            match leaves::plain_event(row) {
+                Ok(event) => audit.check_plain_event(&event),
+                Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
+            }
+        }
+        Ok(audit.end(heads))
+    }
+
+    /// The receipt of an approval below the last signed head. None: it has no events there,
+    /// retention has deleted the first one, or it names a workspace that is not to be `named`.
+    pub async fn receipt(
+        &self,
+        tree: &Tree,
+        id: Uuid,
+        named: impl Fn(&str) -> bool,
+    ) -> Result<Option<Receipt>, StoreError> {
+        let Some((_, note)) = &tree.signed else { return Ok(None) };
+        let head = Checkpoint::of_note(note)
+            .ok_or_else(|| StoreError::corrupt("a signed head is malformed"))?;
+        let lease = self.reading_connection().await?;
+        let name = tree.namespace.as_str();
+        let approvals = lease.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
+        let events = lease.rows(EVENTS, &[&name, &id, &id]).await?;
+        drop(lease);
+        let Some(row) = approvals.first() else { return Ok(None) };
+        let approval = leaves::approval(row)?;
+        let mut entries = Vec::new();
+        for row in &events {
+            let mut event = leaves::event(row, Some(&approval))?;
+            let (index, size) = (event.revision - 1, head.size);
+            if approval.id() != id
+                || event.leaf_hash.is_none()
+                || event.leaf.version as usize != entries.len() + 1
+                || index >= size
+            {
+                break;
+            }
+            let paths = event.private.verdicts.iter().flat_map(|verdict| &verdict.path);
+            if !paths.chain([&event.leaf.workspace_id]).all(|workspace| named(workspace)) {
+                return Ok(None);
+            }
+            let tiles = self.tiles(tree, &Tiles::for_proof(index, size)).await?;
+            let path = tiles
+                .proof(index, size)
+                .ok_or_else(|| StoreError::corrupt("tiles of a tree are missing"))?;
+            let texts = event.texts().map_err(StoreError::corrupt)?;
+            if root_by(texts.hash(), index, size, &path) != Some(head.root) {
+                return Err(StoreError::corrupt(format!(
+                    "revision {} was altered; run `approval-authority audit`",
+                    event.revision
+                )));
+            }
+            entries.push((texts, InclusionProof { index, path, head: note.clone() }));
+        }
+        Ok((!entries.is_empty()).then(|| Receipt::new(entries)))
+    }
+}
+
+/// The hashes of a level of a tree.
+async fn hashes(client: &Client, tree: &Tree, level: i32) -> Result<Vec<Hash>, StoreError> {
+    let tiles = client.query(LEVEL, &[&tree.namespace.as_str(), &tree.epoch, &level]).await?;
+    let mut hashes = Vec::new();
+    for tile in &tiles {
+        hashes.extend(tile.try_get::<_, &[u8]>(0)?.as_chunks::<32>().0);
+    }
+    Ok(hashes)
+}
+
+/// Checks a part of a log, on a connection of its own.
+struct Reader {
+    client: Client,
+    namespace: Namespace,
+    /// The first id that no reader has read. None: all are read.
+    next: Arc<Mutex<Option<Uuid>>>,
+}
+
+impl Reader {
+    /// Checks one chunk after another until there is none.
+    async fn check_all(self, mut audit: Audit) -> Result<Audit, StoreError> {
+        while let Some(chunk) = self.read().await? {
+            chunk.check(&mut audit)?;
+        }
+        Ok(audit)
+    }
+
+    async fn read(&self) -> Result<Option<Chunk>, StoreError> {
+        let name = self.namespace.as_str();
+        let mut next = self.next.lock().await;
+        let Some(first) = *next else { return Ok(None) };
+        let approvals = self.client.query(APPROVALS, &[&name, &first, &CHUNK]).await?;
+        let is_last = (approvals.len() as i64) < CHUNK;
+        let last = match approvals.last() {
+            Some(row) if !is_last => row.try_get(0)?,
+            Some(_) | None => Uuid::max(),
+        };
+        *next = (!is_last).then(|| Uuid::from_u128(last.as_u128() + 1));
+        drop(next);
+        let range: [&(dyn ToSql + Sync); 3] = [&name, &first, &last];
+        let events = self.client.query(EVENTS, &range).await?;
+        Ok(Some(Chunk { approvals, events }))
+    }
+}
+
+/// Some approvals with their events, both in order of the approvals' ids.
+struct Chunk {
+    approvals: Vec<Row>,
+    events: Vec<Row>,
+}
+
+impl Chunk {
+    /// Checks the chunk. Values that cannot be read are faults of the log, not of the audit.
+    fn check(&self, audit: &mut Audit) -> Result<(), StoreError> {
+        let mut events = self.events.iter().peekable();
+        for row in &self.approvals {
+            let id: Uuid = row.try_get(0)?;
+            let approval = leaves::approval(row);
+
+            let mut story = Vec::new();
+            while let Some(row) = events.next_if(|row| approval_of(row) <= id) {
+                match leaves::event(row, approval.as_ref().ok()) {
+                    Ok(event) if event.leaf.approval_id == id => story.push(event),
+                    Ok(event) => audit.check(None, &mut [event]),
+                    Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
+                }
+            }
+            match &approval {
+                Ok(approval) => audit.check(Some(approval), &mut story),
+                Err(failure) => audit.unreadable(None, &failure.to_string()),
+            }
+        }
+        for row in events {
+            match leaves::event(row, None) {
+                Ok(event) => audit.check(None, &mut [event]),
+                Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first column of `EVENTS`.
+fn revision_of(event: &Row) -> Option<u64> {
+    event.try_get(0).ok().map(i64::cast_unsigned)
+}
+
+/// The second column of `EVENTS`.
+fn approval_of(event: &Row) -> Uuid {
+    event.get(1)
+}

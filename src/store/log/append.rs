@@ -1,0 +1,199 @@
+//! The only way to append to a log: under its lock, after its head, with a leaf.
+
+use std::collections::BTreeMap;
+
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{Entry, OperationResult},
+    evidence::leaf::{PlainLeaf, Seal},
+};
+use jiff::Timestamp;
+use tokio_postgres::{
+    Statement,
+    types::{Json, ToSql},
+};
+use uuid::Uuid;
+
+use crate::store::{
+    Connection, Store, StoreError,
+    client::{
+        rows::{Columns, column},
+        transaction::Transaction,
+    },
+    log,
+};
+
+/// The columns of an event, apart from its batch.
+macro_rules! event {
+    () => {
+        "namespace, revision, type, workspace_id, actor, note, event_time, salt, leaf_hash,
+    approval_id, version, state, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result,
+    replace_time, parent_id, moved_from, stop_id, requester, budget_use"
+    };
+}
+
+pub(in crate::store) const APPEND: &str = concat!(
+    "-- append_events()
+INSERT INTO approval_authority.events (batch_id, ",
+    event!(),
+    ")
+SELECT $1, ",
+    event!(),
+    "
+FROM unnest($2::text[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::bytea[], $10::bytea[],
+    $11::uuid[], $12::integer[], $13::text[], $14::jsonb[], $15::timestamptz[], $16::timestamptz[], $17::timestamptz[], $18::text[],
+    $19::timestamptz[], $20::text[], $21::timestamptz[], $22::text[], $23::text[], $24::uuid[], $25::text[], $26::jsonb[]
+) AS n (",
+    event!(),
+    ")"
+);
+
+/// The events of one transaction, with their revisions and seals.
+pub struct NewEvents<'a> {
+    batch_id: Uuid,
+    pub(in crate::store) entries: &'a [(Namespace, Entry)],
+    revisions: Vec<i64>,
+    /// Empty without `[evidence]`: `unnest` fills a short array with nulls.
+    seals: Vec<Seal>,
+}
+
+impl<'a> NewEvents<'a> {
+    /// Numbers and seals events. `heads` has the last revision of each log that `tx` has locked.
+    pub fn new(
+        tx: &Transaction,
+        entries: &'a [(Namespace, Entry)],
+        mut heads: BTreeMap<Namespace, i64>,
+    ) -> Result<Self, StoreError> {
+        let batch_id = Uuid::new_v4();
+        let revisions = entries.iter().map(|(namespace, _)| {
+            let unlocked =
+                || StoreError::Internal("an event for a log that is not locked".to_owned());
+            let head = heads.get_mut(namespace).ok_or_else(unlocked)?;
+            *head += 1;
+            Ok(*head)
+        });
+        let revisions = revisions.collect::<Result<_, StoreError>>()?;
+        let seals = match tx.writes_leaves {
+            true => Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
+                .map_err(StoreError::Internal)?,
+            false => Vec::new(),
+        };
+        Ok(Self { batch_id, entries, revisions, seals })
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Runs `APPEND`.
+    pub(in crate::store) async fn append(
+        &self,
+        connection: &Connection,
+        statement: &Statement,
+    ) -> Result<(), tokio_postgres::Error> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let Self { batch_id, entries, revisions, seals } = self;
+        let plain = column(entries, |(_, entry)| PlainLeaf::of(entry, *batch_id));
+        let approvals =
+            column(entries, |(_, entry)| entry.of_approval().map(|event| &event.approval));
+        let statuses = column(&approvals, |approval| approval.map(|approval| &approval.status));
+        let consumptions = column(&statuses, |s| s.and_then(|s| s.consumption.as_ref()));
+        let parameters: &[&(dyn ToSql + Sync)] = &[
+            batch_id,
+            &column(entries, |(namespace, _)| namespace.as_str()),
+            revisions,
+            &column(&plain, |event| event.r#type),
+            &column(&plain, |event| event.workspace_id),
+            &column(&plain, |event| event.actor),
+            &column(&plain, |event| event.note),
+            &column(&plain, |event| event.event_time),
+            &column(seals, |seal| seal.salt.as_ref().map(|salt| &salt[..])),
+            &column(seals, |seal| &seal.leaf_hash[..]),
+            &column(&approvals, |approval| approval.map(|approval| approval.id())),
+            &column(&statuses, |s| s.map(|s| s.version.cast_signed())),
+            &column(&statuses, |s| s.map(|s| s.state.as_str())),
+            &column(&statuses, |s| s.map(|s| Json(&s.verdicts))),
+            &column(&statuses, |s| s.map(|s| s.expire_time)),
+            &column(&statuses, |s| s.and_then(|s| s.decide_time)),
+            &column(&consumptions, |c| c.map(|c| c.time)),
+            &column(&consumptions, |c| c.map(|c| c.by.as_str())),
+            &column(&statuses, |s| s.and_then(|s| s.cooldown_end)),
+            &column(&statuses, |s| s.and_then(|s| s.result).map(OperationResult::as_str)),
+            &column(&statuses, |s| s.and_then(|s| s.replace_time)),
+            &column(&plain, |event| event.parent_id),
+            &column(&plain, |event| event.moved_from),
+            &column(&plain, |event| event.stop_id),
+            &column(&plain, |event| event.requester),
+            &column(&plain, |event| event.budget_use.as_ref().map(Json)),
+        ];
+        connection.execute(statement, parameters).await?;
+        Ok(())
+    }
+}
+
+/// A log that is locked for one event. Stops and moves of workspaces do not use the executor's
+/// queue: a stop must not wait behind the calls of the agent that it stops.
+pub(in crate::store) struct LockedLog<'a> {
+    store: &'a Store,
+    pub(in crate::store) tx: Transaction,
+    pub(in crate::store) namespace: &'a Namespace,
+    head: i64,
+    /// The time, read under the lock.
+    pub(in crate::store) now: Timestamp,
+}
+
+impl LockedLog<'_> {
+    /// Appends the event, and commits.
+    pub(in crate::store) async fn commit(self, entry: Entry) -> Result<(), StoreError> {
+        let Self { store, tx, namespace, head, .. } = self;
+        let entries = [(namespace.clone(), entry)];
+        let events = NewEvents::new(&tx, &entries, [(namespace.clone(), head)].into())?;
+        tx.with_timeout(async { events.append(&tx, &tx.prepare_cached(APPEND).await?).await })
+            .await?;
+        tx.commit().await?;
+        store.announcer().announce(namespace);
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if somebody else holds
+    /// the lock for long.
+    pub(in crate::store) async fn lock_log<'a>(
+        &'a self,
+        namespace: &'a Namespace,
+    ) -> Result<LockedLog<'a>, StoreError> {
+        loop {
+            let tx = self.begin().await?;
+            match tx.with_timeout(log::lock(&tx, namespace)).await {
+                Ok(()) => {
+                    let (head, now) = tx.with_timeout(log::head_and_time(&tx, namespace)).await?;
+                    return Ok(LockedLog { store: self, tx, namespace, head, now });
+                }
+                Err(StoreError::NoLog) => {
+                    tx.rollback().await?;
+                    self.create_logs(&[namespace.clone()].into()).await?;
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
+    /// Whether the transaction of some events was committed. [`StoreError::Unknown`] without events.
+    ///
+    /// The lock of the log waits until the doubtful transaction has ended. This transaction
+    /// commits, too, because a plain read would not wait for the standby.
+    pub async fn is_committed(&self, events: &NewEvents<'_>) -> Result<bool, StoreError> {
+        let first = events.entries.first().zip(events.revisions.first());
+        let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;
+        let tx = self.begin().await?;
+        tx.with_timeout(log::lock(&tx, namespace)).await?;
+        let rows = tx.rows(log::AT, &[&namespace.as_str(), revision]).await?;
+        let written_by = rows.first().map(|row| Columns::of(row).next()).transpose()?;
+        tx.commit().await?;
+        Ok(written_by == Some(events.batch_id))
+    }
+}

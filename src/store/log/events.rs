@@ -1,0 +1,297 @@
+//! Reads the event log in pages.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use approval_core::{
+    approval::{
+        Entry, Event, EventKind, budget::AllowedEvent, stop::StopEvent, workspace::WorkspaceEvent,
+    },
+    error::Error,
+};
+use jiff::Timestamp;
+use tokio_postgres::{
+    Row,
+    types::{Json, ToSql},
+};
+use uuid::Uuid;
+
+use super::{Log, Position};
+use crate::store::{
+    Lease, Store, StoreError,
+    approvals::columns::{self, approval_with_last_run},
+    client::rows::Columns,
+    log,
+    workspaces::paths,
+};
+
+/// An event and its revision.
+#[derive(Clone, Debug)]
+pub struct LoggedEvent {
+    /// The revision.
+    pub revision: i64,
+    /// Tells it apart from an event with the same revision in another history.
+    pub tag: i64,
+    /// The tag of the event before.
+    pub follows: i64,
+    /// The event.
+    pub entry: Entry,
+    /// The workspace it is addressed to and its ancestors, as the tree is now. If a workspace was
+    /// moved, also its former parent with the ancestors: the people there should know.
+    pub path: Arc<[WorkspaceId]>,
+    /// The workspace of its approval, and its ancestors. The tree may have changed since the
+    /// approval escalated. For an event about a workspace: its new parent, and the ancestors.
+    pub origin: Arc<[WorkspaceId]>,
+}
+
+/// About how much memory an event uses without its texts.
+const EVENT_BYTES: usize = 1024;
+
+impl LoggedEvent {
+    /// The event, if it is about an approval.
+    pub fn approval_event(&self) -> Option<&Event> {
+        self.entry.of_approval()
+    }
+
+    /// The length of its approval's texts.
+    pub fn text_bytes(&self) -> usize {
+        self.approval_event().map_or(0, |event| event.approval.text_bytes())
+    }
+
+    /// About how much memory the event uses.
+    pub fn bytes(&self) -> usize {
+        EVENT_BYTES + self.text_bytes()
+    }
+}
+
+/// The parent that a moved workspace had.
+fn moved_from(entry: &Entry) -> Option<&WorkspaceId> {
+    match entry {
+        Entry::Approval(_) | Entry::Stop(_) | Entry::Allowed(_) => None,
+        Entry::Workspace(event) => event.moved_from.as_ref(),
+    }
+}
+
+/// The workspace whose path is [`LoggedEvent::origin`].
+fn origin(entry: &Entry) -> &WorkspaceId {
+    match entry {
+        Entry::Approval(event) => &event.approval.request.operation.workspace_id,
+        Entry::Workspace(event) => event.parent_id.as_ref().unwrap_or(&event.workspace_id),
+        Entry::Stop(_) | Entry::Allowed(_) => entry.workspace_id(),
+    }
+}
+
+/// Begins at the position itself, to check that its event is still the same. Events about
+/// workspaces have no approval.
+const AFTER: &str = concat!(
+    "-- events_after(): a page of the log
+SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
+    e.event_time, e.stop_id, e.requester, e.budget_use, ",
+    columns::request!("a."),
+    ", ",
+    columns::status_after_event!(),
+    "
+FROM approval_authority.events AS e
+LEFT JOIN LATERAL (
+    SELECT ",
+    columns::beside_event!(),
+    " FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = e.approval_id OFFSET 0
+) AS a ON true
+WHERE e.namespace = $1 AND e.revision >= $2 ORDER BY e.namespace, e.revision LIMIT $3"
+);
+
+impl Store {
+    /// At most `limit` events after a position, in order and without a gap. The next failover may
+    /// remove the newest of them.
+    ///
+    /// [`Error::HistoryChanged`] if another event stands at the position: the database has lost the
+    /// end of its log. [`Error::CursorExpired`] if retention has deleted the next event.
+    pub async fn events_after(
+        &self,
+        namespace: &Namespace,
+        position: Position,
+        limit: i64,
+    ) -> Result<Vec<LoggedEvent>, Error> {
+        self.read_events(namespace, position, limit, false).await
+    }
+
+    /// The same, but no failover removes any of them.
+    pub async fn confirmed_events_after(
+        &self,
+        namespace: &Namespace,
+        position: Position,
+        limit: i64,
+    ) -> Result<Vec<LoggedEvent>, Error> {
+        self.read_events(namespace, position, limit, true).await
+    }
+
+    async fn read_events(
+        &self,
+        namespace: &Namespace,
+        position: Position,
+        limit: i64,
+        confirmed: bool,
+    ) -> Result<Vec<LoggedEvent>, Error> {
+        let lease = self.reading_connection().await?;
+        // One connection reads the whole page, so that nobody holds a page while it waits for a
+        // connection.
+        let events = match events_after(&lease, namespace, position, limit).await {
+            Ok(events) => with_paths(&lease, namespace, events).await.map_err(Error::from),
+            Err(error) => Err(error),
+        };
+        let must_be_confirmed = match &events {
+            Ok(events) => confirmed && !events.is_empty(),
+            Err(error) => ends_history(error),
+        };
+        if must_be_confirmed {
+            self.confirm(lease).await?;
+        } else {
+            drop(lease);
+        }
+        events
+    }
+
+    /// Passes the log, and the tag of the event at a revision, to `judge`. Its refusal is confirmed
+    /// before it is returned.
+    pub async fn judge(
+        &self,
+        namespace: &Namespace,
+        revision: i64,
+        judge: impl FnOnce(&Log, Option<i64>) -> Result<(), Error>,
+    ) -> Result<Log, Error> {
+        let tx = self.begin_snapshot().await?;
+        let log = log::read(&tx, namespace).await?;
+        let at = tx.rows(log::AT, &[&namespace.as_str(), &revision]).await?;
+        let tag = at.first().map(|row| Columns::of(row).next().map(log::tag)).transpose()?;
+        let lease = tx.end().await?;
+        if let Err(refusal) = judge(&log, tag) {
+            self.confirm(lease).await?;
+            return Err(refusal);
+        }
+        Ok(log)
+    }
+}
+
+async fn with_paths(
+    lease: &Lease,
+    namespace: &Namespace,
+    mut events: Vec<LoggedEvent>,
+) -> Result<Vec<LoggedEvent>, StoreError> {
+    let ends = events.iter().map(|logged| &logged.entry).flat_map(|entry| {
+        [Some(entry.workspace_id()), Some(origin(entry)), moved_from(entry)].into_iter().flatten()
+    });
+    let ends: BTreeSet<WorkspaceId> = ends.cloned().collect();
+    if ends.is_empty() {
+        return Ok(events);
+    }
+    let ends: Vec<WorkspaceId> = ends.into_iter().collect();
+    let paths = paths(lease, namespace, &ends).await?;
+    for logged in &mut events {
+        let ends = [logged.entry.workspace_id(), origin(&logged.entry)];
+        let [path, origin] = ends.map(|end| paths.get(end).cloned());
+        logged.path = path.unwrap_or_else(|| logged.path.clone());
+        if let Some(former) = moved_from(&logged.entry).and_then(|parent| paths.get(parent)) {
+            logged.path = [&logged.path[..], former].concat().into();
+        }
+        logged.origin = origin.unwrap_or_else(|| logged.origin.clone());
+    }
+    Ok(events)
+}
+
+async fn events_after(
+    lease: &Lease,
+    namespace: &Namespace,
+    position: Position,
+    limit: i64,
+) -> Result<Vec<LoggedEvent>, Error> {
+    let name = namespace.as_str();
+    let parameters: [&(dyn ToSql + Sync); 3] = [&name, &position.revision, &(limit + 1)];
+    let rows = lease.rows(AFTER, &parameters).await?;
+    let mut events = Vec::with_capacity(rows.len());
+    let mut last = position;
+    for row in &rows {
+        let logged = logged_event(row, last.tag)?;
+        if logged.revision == position.revision {
+            if logged.tag != position.tag {
+                return Err(Error::HistoryChanged);
+            }
+            continue;
+        }
+        if logged.revision != last.revision + 1 {
+            return Err(Error::CursorExpired);
+        }
+        last = Position { revision: logged.revision, tag: logged.tag };
+        events.push(logged);
+    }
+    if rows.is_empty() {
+        // No event is at the position, and none after it: it must be where retention has cut the
+        // log.
+        log::read(lease, namespace).await?.begins_at(position)?;
+    }
+    Ok(events)
+}
+
+/// Whether a subscriber has to begin again after this error.
+fn ends_history(error: &Error) -> bool {
+    matches!(error, Error::HistoryChanged | Error::CursorExpired)
+}
+
+fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
+    let mut columns = Columns::of(row);
+    let revision = columns.next()?;
+    let tag = log::tag(columns.next()?);
+    let word: &str = columns.next()?;
+    let workspace_id = columns.name(WorkspaceId::parse)?;
+    let parent_id = columns.optional_name(WorkspaceId::parse)?;
+    let moved_from = columns.optional_name(WorkspaceId::parse)?;
+    let actor = columns.optional_name(Principal::parse)?;
+    let note = columns.optional_name(Text::parse)?;
+    let time: Timestamp = columns.next()?;
+    let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
+    let budget_use: Option<Json<_>> = columns.next()?;
+    let entry = match (WorkspaceEvent::deletes(word), StopEvent::lifts(word)) {
+        (_, Some(resumes)) => {
+            let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
+                return Err(StoreError::corrupt("a stop without its id or its actor"));
+            };
+            let (requester, reason) =
+                (requester.map(OnBehalfOf::stored), note.unwrap_or_else(Text::empty));
+            Entry::Stop(StopEvent {
+                stop_id,
+                workspace_id,
+                requester,
+                reason,
+                resumes,
+                actor,
+                time,
+            })
+        }
+        (Some(is_deleted), None) => {
+            let actor = actor.ok_or_else(|| StoreError::corrupt("a move without an actor"))?;
+            Entry::Workspace(WorkspaceEvent {
+                workspace_id,
+                parent_id,
+                moved_from,
+                is_deleted,
+                actor,
+                time,
+            })
+        }
+        (None, None) if word == AllowedEvent::WORD => {
+            let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
+                return Err(StoreError::corrupt("ALLOWED without its use or its actor"));
+            };
+            let on_behalf_of = requester.map(OnBehalfOf::stored);
+            Entry::Allowed(AllowedEvent { workspace_id, actor, on_behalf_of, time, used })
+        }
+        (None, None) => {
+            let kind = EventKind::parse(word).map_err(StoreError::corrupt)?;
+            let approval = approval_with_last_run(&mut columns)?;
+            Entry::Approval(Event { kind, workspace_id, approval, actor, note, time })
+        }
+    };
+    let path = [entry.workspace_id().clone()].into();
+    let origin = [origin(&entry).clone()].into();
+    Ok(LoggedEvent { revision, tag, follows, entry, path, origin })
+}

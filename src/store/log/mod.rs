@@ -1,0 +1,345 @@
+//! The log of each namespace: its lock, its epoch and its two ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::names::Namespace;
+use approval_core::error::Error;
+use jiff::Timestamp;
+use tokio_postgres::Statement;
+use uuid::Uuid;
+
+use super::{
+    Lease, Store, StoreError,
+    client::{rows::Columns, transaction::Transaction},
+    schema::check_durability,
+};
+
+pub mod append;
+pub mod events;
+pub mod retention;
+pub mod wakeup;
+
+/// The state of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Log {
+    /// The id of the log's history.
+    pub epoch: Uuid,
+    /// The last revision that retention has deleted; 0 if there is none.
+    pub floor: i64,
+    /// The tag of that event.
+    pub floor_tag: i64,
+    /// The newest revision, or the floor if there are no events.
+    pub head: i64,
+    /// The tag of that event.
+    pub head_tag: i64,
+}
+
+/// A position in a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The last revision that was read.
+    pub revision: i64,
+    /// The tag of that event; 0 at the beginning.
+    pub tag: i64,
+}
+
+/// Locks some logs until the transaction ends, in the order of the parameter. So only one
+/// transaction at a time appends to a log.
+pub(super) const LOCK: &str = "-- lock_logs(): each as soon as it is free
+SELECT l.namespace, current_setting('fsync'), current_setting('synchronous_commit'),
+    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)
+FROM unnest($1::text[]) AS q (namespace)
+CROSS JOIN LATERAL (
+    SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
+) AS l";
+
+pub(super) const LOCK_FREE: &str = "-- lock_free_logs(): those that nobody else has locked
+SELECT l.namespace, current_setting('fsync'), current_setting('synchronous_commit'),
+    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)
+FROM unnest($1::text[]) AS q (namespace)
+CROSS JOIN LATERAL (
+    SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
+) AS l";
+
+/// The statement begins after the locks were granted, and so sees all that was committed before.
+pub(super) const HEADS_AND_TIME: &str =
+    "-- heads_and_time(): the last revision of each log, the time, and whether anything is stopped
+SELECT l.namespace, coalesce((
+        SELECT t.revision FROM approval_authority.events AS t
+        WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
+    ), l.floor_revision), approval_authority.clock(),
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over)
+FROM unnest($1::text[]) AS q (namespace)
+JOIN approval_authority.logs AS l ON l.namespace = q.namespace";
+
+impl Log {
+    /// The end of the log.
+    pub fn end(&self) -> Position {
+        Position { revision: self.head, tag: self.head_tag }
+    }
+
+    /// Checks that a position without an event is the beginning of the log.
+    pub fn begins_at(&self, position: Position) -> Result<(), Error> {
+        if self.floor > position.revision {
+            return Err(Error::CursorExpired);
+        }
+        let floor = Position { revision: self.floor, tag: self.floor_tag };
+        if floor == position { Ok(()) } else { Err(Error::HistoryChanged) }
+    }
+
+    /// The log of a namespace in which nothing was ever written. Its cursors stand before the first
+    /// event.
+    pub const NONE: Self =
+        Self { epoch: Uuid::nil(), floor: 0, floor_tag: 0, head: 0, head_tag: 0 };
+}
+
+const LOG: &str = "-- log(): a log's epoch and its two ends
+SELECT l.epoch, l.floor_revision, l.floor_tag, e.revision, e.batch_id
+FROM approval_authority.logs AS l
+LEFT JOIN LATERAL (
+    SELECT t.revision, t.batch_id FROM approval_authority.events AS t
+    WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
+) AS e ON true
+WHERE l.namespace = $1";
+
+pub(super) const AT: &str = "-- event_at(): which transaction wrote a revision
+SELECT e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
+
+const HEADS: &str = "-- heads(): how far each of some logs has come
+SELECT n.namespace, e.revision, e.batch_id
+FROM unnest($1::text[]) AS n (namespace)
+CROSS JOIN LATERAL (
+    SELECT t.revision, t.batch_id FROM approval_authority.events AS t
+    WHERE t.namespace = n.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
+) AS e";
+
+const CREATE_LOGS: &str = "-- create_logs(): at the first use of each namespace
+INSERT INTO approval_authority.logs (namespace, epoch)
+SELECT n.namespace, n.epoch FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch) ON CONFLICT DO NOTHING";
+
+const CREATE_LOG_LOCKS: &str = "-- create_log_locks(): at the first use of each namespace
+INSERT INTO approval_authority.log_locks (namespace)
+SELECT n.namespace FROM unnest($1::text[]) AS n (namespace) ON CONFLICT DO NOTHING";
+
+/// Tells events of different histories apart: the first eight bytes of the id of the event's batch.
+pub(super) fn tag(batch_id: Uuid) -> i64 {
+    let (first, _) = batch_id.as_u64_pair();
+    i64::from_ne_bytes(first.to_ne_bytes())
+}
+
+/// Takes the locks of some logs, the last of a transaction's locks, by `LOCK` or `LOCK_FREE`.
+/// Returns those that it has got. Every transaction that writes takes them, so here we also check
+/// that the database keeps what we write, and that `migrate --new-history` lets us write.
+pub(super) async fn lock_all(
+    tx: &Transaction,
+    statement: &Statement,
+    namespaces: &[&str],
+) -> Result<BTreeSet<Namespace>, StoreError> {
+    let locked = tx.query(statement, &[&namespaces]).await?;
+    let check = |row| {
+        let mut columns = Columns::of(row);
+        let namespace = columns.name(Namespace::parse)?;
+        check_durability(columns.next()?, columns.next()?)?;
+        if columns.next()? && !tx.writes_new_history {
+            let why = "`migrate --new-history` is under way, or was interrupted";
+            return Err(StoreError::Unavailable(why.to_owned()));
+        }
+        Ok(namespace)
+    };
+    locked.iter().map(check).collect()
+}
+
+/// The same for a batch. [`StoreError::Unavailable`], not [`StoreError::Busy`], if another transaction
+/// holds a lock for too long: all commands would meet it, so there is no use in running them one by
+/// one.
+pub(super) async fn lock_for_batch(
+    tx: &Transaction,
+    statement: &Statement,
+    namespaces: &[&str],
+) -> Result<BTreeSet<Namespace>, StoreError> {
+    lock_all(tx, statement, namespaces).await.map_err(|failure| match failure {
+        StoreError::Busy(why) => StoreError::Unavailable(why),
+        failure => failure,
+    })
+}
+
+/// Takes the lock of one log, and waits for it. [`StoreError::NoLog`] if nothing was ever written in
+/// the namespace.
+pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
+    let statement = tx.prepare_cached(LOCK).await?;
+    let locked = lock_all(tx, &statement, &[namespace.as_str()]).await?;
+    if locked.is_empty() { Err(StoreError::NoLog) } else { Ok(()) }
+}
+
+/// Runs `HEADS_AND_TIME`. Logs that do not exist are left out.
+pub(super) async fn heads_and_time(
+    tx: &Transaction,
+    statement: &Statement,
+    namespaces: &[&str],
+) -> Result<(BTreeMap<Namespace, i64>, Timestamp, bool), StoreError> {
+    let mut heads = BTreeMap::new();
+    let (mut now, mut is_stopped) = (Timestamp::MIN, false);
+    for row in &tx.query(statement, &[&namespaces]).await? {
+        let mut columns = Columns::of(row);
+        heads.insert(columns.name(Namespace::parse)?, columns.next()?);
+        now = columns.next()?;
+        is_stopped |= columns.next::<bool>()?;
+    }
+    Ok((heads, now, is_stopped))
+}
+
+/// The last revision of a log that is locked, and the time.
+pub(super) async fn head_and_time(
+    tx: &Transaction,
+    namespace: &Namespace,
+) -> Result<(i64, Timestamp), StoreError> {
+    let statement = tx.prepare_cached(HEADS_AND_TIME).await?;
+    let (heads, now, _) = heads_and_time(tx, &statement, &[namespace.as_str()]).await?;
+    heads.get(namespace).map(|head| (*head, now)).ok_or(StoreError::NoLog)
+}
+
+/// A namespace's log, as this connection sees it.
+pub(super) async fn read(on: &Lease, namespace: &Namespace) -> Result<Log, StoreError> {
+    on.rows(LOG, &[&namespace.as_str()]).await?.first().map_or(Ok(Log::NONE), from_row)
+}
+
+const NAMESPACES: &str = "-- namespaces(): all that have a log
+SELECT l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
+
+/// The order within is that of an index. Without it, the planner may read all approvals for each
+/// log.
+const WITH_PENDING: &str = "-- namespaces_with_pending()
+SELECT l.namespace FROM approval_authority.logs AS l
+CROSS JOIN LATERAL (
+    SELECT a.state FROM approval_authority.open_approvals AS o
+    CROSS JOIN LATERAL (
+        SELECT a.state FROM approval_authority.approvals AS a
+        WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+    ) AS a
+    WHERE o.namespace = l.namespace ORDER BY o.namespace, o.approval_id LIMIT 1
+) AS a
+ORDER BY l.namespace";
+
+const OPEN: &str = "-- open_approvals(): some that are pending, or approved and unused
+SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = $1 LIMIT $2";
+
+const NEW_EPOCH: &str = "-- new_epoch(): cursors of the history so far are refused from now on
+UPDATE approval_authority.logs SET epoch = $2 WHERE namespace = $1";
+
+impl Store {
+    /// The namespaces in which something is pending.
+    pub async fn namespaces_with_pending(&self) -> Result<Vec<Namespace>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(WITH_PENDING, &[]).await?;
+        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
+    }
+
+    /// All namespaces that have a log.
+    pub async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(NAMESPACES, &[]).await?;
+        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
+    }
+
+    /// At most `limit` open approvals.
+    pub async fn open_approvals(
+        &self,
+        namespace: &Namespace,
+        limit: i64,
+    ) -> Result<Vec<Uuid>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(OPEN, &[&namespace.as_str(), &limit]).await?;
+        rows.iter().map(|row| Columns::of(row).next()).collect()
+    }
+
+    /// Gives a log a new epoch, unless an approval is open.
+    pub async fn begin_epoch(&self, namespace: &Namespace) -> Result<bool, StoreError> {
+        let tx = self.begin().await?;
+        let name = namespace.as_str();
+        tx.with_timeout(lock(&tx, namespace)).await?;
+        let is_closed = tx.rows(OPEN, &[&name, &1_i64]).await?.is_empty();
+        if is_closed {
+            tx.with_timeout(tx.execute(NEW_EPOCH, &[&name, &Uuid::new_v4()])).await?;
+            tx.commit().await?;
+        } else {
+            tx.rollback().await?;
+        }
+        Ok(is_closed)
+    }
+
+    /// A namespace's log; [`Log::NONE`] if nothing was ever written there.
+    pub async fn log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
+        read(&self.reading_connection().await?, namespace).await
+    }
+
+    /// The same, for those who publish where it ends: no failover removes its events.
+    pub async fn confirmed_log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
+        let lease = self.reading_connection().await?;
+        let log = read(&lease, namespace).await?;
+        self.confirm(lease).await?;
+        Ok(log)
+    }
+
+    /// Creates the logs of some namespaces, except those that exist.
+    pub async fn create_logs(&self, namespaces: &BTreeSet<Namespace>) -> Result<(), StoreError> {
+        let tx = self.begin().await?;
+        let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
+        let epochs: Vec<Uuid> = namespaces.iter().map(|_| Uuid::new_v4()).collect();
+        tx.with_timeout(tx.execute(CREATE_LOGS, &[&names, &epochs])).await?;
+        tx.with_timeout(tx.execute(CREATE_LOG_LOCKS, &[&names])).await?;
+        tx.commit().await
+    }
+
+    /// The newest event of each log. Logs without events are left out.
+    pub async fn heads(
+        &self,
+        namespaces: &[Namespace],
+    ) -> Result<Vec<(Namespace, Position)>, StoreError> {
+        let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(HEADS, &[&names]).await?;
+        rows.iter()
+            .map(|row| {
+                let mut columns = Columns::of(row);
+                let namespace = columns.name(Namespace::parse)?;
+                let revision = columns.next()?;
+                Ok((namespace, Position { revision, tag: tag(columns.next()?) }))
+            })
+            .collect()
+    }
+}
+
+fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
+    let mut columns = Columns::of(row);
+    let (epoch, floor, floor_tag) = (columns.next()?, columns.next()?, columns.next()?);
+    let head: Option<i64> = columns.next()?;
+    let head_batch: Option<Uuid> = columns.next()?;
+    Ok(Log {
+        epoch,
+        floor,
+        floor_tag,
+        head: head.unwrap_or(floor),
+        head_tag: head_batch.map_or(floor_tag, tag),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An event was appended between two reads, and the cursor seemed to be of another history.
+    #[test]
+    fn a_log_begins_where_it_does_whatever_has_been_appended_since() {
+        let at = |revision, tag| Position { revision, tag };
+        for head in [4, 5, 900] {
+            let log = Log { epoch: Uuid::nil(), floor: 4, floor_tag: 44, head, head_tag: 1 };
+            assert_eq!(log.begins_at(at(4, 44)), Ok(()));
+            assert_eq!(log.begins_at(at(3, 33)), Err(Error::CursorExpired));
+            assert_eq!(log.begins_at(at(0, 0)), Err(Error::CursorExpired));
+            assert_eq!(log.begins_at(at(4, 45)), Err(Error::HistoryChanged));
+            assert_eq!(log.begins_at(at(5, 1)), Err(Error::HistoryChanged));
+        }
+        let whole = Log { epoch: Uuid::nil(), floor: 0, floor_tag: 0, head: 3, head_tag: 1 };
+        assert_eq!(whole.begins_at(at(0, 0)), Ok(()));
+    }
+}

@@ -1,0 +1,66 @@
+//! Retention: deletes old events in chunks, and each approval with its last event. No writer waits
+//! for it.
+
+use approval_api::names::Namespace;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::store::{
+    Store, StoreError,
+    client::rows::{Columns, milliseconds},
+};
+
+/// Most events that one transaction deletes.
+const CHUNK: i32 = 1000;
+
+const CLOCK: &str = "-- clock()
+SELECT approval_authority.clock()";
+
+const WITH_OLD_EVENTS: &str =
+    "-- logs_with_old_events(): namespaces whose oldest event is from before a time
+SELECT l.namespace FROM approval_authority.logs AS l
+CROSS JOIN LATERAL (
+    SELECT e.event_time FROM approval_authority.events AS e
+    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
+) AS e
+WHERE e.event_time < $1";
+
+/// The service can delete events and approvals through this function only.
+const CUT: &str = "-- cut_log(): the oldest events, and the approvals that end there
+SELECT approval_authority.cut_log($1, $2, $3)";
+
+impl Store {
+    /// Namespaces whose logs hold events older than `age`.
+    pub async fn logs_to_cut(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
+        let before = self.clock().await?.checked_sub(age).unwrap_or(Timestamp::MIN);
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(WITH_OLD_EVENTS, &[&before]).await?;
+        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
+    }
+
+    /// Deletes a chunk of events older than `age` from the beginning of a log, and the approvals
+    /// whose last events are among them. Stops before the first event of an open approval, or of a
+    /// denial in its cooldown. Returns the number of events.
+    pub async fn cut_log(
+        &self,
+        namespace: &Namespace,
+        age: SignedDuration,
+    ) -> Result<u64, StoreError> {
+        let tx = self.begin().await?;
+        let (name, age) = (namespace.as_str(), milliseconds(age));
+        let row = tx.with_timeout(tx.query_one(CUT, &[&name, &age, &CHUNK])).await?;
+        let cut: i64 = Columns::of(&row).next()?;
+        if cut > 0 {
+            tx.commit().await?;
+        } else {
+            tx.rollback().await?;
+        }
+        u64::try_from(cut).map_err(StoreError::corrupt)
+    }
+
+    /// The database's time.
+    pub async fn clock(&self) -> Result<Timestamp, StoreError> {
+        let lease = self.reading_connection().await?;
+        let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
+        Columns::of(&row).next()
+    }
+}

@@ -1,0 +1,134 @@
+//! Wake-ups: hints that a log has grown. Nothing depends on them.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use approval_api::names::Namespace;
+use futures_util::StreamExt;
+use tokio::sync::{Notify, broadcast};
+use tokio_postgres::AsyncMessage;
+
+use crate::store::{Store, StoreError, schema::new_history};
+
+const CHANNEL: &str = "approval_authority_log";
+
+/// The pause between two notifications. Each costs the database half a millisecond of processor
+/// time, and takes a lock of the whole cluster, so a busy server sends few.
+const COALESCE: Duration = Duration::from_millis(20);
+
+/// How often the listening connection is tested.
+const PING: Duration = Duration::from_secs(10);
+
+/// Most hints that wait for a receiver. Beyond that, the receiver polls.
+const BACKLOG: usize = 1024;
+
+const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
+SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
+
+/// Passes wake-ups to the tails of this server, and collects those for other servers.
+#[derive(Clone)]
+pub struct Announcer {
+    local: broadcast::Sender<Namespace>,
+    outgoing: Arc<Mutex<BTreeSet<Namespace>>>,
+    some_to_send: Arc<Notify>,
+}
+
+impl Default for Announcer {
+    fn default() -> Self {
+        Self {
+            local: broadcast::channel(BACKLOG).0,
+            outgoing: Arc::default(),
+            some_to_send: Arc::default(),
+        }
+    }
+}
+
+impl Announcer {
+    /// Tells of a committed change.
+    pub fn announce(&self, namespace: &Namespace) {
+        // Nobody may be listening.
+        let _ = self.local.send(namespace.clone());
+        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
+        self.some_to_send.notify_one();
+    }
+
+    /// The wake-ups of all namespaces, from all servers.
+    pub fn listen(&self) -> broadcast::Receiver<Namespace> {
+        self.local.subscribe()
+    }
+
+    fn take(&self) -> Vec<Namespace> {
+        let mut outgoing = self.outgoing.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *outgoing).into_iter().collect()
+    }
+}
+
+impl Store {
+    /// Sends wake-ups to other servers, forever.
+    pub async fn send_wake_ups(&self) {
+        loop {
+            self.announcer.some_to_send.notified().await;
+            let namespaces = self.announcer.take();
+            if let Err(failure) = self.notify(&namespaces).await {
+                tracing::debug!(%failure, "a notification was not sent; the others poll");
+            }
+            tokio::time::sleep(COALESCE).await;
+        }
+    }
+
+    /// Receives wake-ups until the connection fails. Calls `connected` once it listens. Earlier
+    /// wake-ups may be lost.
+    pub async fn receive_wake_ups(&self, connected: impl FnOnce()) -> StoreError {
+        match self.listen(connected).await {
+            Ok(()) => StoreError::Unavailable("the listening connection was closed".to_owned()),
+            Err(failure) => failure,
+        }
+    }
+
+    async fn notify(&self, namespaces: &[Namespace]) -> Result<(), StoreError> {
+        let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
+        let lease = self.connection().await?;
+        lease.rows(NOTIFY, &[&CHANNEL, &names]).await?;
+        Ok(())
+    }
+
+    async fn listen(&self, connected: impl FnOnce()) -> Result<(), StoreError> {
+        let (client, mut messages) = self.listener.connect_unchecked().await?;
+        let announcer = self.announcer.clone();
+        let mut reader = tokio::spawn(async move {
+            while let Some(Ok(message)) = messages.next().await {
+                if let AsyncMessage::Notification(notification) = message
+                    && let Ok(namespace) = Namespace::parse(notification.payload())
+                {
+                    let _ = announcer.local.send(namespace);
+                }
+            }
+        });
+        in_time(client.batch_execute(&new_history::hold_server_lock())).await?;
+        in_time(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
+        connected();
+        loop {
+            tokio::select! {
+                _ = &mut reader => return Ok(()),
+                () = tokio::time::sleep(PING) => {}
+            }
+            if let Err(failure) = in_time(client.batch_execute("-- ping()\nSELECT 1")).await {
+                reader.abort();
+                return Err(failure);
+            }
+        }
+    }
+}
+
+/// A connection that does not answer does not listen.
+async fn in_time(
+    statement: impl Future<Output = Result<(), tokio_postgres::Error>>,
+) -> Result<(), StoreError> {
+    match tokio::time::timeout(PING, statement).await {
+        Ok(done) => Ok(done?),
+        Err(_) => Err(StoreError::Unavailable("the listening connection is silent".to_owned())),
+    }
+}

@@ -1,0 +1,105 @@
+//! The mark and the lock of `migrate --new-history`.
+//!
+//! A restored database is not safe until every namespace has a new history. The mark says that some
+//! have none yet: servers refuse to start and to write while it is there. It stays if the command
+//! is interrupted. The lock shows which servers run: each holds it, shared, on the connection that
+//! listens for notifications.
+
+use tokio_postgres::Client;
+
+use crate::store::{Store, StoreError};
+
+/// Key of the advisory lock.
+const SERVER_LOCK: i64 = 1_634_758_770;
+
+/// The statement that a server runs on the connection that it keeps.
+pub(in crate::store) fn hold_server_lock() -> String {
+    format!(
+        "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK})"
+    )
+}
+
+/// A server that has just been stopped needs a moment to release the lock.
+const LOCK_ALONE: &str = "SET lock_timeout = '3s'";
+
+const HOLDERS: &str = "-- holders_of_the_server_lock(): for the operator to stop
+SELECT format('%s as %s, pid %s', a.application_name, a.usename, a.pid)
+FROM pg_catalog.pg_locks AS l
+JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = current_database()
+JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
+WHERE l.locktype = 'advisory' AND l.classid = 0 AND l.objid = $1::bigint::oid AND l.objsubid = 1 AND l.granted
+ORDER BY a.pid";
+
+const MARK: &str = "-- mark_new_history(): servers stop writing
+INSERT INTO approval_authority.new_history (begin_time)
+SELECT approval_authority.clock() WHERE NOT EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)";
+
+const UNMARK: &str = "-- end_new_history(): servers may write again
+WITH ended AS (DELETE FROM approval_authority.new_history RETURNING begin_time)
+INSERT INTO approval_authority.restores (restore_time) SELECT e.begin_time FROM ended AS e";
+
+const RELEASE_BUDGETS: &str = "-- release_budgets(): they no longer count as used up
+DELETE FROM approval_authority.restores";
+
+pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
+SELECT count(*) > 0 FROM approval_authority.new_history AS h";
+
+/// A database that no server uses, while its namespaces are given new histories.
+pub struct NewHistory {
+    /// The store that writes meanwhile. Other stores refuse to write.
+    pub store: Store,
+    /// Its session holds the server lock alone.
+    _lock: Client,
+}
+
+impl Store {
+    /// Marks the database, unless a server uses it: then [`StoreError::Busy`] names the sessions of
+    /// the servers.
+    pub async fn begin_new_history(&self) -> Result<NewHistory, StoreError> {
+        let client = self.unpooled().await?;
+        client.batch_execute(LOCK_ALONE).await?;
+        let lock = format!("SELECT pg_advisory_lock({SERVER_LOCK})");
+        match client.batch_execute(&lock).await.map_err(StoreError::from) {
+            Err(StoreError::Busy(_)) => {
+                let holders = client.query(HOLDERS, &[&SERVER_LOCK]).await?;
+                let holders: Result<Vec<&str>, _> =
+                    holders.iter().map(|row| row.try_get(0)).collect();
+                let holders = holders?.join("; ");
+                return Err(StoreError::Busy(format!(
+                    "stop the servers first; they are {holders}"
+                )));
+            }
+            locked => locked?,
+        }
+        let store = Self { writes_new_history: true, ..self.clone() };
+        store.change_mark(MARK).await?;
+        Ok(NewHistory { store, _lock: client })
+    }
+
+    /// Whether `migrate --new-history` is under way or was interrupted. For the schema's owner.
+    pub async fn has_unfinished_history(&self) -> Result<bool, StoreError> {
+        Ok(self.unpooled().await?.query_one(UNFINISHED, &[]).await?.try_get(0)?)
+    }
+
+    /// Lets budgets allow operations again although a restore is within their window. For the
+    /// schema's owner.
+    pub async fn release_budgets(&self) -> Result<(), StoreError> {
+        self.change_mark(RELEASE_BUDGETS).await
+    }
+
+    async fn change_mark(&self, statement: &str) -> Result<(), StoreError> {
+        let tx = self.begin().await?;
+        tx.with_timeout(tx.execute(statement, &[])).await?;
+        tx.commit().await
+    }
+}
+
+impl NewHistory {
+    /// Removes the mark. Call it once every namespace has its new history.
+    ///
+    /// A dump has no statistics. Without them, the planner reads whole tables.
+    pub async fn end(self) -> Result<(), StoreError> {
+        self.store.unpooled().await?.batch_execute("ANALYZE").await?;
+        self.store.change_mark(UNMARK).await
+    }
+}

@@ -1,0 +1,71 @@
+//! The database role that has the service's rights, and no others (`migrations/grants.sql`).
+
+use tokio_postgres::Client;
+
+use crate::store::{Lease, Store, StoreError};
+
+/// A role without a login. The service's login is a member of it.
+pub const ROLE: &str = "approval_authority_service";
+
+const GRANTS: &str = include_str!("../../../migrations/grants.sql");
+
+const ROLE_EXISTS: &str = "-- role_exists()
+SELECT count(*) > 0 FROM pg_catalog.pg_roles AS r WHERE r.rolname = 'approval_authority_service'";
+
+const CREATE_ROLE: &str = "CREATE ROLE approval_authority_service NOLOGIN";
+
+const RIGHTS: &str = "-- rights(): whether this login can append events, and whether it can change them
+SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(e.oid, 'INSERT'),
+    has_any_column_privilege(e.oid, 'UPDATE') OR has_table_privilege(e.oid, 'DELETE, TRUNCATE, TRIGGER')
+FROM pg_catalog.pg_namespace AS n
+JOIN pg_catalog.pg_class AS e ON e.relnamespace = n.oid AND e.relname = 'events'
+WHERE n.nspname = 'approval_authority'";
+
+/// The privileges of a login on the event log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rights {
+    /// Append to it, as the service must.
+    Append,
+    /// Append to it, and change or delete events. Holds the login's name.
+    Rewrite(String),
+    /// Not even append to it. Holds the login's name.
+    TooFew(String),
+}
+
+/// Creates the role if it is missing. Roles belong to the whole cluster: when two databases are
+/// migrated at once, one of the two fails here and tries again.
+pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
+    if client.query_one(ROLE_EXISTS, &[]).await?.try_get(0)? {
+        return Ok(());
+    }
+    match client.batch_execute(CREATE_ROLE).await.map_err(StoreError::from) {
+        Err(StoreError::Denied(_)) => Err(StoreError::Denied(format!(
+            "this login may not create roles; have somebody who may run: {CREATE_ROLE}"
+        ))),
+        made => made,
+    }
+}
+
+/// Grants the role its rights, and revokes all others.
+pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
+    // Sent as one query, and so one transaction.
+    Ok(client.batch_execute(GRANTS).await?)
+}
+
+/// The rights of a session in a schema that exists.
+pub(in crate::store) async fn rights(lease: &Lease) -> Result<Rights, StoreError> {
+    let row = lease.with_timeout(lease.query_one(RIGHTS, &[])).await?;
+    let name = row.try_get(0)?;
+    Ok(match (row.try_get(1)?, row.try_get(2)?) {
+        (false, _) => Rights::TooFew(name),
+        (true, true) => Rights::Rewrite(name),
+        (true, false) => Rights::Append,
+    })
+}
+
+impl Store {
+    /// The rights of this store's login in a schema that exists.
+    pub async fn rights(&self) -> Result<Rights, StoreError> {
+        rights(&self.connection().await?).await
+    }
+}

@@ -1,0 +1,281 @@
+//! Authenticates calls before their requests are read. It also checks that some role allows the
+//! call, and the limits. Health and reflection need no credential. Each call checks itself where in
+//! the tree the role must hold.
+
+use std::{
+    mem,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    task::{Context, Poll},
+};
+
+use approval_api::{
+    names::Namespace,
+    proto::{NAMESPACE_KEY, Namespaced},
+};
+use approval_core::error::Error;
+use jiff::Timestamp;
+use tokio::sync::watch;
+use tonic::{
+    Code, Request, Status,
+    body::Body,
+    codegen::{Bytes, Service, http},
+    metadata::MetadataMap,
+    server::NamedService,
+};
+
+use super::{
+    connect::{Form, to_unknown},
+    limits::{CallLimits, CallSlot},
+    listener::Peer,
+    timeout_header,
+};
+use crate::{
+    auth::{
+        Access, Caller, Credentials,
+        permissions::{grants_for, refusal},
+    },
+    proto::grpc_status::to_status,
+    transport::bodies,
+};
+
+/// The policy and credentials, and the limits.
+#[derive(Clone, Debug)]
+pub(crate) struct AuthLayer {
+    /// Read again for each call.
+    pub(crate) access: watch::Receiver<Arc<Access>>,
+    /// The limits for calls.
+    pub(crate) call_limits: CallLimits,
+}
+
+/// An admitted call.
+#[derive(Clone, Debug)]
+pub(crate) struct AuthenticatedCall {
+    /// The caller.
+    pub(crate) caller: Caller,
+    /// The call's slot within the limits.
+    pub(crate) slot: Arc<CallSlot>,
+}
+
+impl AuthLayer {
+    /// Puts a service behind the guard.
+    pub(crate) fn protect<S>(&self, service: S) -> AuthService<S> {
+        AuthService { guard: Arc::new(self.clone()), service }
+    }
+
+    /// Guards a request that is no call of gRPC. `refuse` makes the response for an error.
+    pub(crate) async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
+        &self,
+        request: http::Request<Body>,
+        respond: impl FnOnce(AuthenticatedCall, http::HeaderMap, Bytes) -> F,
+        refuse: fn(Error) -> http::Response<Body>,
+    ) -> http::Response<Body> {
+        let (head, body) = request.into_parts();
+        let mut authenticated = match self.authenticate(&head).await {
+            Ok(authenticated) => authenticated,
+            Err(error) => {
+                log_refused(&head, &error);
+                let request = http::Request::from_parts(head, body);
+                return to_unknown(refuse(error), request, &self.call_limits).await;
+            }
+        };
+        let slot = authenticated.slot.clone();
+        let response = async {
+            let body = bodies::arrived(body, &slot).await?;
+            self.renew(&mut authenticated.caller)?;
+            respond(authenticated, head.headers, body).await
+        };
+        let response = response.await.unwrap_or_else(refuse);
+        slot.complete();
+        bodies::sent(response, slot)
+    }
+
+    /// Puts the caller under the policy and tokens in force. The request may have taken seconds to
+    /// arrive.
+    fn renew(&self, caller: &mut Caller) -> Result<(), Error> {
+        let now = Timestamp::now();
+        if !caller.is_current(&self.access.borrow(), now) {
+            let access = self.access.borrow().clone();
+            *caller = with_a_role(caller.renewed(&access, now)?)?;
+        }
+        Ok(())
+    }
+
+    /// Receives the request of an admitted call.
+    async fn receive(
+        &self,
+        authenticated: &mut AuthenticatedCall,
+        head: &http::request::Parts,
+        body: Body,
+        form: Form,
+    ) -> Result<Body, Error> {
+        timeout_header::check(&head.headers)?;
+        let slot = &authenticated.slot;
+        let body = form.request(bodies::arrived(body, slot).await?, slot)?;
+        self.renew(&mut authenticated.caller)?;
+        Ok(body)
+    }
+
+    /// Admits a call or refuses it.
+    async fn authenticate(&self, call: &http::request::Parts) -> Result<AuthenticatedCall, Error> {
+        let peer = call.extensions.get::<Peer>().ok_or(Error::Unauthenticated)?;
+        let bearer = token(&call.headers)?;
+        let shown = Credentials { bearer, certificate: peer.certificate.as_ref() };
+        let access = self.access.borrow().clone();
+        let grants = grants_for(call.uri.path());
+        let caller = access.authenticate(shown, grants, Timestamp::now()).await?;
+        let caller = with_a_role(caller)?;
+        let slot = self.call_limits.take(&caller.principal, &peer.connection)?;
+        Ok(AuthenticatedCall { caller, slot })
+    }
+}
+
+/// Logs a call without a valid credential, but at most one in a second: anybody can send them.
+fn log_refused(head: &http::request::Parts, error: &Error) {
+    static LAST: AtomicI64 = AtomicI64::new(0);
+    let now = Timestamp::now().as_second();
+    if *error == Error::Unauthenticated && LAST.swap(now, Ordering::Relaxed) != now {
+        let has_token = head.headers.contains_key(http::header::AUTHORIZATION);
+        let peer = head.extensions.get::<Peer>();
+        let why = match peer.is_some_and(|peer| peer.certificate.is_some()) {
+            _ if has_token => "its token is unknown or no longer valid",
+            true => "its certificate has no name, or several, of the kind in auth.mtls.subject",
+            false => "it has no token",
+        };
+        tracing::info!(call = head.uri.path(), why, "refused a call without a valid credential");
+    }
+}
+
+fn with_a_role(caller: Caller) -> Result<Caller, Error> {
+    if caller.holds_any() {
+        return Ok(caller);
+    }
+    let Caller { principal, groups, no_groups, .. } = &caller;
+    tracing::info!(%principal, groups = groups.len(), no_groups, "no role for the call");
+    Err(refusal(caller.grants))
+}
+
+/// The bearer token. A request with two tokens is refused.
+fn token(headers: &http::HeaderMap) -> Result<Option<&str>, Error> {
+    let mut given = headers.get_all(http::header::AUTHORIZATION).iter();
+    let credential = match (given.next(), given.next()) {
+        (None, _) => return Ok(None),
+        (Some(credential), None) => credential,
+        (Some(_), Some(_)) => return Err(Error::Unauthenticated),
+    };
+    let credential = credential.to_str().map_err(|_| Error::Unauthenticated)?;
+    match credential.split_once(' ') {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
+            Ok(Some(token.trim_start()))
+        }
+        _ => Err(Error::Unauthenticated),
+    }
+}
+
+/// A service behind the guard.
+#[derive(Clone, Debug)]
+pub(crate) struct AuthService<S> {
+    guard: Arc<AuthLayer>,
+    service: S,
+}
+
+impl<S> Service<http::Request<Body>> for AuthService<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
+    S::Future: Send,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let guard = self.guard.clone();
+        // Calls the service that is ready, and keeps its clone.
+        let next = self.service.clone();
+        let mut service = mem::replace(&mut self.service, next);
+        Box::pin(async move {
+            let (mut head, body) = request.into_parts();
+            let form = head.extensions.remove::<Form>().unwrap_or_default();
+            let mut authenticated = match guard.authenticate(&head).await {
+                Ok(authenticated) => authenticated,
+                Err(error) => {
+                    log_refused(&head, &error);
+                    let request = http::Request::from_parts(head, body);
+                    let limits = &guard.call_limits;
+                    // Boxed, so that admitted calls do not copy its state.
+                    return Ok(Box::pin(form.refusal_to_unknown(
+                        to_status(error),
+                        request,
+                        limits,
+                    ))
+                    .await);
+                }
+            };
+            let body = match guard.receive(&mut authenticated, &head, body, form).await {
+                Ok(body) => body,
+                Err(error) => {
+                    return Ok(bodies::sent(form.refusal(to_status(error)), authenticated.slot));
+                }
+            };
+            let mut request = http::Request::from_parts(head, body);
+            let slot = authenticated.slot.clone();
+            request.extensions_mut().insert(authenticated);
+            let response = explain(service.call(request).await?);
+            let response = form.response(response, &slot).await;
+            Ok(bodies::sent(response, slot))
+        })
+    }
+}
+
+/// Gives transport errors the contract's codes. The transport refuses malformed requests itself,
+/// with codes that have another meaning in the contract. Our own errors have details and pass
+/// unchanged.
+fn explain(response: http::Response<Body>) -> http::Response<Body> {
+    match Status::from_header_map(response.headers()) {
+        Some(status) if status.details().is_empty() => match status.code() {
+            Code::Internal | Code::OutOfRange => {
+                let why = "cannot be decoded, or is over the limit of a message";
+                to_status(Error::invalid("request", why)).into_http()
+            }
+            _ => response,
+        },
+        Some(_) | None => response,
+    }
+}
+
+impl<S: NamedService> NamedService for AuthService<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+/// The admitted call of a request. Requests that the guard did not admit are unauthenticated.
+pub(crate) fn authenticated<T: Namespaced>(
+    request: &mut Request<T>,
+) -> Result<AuthenticatedCall, Error> {
+    let authenticated =
+        request.extensions_mut().remove::<AuthenticatedCall>().ok_or(Error::Unauthenticated)?;
+    if let Some(namespace) = request.get_ref().namespace() {
+        check_namespace(request.metadata(), namespace)?;
+    }
+    Ok(authenticated)
+}
+
+/// Refuses a call whose metadata and message name different namespaces. Proxies route calls by the
+/// metadata, so such a call may be in the wrong cell.
+pub(crate) fn check_namespace(metadata: &MetadataMap, namespace: &str) -> Result<(), Error> {
+    for routed in metadata.get_all(NAMESPACE_KEY) {
+        if routed.as_bytes() != namespace.as_bytes() {
+            let routed = routed.to_str().ok().and_then(|name| Namespace::parse(name).ok());
+            let routed = routed.map_or("no namespace".to_owned(), |name| format!("\"{name}\""));
+            let why = format!("is \"{namespace}\", but the metadata {NAMESPACE_KEY} says {routed}");
+            return Err(Error::invalid("namespace", why));
+        }
+    }
+    Ok(())
+}

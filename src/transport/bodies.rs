@@ -1,0 +1,123 @@
+//! Receives requests and sends responses, and counts their memory.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use approval_core::error::Error;
+use http_body_util::BodyExt;
+use tokio::time::timeout;
+use tonic::{
+    Status,
+    body::Body,
+    codegen::{Bytes, http},
+};
+
+use super::limits::{CallSlot, ReservedMemory};
+
+/// Largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
+pub(crate) const REQUEST_BYTES: usize = 512 * 1024;
+
+/// The prefix of a message in gRPC.
+pub(super) const PREFIX_BYTES: usize = 5;
+
+/// Longest time for a request to arrive after its credential was checked.
+const ARRIVAL: Duration = Duration::from_secs(10);
+
+/// Bytes that count as memory of a call until they are dropped.
+struct CountedBytes {
+    bytes: Bytes,
+    _held: ReservedMemory,
+}
+
+impl AsRef<[u8]> for CountedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Counts bytes as memory of a call until they are dropped.
+pub(super) fn counted(bytes: Bytes, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+    let held = slot.reserve(bytes.len())?;
+    Ok(Bytes::from_owner(CountedBytes { bytes, _held: held }))
+}
+
+/// Receives a complete request.
+pub(crate) async fn arrived(body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+    match timeout(ARRIVAL, collect(body, slot)).await {
+        Ok(whole) => whole,
+        Err(_) => {
+            let why = format!("did not arrive in full within {} s", ARRIVAL.as_secs());
+            Err(Error::invalid("request", why))
+        }
+    }
+}
+
+async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+    let mut whole = Vec::new();
+    let mut held = slot.reserve(0)?;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| Error::invalid("request", "did not arrive in full"))?;
+        let Ok(data) = frame.into_data() else { continue };
+        if whole.len() + data.len() > REQUEST_BYTES + PREFIX_BYTES {
+            let why = format!("is longer than {REQUEST_BYTES} bytes");
+            return Err(Error::invalid("request", why));
+        }
+        // Copied, because a few bytes can keep a much larger buffer of the transport alive.
+        held.add(data.len())?;
+        whole.extend_from_slice(&data);
+    }
+    Ok(Bytes::from_owner(CountedBytes { bytes: whole.into(), _held: held }))
+}
+
+/// Reads a refused request over plain HTTP to its end. An HTTP/1.1 connection that closes with
+/// unread bytes is reset, and then the client may never see the response (RFC 9112, section 9.6).
+/// Over HTTP/2 the stream would be reset after the response, which curl 7 takes for a failure.
+pub(super) async fn discard(request: http::Request<Body>) {
+    let mut body = request.into_body();
+    let rest = async {
+        let mut length = 0;
+        while let Some(Ok(frame)) = body.frame().await {
+            length += frame.data_ref().map_or(0, Bytes::len);
+            if length > REQUEST_BYTES {
+                return;
+            }
+        }
+    };
+    let _gave_up = timeout(ARRIVAL, rest).await;
+}
+
+/// A response that keeps its call's slot until it has been sent.
+pub(crate) fn sent(response: http::Response<Body>, slot: Arc<CallSlot>) -> http::Response<Body> {
+    response.map(|body| Body::new(CountedResponse { body, slot }))
+}
+
+struct CountedResponse {
+    body: Body,
+    slot: Arc<CallSlot>,
+}
+
+impl http_body::Body for CountedResponse {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<http_body::Frame<Bytes>, Status>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        // The transport drops the bytes after it has sent them. It may drop the body much earlier.
+        let counted = |bytes: Bytes| {
+            let held = self.slot.charge(bytes.len());
+            Bytes::from_owner(CountedBytes { bytes, _held: held })
+        };
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(counted))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+}

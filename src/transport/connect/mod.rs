@@ -1,0 +1,470 @@
+//! The forms of a call on the network: gRPC, and plain HTTP by the Connect protocol
+//! (connectrpc.com/docs/protocol).
+//!
+//! A call over plain HTTP becomes one of gRPC before any service sees it, so credentials, limits,
+//! deadlines and permissions are the same. Calls with one response are served in this form, not
+//! streams.
+//!
+//! Web pages must not reach the services. A foreign page can send a `POST` of a simple media type
+//! without asking first, and the browser adds the user's client certificate. So a call needs one of
+//! the exact media types below, and must not have an `Origin`.
+
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    io::Read,
+    sync::{Arc, LazyLock},
+    task::{Context, Poll},
+};
+
+use approval_core::error::Error;
+use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use flate2::read::GzDecoder;
+use futures_util::future::{BoxFuture, Either};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version, header};
+use http_body_util::{BodyExt, Full};
+use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
+use serde::Serialize;
+use tonic::{
+    Code, Status,
+    body::Body,
+    codegen::{Bytes, Service},
+};
+use tonic_types::pb;
+
+use super::{
+    bodies::{self, PREFIX_BYTES, REQUEST_BYTES},
+    limits::{CallLimits, CallSlot},
+    listener::Peer,
+};
+use crate::{
+    auth::permissions::grants_for,
+    proto::{self, grpc_status::to_status},
+};
+
+/// A parsed message takes at most this many times the memory of its text.
+const TREE: usize = 80;
+
+/// Most characters of a fault in JSON. Parsers repeat their input in it.
+const FAULT: usize = 200;
+
+/// Memory of a response to a client without a credential.
+const REFUSAL_BYTES: usize = 4 * 1024;
+
+/// Flags of a message that ends a stream.
+const END_OF_STREAM: u8 = 2;
+
+const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+const TIMEOUT: HeaderName = HeaderName::from_static("connect-timeout-ms");
+const VERSION: HeaderName = HeaderName::from_static("connect-protocol-version");
+const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+
+/// How a client writes a call.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Form {
+    codec: Codec,
+    /// Whether the message is compressed with gzip.
+    is_compressed: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+enum Codec {
+    #[default]
+    Grpc,
+    /// Plain HTTP, with protobuf.
+    Proto(&'static MethodDescriptor),
+    /// Plain HTTP, with JSON.
+    Json(&'static MethodDescriptor),
+}
+
+/// A service for calls in all forms. Refuses requests that are no calls.
+#[derive(Clone)]
+pub(crate) struct ConnectLayer<S> {
+    pub(crate) service: S,
+    pub(crate) call_limits: CallLimits,
+}
+
+impl<S> Service<http::Request<Body>> for ConnectLayer<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+{
+    type Response = S::Response;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<S::Response, Infallible>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        match read(&mut request) {
+            Ok(form) => {
+                request.extensions_mut().insert(form);
+                Either::Left(self.service.call(request))
+            }
+            Err(refusal) => {
+                let limits = self.call_limits.clone();
+                let refused =
+                    async move { Ok(to_unknown(refusal.respond(), request, &limits).await) };
+                Either::Right(Box::pin(refused))
+            }
+        }
+    }
+}
+
+/// Counts the memory of a response to a client without a credential. If too many such calls are on
+/// its connection, only the HTTP status is sent.
+pub(super) async fn to_unknown(
+    response: http::Response<Body>,
+    request: http::Request<Body>,
+    call_limits: &CallLimits,
+) -> http::Response<Body> {
+    let peer = request.extensions().get::<Peer>().cloned();
+    match peer.and_then(|peer| peer.connection.unauthenticated_call(1)) {
+        Some(call) => {
+            bodies::discard(request).await;
+            let slot = call_limits.take_unauthenticated(call, REFUSAL_BYTES);
+            slot.complete();
+            bodies::sent(response, slot)
+        }
+        None => response.map(|_| Body::empty()),
+    }
+}
+
+/// Why a request is no call.
+struct Refusal {
+    http: StatusCode,
+    code: Code,
+    why: &'static str,
+    /// Whether the client expects a stream.
+    in_stream: Option<HeaderValue>,
+}
+
+impl Refusal {
+    fn new(http: StatusCode, code: Code, why: &'static str) -> Self {
+        Self { http, code, why, in_stream: None }
+    }
+
+    fn respond(self) -> http::Response<Body> {
+        let error = error(&Status::new(self.code, self.why));
+        let Some(media_type) = self.in_stream else {
+            let mut response = respond(self.http, json_type(), text(&error));
+            if self.http == StatusCode::METHOD_NOT_ALLOWED {
+                response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+            }
+            return response;
+        };
+        let end = text(&HashMap::from([("error", error)]));
+        respond(StatusCode::OK, media_type, framed(END_OF_STREAM, &end).into())
+    }
+}
+
+/// Reads the form of a request, and gives it the headers of gRPC.
+fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
+    let refuse = |http, code, why| Err(Refusal::new(http, code, why));
+    if request.headers().contains_key(header::ORIGIN) {
+        let why = "web pages cannot make calls";
+        return refuse(StatusCode::FORBIDDEN, Code::PermissionDenied, why);
+    }
+    if request.method() != Method::POST {
+        let why = "calls are made with POST";
+        return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
+    }
+    let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+    let method = || proto::method(request.uri().path());
+    let is_stream = || method().is_some_and(MethodDescriptor::is_server_streaming);
+    let codec: fn(&'static MethodDescriptor) -> Codec = match media_type(request.headers()) {
+        Some("application/grpc" | "application/grpc+proto") => {
+            if request.version() != Version::HTTP_2 {
+                let why = "gRPC needs HTTP/2; over HTTP/1.1, send application/json";
+                return refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, Code::Unimplemented, why);
+            }
+            let encoding = request.headers().get(GRPC_ENCODING);
+            // Only the guard unpacks.
+            let is_guarded = || !grants_for(request.uri().path()).is_empty();
+            let is_compressed = encoding.is_some_and(|encoding| encoding == "gzip") && is_guarded();
+            if is_compressed {
+                request.headers_mut().remove(GRPC_ENCODING);
+            }
+            return Ok(Form { codec: Codec::Grpc, is_compressed });
+        }
+        Some("application/json") => Codec::Json,
+        Some("application/proto") => Codec::Proto,
+        Some("application/connect+json" | "application/connect+proto") if is_stream() => {
+            let why = "this stream is served over gRPC alone";
+            let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
+            return Err(Refusal {
+                in_stream,
+                ..Refusal::new(StatusCode::OK, Code::Unimplemented, why)
+            });
+        }
+        _ => {
+            let why =
+                "content-type must be application/json, application/proto or application/grpc";
+            return refuse(unsupported, Code::InvalidArgument, why);
+        }
+    };
+    let Some(method) = method() else {
+        return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "there is no such call");
+    };
+    if is_stream() {
+        let why = "this call is a stream, which is served over gRPC alone; over plain HTTP, call GetApproval or ListApprovals";
+        return refuse(unsupported, Code::Unimplemented, why);
+    }
+    let headers = request.headers_mut();
+    if headers.get(VERSION).is_some_and(|version| version != "1") {
+        let why = "connect-protocol-version must be 1";
+        return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
+    }
+    if let Some(milliseconds) = headers.remove(TIMEOUT) {
+        let Some(timeout) = timeout(&milliseconds) else {
+            let why = "connect-timeout-ms must be a number of at most ten digits";
+            return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
+        };
+        headers.insert("grpc-timeout", timeout);
+    }
+    let is_compressed = match headers.remove(header::CONTENT_ENCODING) {
+        None => false,
+        Some(encoding) if encoding == "identity" => false,
+        Some(encoding) if encoding == "gzip" => true,
+        Some(_) => {
+            let why = "content-encoding must be gzip, or missing";
+            return refuse(StatusCode::NOT_IMPLEMENTED, Code::Unimplemented, why);
+        }
+    };
+    headers.insert(header::CONTENT_TYPE, GRPC);
+    headers.remove(header::CONTENT_LENGTH);
+    Ok(Form { codec: codec(method), is_compressed })
+}
+
+/// The media type without parameters. None if it is missing, or there are several.
+fn media_type(headers: &HeaderMap) -> Option<&str> {
+    let mut types = headers.get_all(header::CONTENT_TYPE).iter();
+    let (media_type, None) = (types.next()?.to_str().ok()?, types.next()) else { return None };
+    Some(media_type.split(';').next().unwrap_or_default().trim())
+}
+
+/// The header of gRPC for a timeout: at most eight digits and a unit.
+fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
+    let text = milliseconds.to_str().ok()?;
+    let is_number = text.len() <= 10 && text.bytes().all(|digit| digit.is_ascii_digit());
+    let milliseconds: u64 = text.parse().ok().filter(|_| is_number)?;
+    let timeout = match milliseconds {
+        ..100_000_000 => format!("{milliseconds}m"),
+        _ => format!("{}S", milliseconds / 1_000),
+    };
+    HeaderValue::from_str(&timeout).ok()
+}
+
+impl Form {
+    /// The message of a request as gRPC has it, from the whole body.
+    pub(crate) fn request(self, body: Bytes, slot: &Arc<CallSlot>) -> Result<Body, Error> {
+        let payload = match (self.codec, &body[..]) {
+            (Codec::Grpc, [1, _, _, _, _, payload @ ..]) if self.is_compressed => payload,
+            (Codec::Grpc, _) => return Ok(Body::new(Full::new(body))),
+            (Codec::Proto(_) | Codec::Json(_), payload) => payload,
+        };
+        let unpacked = if self.is_compressed { Some(unpacked(payload, slot)?) } else { None };
+        let payload = unpacked.as_ref().map_or(payload, |unpacked| &unpacked[..]);
+        let message = match self.codec {
+            Codec::Grpc | Codec::Proto(_) => framed(0, payload),
+            Codec::Json(method) => {
+                let _tree = slot.reserve(TREE * payload.len())?;
+                let message = proto::from_json(payload, method.input()).map_err(|why| {
+                    Error::invalid("request", why.chars().take(FAULT).collect::<String>())
+                });
+                framed(0, &message?)
+            }
+        };
+        Ok(Body::new(Full::new(bodies::counted(message.into(), slot)?)))
+    }
+
+    /// Translates the response of a service.
+    pub(crate) async fn response(
+        self,
+        response: http::Response<Body>,
+        slot: &Arc<CallSlot>,
+    ) -> http::Response<Body> {
+        let (method, is_json) = match self.codec {
+            Codec::Grpc => return response,
+            Codec::Proto(method) => (method, false),
+            Codec::Json(method) => (method, true),
+        };
+        let (head, body) = response.into_parts();
+        let failed = |headers: &HeaderMap| {
+            Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
+        };
+        if let Some(status) = failed(&head.headers) {
+            return self.refusal(status);
+        }
+        let message = match body.collect().await {
+            Ok(whole) => match whole.trailers().and_then(failed) {
+                None => whole.to_bytes(),
+                Some(status) => return self.refusal(status),
+            },
+            Err(status) => return self.refusal(status),
+        };
+        let message = message.slice(PREFIX_BYTES.min(message.len())..);
+        if !is_json {
+            return respond(StatusCode::OK, HeaderValue::from_static("application/proto"), message);
+        }
+        // Counted, and never refused: the call has taken effect.
+        let _tree = slot.charge(message.len());
+        match proto::to_json(&message, method.output()) {
+            Ok(json) => respond(StatusCode::OK, json_type(), json.into()),
+            Err(fault) => self.refusal(to_status(Error::internal(fault))),
+        }
+    }
+
+    /// An error for a client without a credential.
+    pub(crate) async fn refusal_to_unknown(
+        self,
+        status: Status,
+        request: http::Request<Body>,
+        call_limits: &CallLimits,
+    ) -> http::Response<Body> {
+        let response = self.refusal(status);
+        match self.codec {
+            // It has no body, and so ends at once.
+            Codec::Grpc => response,
+            Codec::Proto(_) | Codec::Json(_) => to_unknown(response, request, call_limits).await,
+        }
+    }
+
+    /// An error in the form of the call.
+    pub(crate) fn refusal(self, status: Status) -> http::Response<Body> {
+        match self.codec {
+            Codec::Grpc => status.into_http(),
+            Codec::Proto(_) | Codec::Json(_) => {
+                let body = text(&error(&status));
+                let mut response = respond(http_status(status.code()), json_type(), body);
+                response.extensions_mut().insert(status.code());
+                response
+            }
+        }
+    }
+}
+
+/// Unpacks gzip, up to the limit of a request.
+fn unpacked(packed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+    let (mut whole, mut part) = (Vec::new(), [0; 8 * 1024]);
+    let (mut reader, mut held) = (GzDecoder::new(packed), slot.reserve(0)?);
+    loop {
+        match reader.read(&mut part) {
+            Ok(0) => return bodies::counted(whole.into(), slot),
+            Ok(more) if whole.len() + more > REQUEST_BYTES => {
+                let why = format!("is longer than {REQUEST_BYTES} bytes when it is unpacked");
+                return Err(Error::invalid("request", why));
+            }
+            Ok(more) => {
+                held.add(more)?;
+                whole.extend_from_slice(&part[..more]);
+            }
+            Err(_) => return Err(Error::invalid("request", "is no gzip")),
+        }
+    }
+}
+
+/// A message after its prefix: flags, and the length in four bytes.
+fn framed(flags: u8, message: &[u8]) -> Vec<u8> {
+    // Requests are limited to far less than four gigabytes.
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
+    [&[flags][..], &length.to_be_bytes(), message].concat()
+}
+
+fn json_type() -> HeaderValue {
+    HeaderValue::from_static("application/json")
+}
+
+fn respond(status: StatusCode, media_type: HeaderValue, body: Bytes) -> http::Response<Body> {
+    let mut response = http::Response::new(Body::new(Full::new(body)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, media_type);
+    response.extensions_mut().insert(Code::Ok);
+    response
+}
+
+static DETAILS: LazyLock<Option<DescriptorPool>> =
+    LazyLock::new(|| DescriptorPool::decode(pb::FILE_DESCRIPTOR_SET).ok());
+
+/// An error as the protocol writes it.
+#[derive(Serialize)]
+struct WireError {
+    code: &'static str,
+    message: String,
+    details: Vec<Detail>,
+}
+
+#[derive(Serialize)]
+struct Detail {
+    r#type: String,
+    /// The message, in base64.
+    value: String,
+    /// The same for people.
+    debug: Option<DynamicMessage>,
+}
+
+fn error(status: &Status) -> WireError {
+    let all = pb::Status::decode(status.details()).unwrap_or_default().details;
+    let detail = |detail: prost_types::Any| {
+        let name = detail.type_url.rsplit('/').next().unwrap_or_default();
+        let known = DETAILS.as_ref().and_then(|pool| pool.get_message_by_name(name));
+        let read = known.and_then(|known| DynamicMessage::decode(known, &*detail.value).ok());
+        Detail {
+            r#type: name.to_owned(),
+            value: STANDARD_NO_PAD.encode(&detail.value),
+            debug: read,
+        }
+    };
+    let details = all.into_iter().map(detail).collect();
+    WireError { code: code_name(status.code()), message: status.message().to_owned(), details }
+}
+
+fn text(json: &impl Serialize) -> Bytes {
+    // Texts and messages can always be written.
+    serde_json::to_vec(json).unwrap_or_default().into()
+}
+
+fn code_name(code: Code) -> &'static str {
+    match code {
+        // Errors alone are written.
+        Code::Ok | Code::Unknown => "unknown",
+        Code::Cancelled => "canceled",
+        Code::InvalidArgument => "invalid_argument",
+        Code::DeadlineExceeded => "deadline_exceeded",
+        Code::NotFound => "not_found",
+        Code::AlreadyExists => "already_exists",
+        Code::PermissionDenied => "permission_denied",
+        Code::ResourceExhausted => "resource_exhausted",
+        Code::FailedPrecondition => "failed_precondition",
+        Code::Aborted => "aborted",
+        Code::OutOfRange => "out_of_range",
+        Code::Unimplemented => "unimplemented",
+        Code::Internal => "internal",
+        Code::Unavailable => "unavailable",
+        Code::DataLoss => "data_loss",
+        Code::Unauthenticated => "unauthenticated",
+    }
+}
+
+/// The HTTP status of an error, as the protocol has it.
+fn http_status(code: Code) -> StatusCode {
+    let status = match code {
+        Code::Cancelled => 499,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
+        Code::Unauthenticated => 401,
+        Code::PermissionDenied => 403,
+        Code::NotFound => 404,
+        Code::AlreadyExists | Code::Aborted => 409,
+        Code::ResourceExhausted => 429,
+        Code::Unimplemented => 501,
+        Code::Unavailable => 503,
+        Code::DeadlineExceeded => 504,
+        Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => 500,
+    };
+    StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+#[cfg(test)]
+mod tests;

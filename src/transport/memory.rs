@@ -1,0 +1,177 @@
+//! Memory that clients occupy with requests, unread responses and subscriptions.
+//!
+//! When it is used up, the principal that holds most of it gives way: the server refuses its
+//! requests, and closes its connections if others need the memory. So it disconnects clients that
+//! do not read, and everybody else can continue to work.
+
+use std::{collections::HashMap, sync::Arc};
+
+use approval_api::names::Principal;
+
+use super::connections::ConnectionHandle;
+
+/// The memory of each principal on each of its connections, in bytes.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    limit: usize,
+    held: usize,
+    by_principal: HashMap<Option<Principal>, Share>,
+}
+
+/// The memory of one principal. Clients without a credential share one entry.
+#[derive(Debug, Default)]
+struct Share {
+    held: usize,
+    /// By the connection's address.
+    connections: HashMap<usize, (usize, Arc<ConnectionHandle>)>,
+}
+
+impl Memory {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self { limit, held: 0, by_principal: HashMap::new() }
+    }
+
+    /// Whether a principal may use more memory. If others use more, their connections are closed
+    /// first.
+    pub(crate) fn has_room(&mut self, principal: &Option<Principal>, bytes: usize) -> bool {
+        let own = self.by_principal.get(principal).map_or(0, |share| share.held);
+        while self.held + bytes > self.limit {
+            if self.by_principal.values().all(|share| share.held <= own + bytes) {
+                return false;
+            }
+            self.close_largest();
+        }
+        true
+    }
+
+    /// Counts memory that is in use already. The largest user gives way, even if it is the same
+    /// principal.
+    pub(crate) fn add(
+        &mut self,
+        principal: &Option<Principal>,
+        connection: &Arc<ConnectionHandle>,
+        bytes: usize,
+    ) {
+        while self.held > 0 && self.held + bytes > self.limit {
+            self.close_largest();
+        }
+        self.held += bytes;
+        let share = self.by_principal.entry(principal.clone()).or_default();
+        share.held += bytes;
+        share
+            .connections
+            .entry(address(connection))
+            .or_insert_with(|| (0, connection.clone()))
+            .0 += bytes;
+    }
+
+    /// Frees memory. A closed connection's memory was freed when it was closed.
+    pub(crate) fn remove(
+        &mut self,
+        principal: &Option<Principal>,
+        connection: &Arc<ConnectionHandle>,
+        bytes: usize,
+    ) {
+        let Some(share) = self.by_principal.get_mut(principal) else { return };
+        let Some((on_connection, _)) = share.connections.get_mut(&address(connection)) else {
+            return;
+        };
+        let bytes = bytes.min(*on_connection);
+        *on_connection -= bytes;
+        if *on_connection == 0 {
+            share.connections.remove(&address(connection));
+        }
+        share.held -= bytes;
+        self.held -= bytes;
+        if share.held == 0 {
+            self.by_principal.remove(principal);
+        }
+    }
+
+    /// Closes a connection of the principal that holds most memory. Unauthenticated connections
+    /// come first, and then the largest.
+    fn close_largest(&mut self) {
+        let largest = self.by_principal.iter().max_by_key(|(_, share)| share.held);
+        let largest = largest.and_then(|(principal, share)| {
+            let rank = |(held, connection): &&(usize, Arc<ConnectionHandle>)| {
+                (!connection.is_known(), *held)
+            };
+            let (held, connection) = share.connections.values().max_by_key(rank)?;
+            Some((principal.clone(), *held, connection.clone()))
+        });
+        let Some((principal, held, connection)) = largest else { return };
+        let name = principal.as_ref().map(tracing::field::display);
+        tracing::info!(
+            principal = name,
+            held,
+            "closed a connection: others need the memory of its requests and unread responses"
+        );
+        connection.close();
+        self.remove(&principal, &connection, held);
+    }
+}
+
+fn address(connection: &Arc<ConnectionHandle>) -> usize {
+    Arc::as_ptr(connection).addr()
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_core::test_util::example_principal;
+
+    use super::*;
+    use crate::transport::connections::{ConnectionSlot, Connections};
+
+    const NOBODY: Option<Principal> = None;
+
+    fn slots() -> [ConnectionSlot; 3] {
+        let connections = Connections::new(3);
+        [(); 3].map(|()| connections.slot().expect("room"))
+    }
+
+    fn is_closed(slot: &ConnectionSlot) -> bool {
+        slot.connection().closing().is_cancelled()
+    }
+
+    #[test]
+    fn the_largest_holder_gives_way_to_others_and_is_refused_itself() {
+        let [alice, bob] = ["alice", "bob"].map(|name| Some(example_principal(name)));
+        let [small, large, bobs] = slots();
+        let mut memory = Memory::new(100);
+        memory.add(&alice, small.connection(), 30);
+        memory.add(&alice, large.connection(), 50);
+        memory.add(&NOBODY, bobs.connection(), 10);
+        assert!(!memory.has_room(&alice, 20), "she holds most");
+        assert!(memory.has_room(&alice, 10));
+        assert!(!is_closed(&large));
+        assert!(memory.has_room(&bob, 20));
+        assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&bobs));
+        assert_eq!(memory.held, 40);
+        // The connection's calls end later.
+        memory.remove(&alice, large.connection(), 50);
+        assert_eq!(memory.held, 40);
+    }
+
+    #[test]
+    fn connections_that_never_had_a_credential_give_way_first() {
+        let [proxy, unknown, _] = slots();
+        drop(proxy.connection().busy());
+        let mut memory = Memory::new(100);
+        memory.add(&NOBODY, proxy.connection(), 60);
+        memory.add(&NOBODY, unknown.connection(), 30);
+        assert!(memory.has_room(&Some(example_principal("alice")), 20));
+        assert!(is_closed(&unknown) && !is_closed(&proxy));
+    }
+
+    #[test]
+    fn memory_that_is_in_use_is_counted_whatever_the_limit() {
+        let alice = Some(example_principal("alice"));
+        let [first, second, _] = slots();
+        let mut memory = Memory::new(100);
+        memory.add(&alice, first.connection(), 90);
+        memory.add(&alice, second.connection(), 200);
+        assert!(is_closed(&first) && !is_closed(&second));
+        memory.remove(&alice, second.connection(), 200);
+        assert_eq!((memory.held, memory.by_principal.len()), (0, 0));
+    }
+}

@@ -1,0 +1,54 @@
+//! TLS with clients.
+
+use std::sync::Arc;
+
+use rustls::{
+    ServerConfig,
+    crypto::{CryptoProvider, aws_lc_rs},
+    pki_types::{PrivateKeyDer, pem::PemObject},
+    server::{NoServerSessionStorage, WebPkiClientVerifier},
+};
+
+use crate::pem::{certificates, roots};
+
+/// The protocols in a TLS handshake, the best first.
+const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// The cryptography provider. It is always passed explicitly, so that no dependency can change it.
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(aws_lc_rs::default_provider())
+}
+
+/// The server's TLS configuration, from PEM: its certificate with the chain, its key, and the
+/// authorities for client certificates. Client certificates are optional, but always verified.
+pub fn server(
+    chain: &[u8],
+    key: &[u8],
+    client_authorities: Option<&[u8]>,
+) -> Result<ServerConfig, String> {
+    let chain = certificates(chain).map_err(|why| format!("cert {why}"))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "key holds no private key")?;
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?;
+    let config = match client_authorities {
+        None => config.with_no_client_auth(),
+        Some(authorities) => {
+            let roots = Arc::new(roots(authorities).map_err(|why| format!("client_ca {why}"))?);
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
+                .allow_unauthenticated()
+                .build()
+                .map_err(|error| format!("client_ca: {error}"))?;
+            config.with_client_cert_verifier(verifier)
+        }
+    };
+    let mut config = config
+        .with_single_cert(chain, key)
+        .map_err(|error| format!("cert and key do not fit together: {error}"))?;
+    config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+    // A resumed session would keep a client certificate that was verified long ago, perhaps by an
+    // authority that is no longer trusted.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(config)
+}

@@ -1,0 +1,74 @@
+//! Health and reflection, which need no credential. Each connection has few such calls, and all
+//! connections together share a part of the memory.
+
+use std::{
+    convert::Infallible,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use approval_core::error::Error;
+use tonic::{
+    body::Body,
+    codegen::{Service, http},
+    server::NamedService,
+};
+
+use super::{connections::UNAUTHENTICATED_CALLS, limits::CallLimits, listener::Peer};
+use crate::{proto::grpc_status::to_status, transport::bodies};
+
+/// Largest request, in bytes. It holds one name.
+pub(crate) const REQUEST_BYTES: usize = 4 * 1024;
+
+/// A service without authentication, with few calls at once.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenToAll<S> {
+    service: S,
+    call_limits: CallLimits,
+    /// The share of a connection's limit that one call uses.
+    share: usize,
+    /// Memory that a call uses until it ends, without its responses.
+    bytes: usize,
+}
+
+impl<S> OpenToAll<S> {
+    /// A service that may have this many calls on a connection.
+    pub(crate) fn one_of(calls: usize, bytes: usize, call_limits: &CallLimits, service: S) -> Self {
+        Self {
+            service,
+            call_limits: call_limits.clone(),
+            share: UNAUTHENTICATED_CALLS / calls,
+            bytes,
+        }
+    }
+}
+
+impl<S> Service<http::Request<Body>> for OpenToAll<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    type Response = S::Response;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<S::Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let peer = request.extensions().get::<Peer>();
+        match peer.and_then(|peer| peer.connection.unauthenticated_call(self.share)) {
+            Some(call) => {
+                let slot = self.call_limits.take_unauthenticated(call, self.bytes);
+                let response = self.service.call(request);
+                Box::pin(async move { Ok(bodies::sent(response.await?, slot)) })
+            }
+            None => Box::pin(async { Ok(to_status(Error::TooManyCalls).into_http()) }),
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for OpenToAll<S> {
+    const NAME: &'static str = S::NAME;
+}

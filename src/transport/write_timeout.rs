@@ -1,0 +1,111 @@
+//! Closes connections whose client does not read a response in time. Otherwise the transport would
+//! keep the response.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until};
+
+use super::connections::ConnectionHandle;
+
+/// The unread responses of a server. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Unread {
+    /// Longest time for a client to read a response.
+    limit: Duration,
+    responses: Arc<Mutex<Responses>>,
+}
+
+#[derive(Debug, Default)]
+struct Responses {
+    last: u64,
+    /// By number, so the oldest comes first.
+    due: BTreeMap<u64, (Instant, Arc<ConnectionHandle>)>,
+}
+
+/// A response that is unread until this is dropped.
+#[derive(Debug)]
+pub(crate) struct UnreadResponse {
+    unread: Unread,
+    number: u64,
+}
+
+impl Unread {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self { limit, responses: Arc::default() }
+    }
+
+    /// Adds a response that the client must read from now on.
+    pub(crate) fn add(&self, connection: &Arc<ConnectionHandle>) -> UnreadResponse {
+        let mut responses = self.responses();
+        responses.last += 1;
+        let number = responses.last;
+        responses.due.insert(number, (Instant::now() + self.limit, connection.clone()));
+        UnreadResponse { unread: self.clone(), number }
+    }
+
+    /// Closes connections until it is dropped.
+    pub(crate) async fn close_overdue(self) {
+        loop {
+            // Later responses are due later.
+            let next = self.close_due().unwrap_or_else(|| Instant::now() + self.limit);
+            sleep_until(next).await;
+        }
+    }
+
+    /// Returns when the next response is due.
+    fn close_due(&self) -> Option<Instant> {
+        let mut responses = self.responses();
+        while let Some(oldest) = responses.due.first_entry() {
+            if oldest.get().0 > Instant::now() {
+                return Some(oldest.get().0);
+            }
+            tracing::info!("closed a connection on which a response was not read");
+            oldest.remove().1.close();
+        }
+        None
+    }
+
+    fn responses(&self) -> MutexGuard<'_, Responses> {
+        self.responses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for UnreadResponse {
+    fn drop(&mut self) {
+        self.unread.responses().due.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::connections::Connections;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_closed_if_a_response_is_not_read_in_time() {
+        const LIMIT: Duration = Duration::from_secs(60);
+        let connections = Connections::new(2);
+        let [reads, stalls] = [(); 2].map(|()| connections.slot().expect("room"));
+        let unread = Unread::new(LIMIT);
+        let closing = unread.clone();
+        let _closing = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
+            closing.close_overdue().await;
+        }));
+        tokio::time::sleep(LIMIT / 2).await;
+        let forgotten = unread.add(stalls.connection());
+        tokio::time::sleep(LIMIT / 2).await;
+        let (read, _later) = (unread.add(reads.connection()), unread.add(stalls.connection()));
+        tokio::time::sleep(LIMIT / 2 - Duration::from_millis(1)).await;
+        assert!(!stalls.connection().closing().is_cancelled());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        assert!(stalls.connection().closing().is_cancelled());
+        drop((read, forgotten));
+        tokio::time::sleep(LIMIT).await;
+        assert!(!reads.connection().closing().is_cancelled());
+        assert!(unread.responses().due.is_empty());
+    }
+}
