@@ -56,7 +56,7 @@ clippy: linker ## check the code with clippy; warnings are errors
 deploy: ## check the files of deploy/ against the schemas of those who read them
 	scripts/check-deploy
 
-buf: ## check the style of the contract
+buf: ## check the style of the proto files
 	buf=$$(scripts/tool buf) && "$$buf" lint proto
 
 deny: ## check licences, sources and unwanted crates
@@ -85,5 +85,5 @@ list-checks:
 linker:
 	@command -v cc >/dev/null || scripts/apt-install gcc libc6-dev
 
-help: ## tell what can be made
+help: ## list the make targets
 	@sed -nE 's/^([a-z-]+):[^#]*## (.*)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 20

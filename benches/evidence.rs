@@ -1,5 +1,5 @@
 //! Measures what proofs of events cost: creating requests with and without them, the time until an
-//! event is below a signed head, and an audit. Compare only figures of one run.
+//! event is below a checkpoint, and an audit. Compare only figures of one run.
 
 use std::time::{Duration, Instant};
 
@@ -78,14 +78,14 @@ async fn create(bench: &Bench, server: &Server, what: &str) -> (Figures, Log) {
     (bench.with_costs(calls::create(what, place, callers)).await, log)
 }
 
-/// A log whose signed heads are followed.
+/// A log whose checkpoints are followed.
 struct Log {
     namespace: Namespace,
     heads: JoinHandle<Vec<(Timestamp, i64)>>,
 }
 
 impl Log {
-    /// Notes when the signed head has which size, until it has stayed the same for a while.
+    /// Notes when the checkpoint has which size, until it has stayed the same for a while.
     async fn follow(bench: &Bench, namespace: &str) -> Self {
         let namespace = Namespace::parse(namespace).expect("a name");
         let (client, name) = (bench.connect().await, namespace.clone());
@@ -107,7 +107,7 @@ impl Log {
         Self { namespace, heads }
     }
 
-    /// How long each event waited for a signed head. Its time is read before its commit, so this is
+    /// How long each event waited for a checkpoint. Its time is read before its commit, so this is
     /// a little too much.
     async fn delays(self, bench: &Bench) -> Vec<Duration> {
         let heads = self.heads.await.expect("no panic");

@@ -16,17 +16,15 @@ mod bench;
 
 use bench::{Bench, Caller, percentile};
 
-/// Streams on one connection.
-const STREAMS_EACH: usize = 100;
+const STREAMS_PER_CONNECTION: usize = 100;
 
 /// Events of which the delay is measured, one after the other.
 const EVENTS: usize = 200;
 
-/// Events of a flood.
-const FLOOD: usize = 2_000;
+const FLOOD_EVENTS: usize = 2_000;
 
-/// Events of which a subscriber that begins at the oldest is told.
-const LOG: usize = 200_000;
+/// Events that a subscriber receives if it starts at the oldest.
+const CATCH_UP_EVENTS: usize = 200_000;
 
 fn main() {
     // A subscriber that fails would be waited for.
@@ -38,15 +36,15 @@ fn main() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let bench = Bench::start().await;
-        if bench::wanted("memory") {
+        if bench::is_selected("memory") {
             memory(&bench).await;
         }
-        if bench::wanted("delay") {
+        if bench::is_selected("delay") {
             for subscribers in [1, 100, 1_000] {
                 delay(&bench, subscribers).await;
             }
         }
-        if bench::wanted("catch-up") {
+        if bench::is_selected("catch-up") {
             catch_up(&bench).await;
         }
     });
@@ -54,22 +52,23 @@ fn main() {
 
 /// Connections enough for so many streams.
 async fn connections(bench: &Bench, streams: usize) -> Vec<Caller> {
-    join_all((0..streams.div_ceil(STREAMS_EACH)).map(|_| bench.caller("viewer"))).await
+    join_all((0..streams.div_ceil(STREAMS_PER_CONNECTION)).map(|_| bench.caller("viewer"))).await
 }
 
 async fn memory(bench: &Bench) {
-    const IDLE: usize = 2_000;
+    const IDLE_SUBSCRIBERS: usize = 2_000;
     let namespace = "memory";
-    let callers = connections(bench, IDLE).await;
+    let callers = connections(bench, IDLE_SUBSCRIBERS).await;
     let before = bench.server_kib();
-    let mut streams = Vec::with_capacity(IDLE);
-    for number in 0..IDLE {
-        let mut stream = callers[number / STREAMS_EACH].watch(namespace, Start::Unspecified).await;
+    let mut streams = Vec::with_capacity(IDLE_SUBSCRIBERS);
+    for number in 0..IDLE_SUBSCRIBERS {
+        let mut stream =
+            callers[number / STREAMS_PER_CONNECTION].watch(namespace, Start::Unspecified).await;
         stream.message().await.expect("a message").expect("a bookmark");
         streams.push(stream);
     }
-    let each = (bench.server_kib() - before) as f64 / IDLE as f64;
-    println!("memory of an idle subscriber: {each:.1} KiB ({IDLE} of them)");
+    let each = (bench.server_kib() - before) as f64 / IDLE_SUBSCRIBERS as f64;
+    println!("memory of an idle subscriber: {each:.1} KiB ({IDLE_SUBSCRIBERS} of them)");
 }
 
 /// From an event's time, which is read before its commit, to a subscriber's hands; and then a
@@ -80,7 +79,8 @@ async fn delay(bench: &Bench, subscribers: usize) {
     let ready = Arc::new(Barrier::new(subscribers + 1));
     let watching: Vec<JoinHandle<(Vec<Duration>, Instant)>> = (0..subscribers)
         .map(|number| {
-            let (caller, namespace) = (callers[number / STREAMS_EACH].clone(), namespace.clone());
+            let (caller, namespace) =
+                (callers[number / STREAMS_PER_CONNECTION].clone(), namespace.clone());
             tokio::spawn(follow(caller, namespace, ready.clone()))
         })
         .collect();
@@ -92,7 +92,7 @@ async fn delay(bench: &Bench, subscribers: usize) {
     // Until everybody has been told of these.
     ready.wait().await;
     let began = Instant::now();
-    let writing = futures_util::stream::iter(0..FLOOD)
+    let writing = futures_util::stream::iter(0..FLOOD_EVENTS)
         .map(|number| backend.require(&namespace, Box::leak(format!("f{number}").into_boxed_str())))
         .buffer_unordered(64);
     pin_mut!(writing);
@@ -105,9 +105,9 @@ async fn delay(bench: &Bench, subscribers: usize) {
         delays.extend(own);
         last = last.max(end);
     }
-    let delivered = (FLOOD * subscribers) as f64 / (last - began).as_secs_f64();
+    let delivered = (FLOOD_EVENTS * subscribers) as f64 / (last - began).as_secs_f64();
     println!(
-        "{subscribers} subscribers: delay p50 {:.1?}, p99 {:.1?}; a flood of {FLOOD} events written in {written:.1?}: \
+        "{subscribers} subscribers: delay p50 {:.1?}, p99 {:.1?}; a flood of {FLOOD_EVENTS} events written in {written:.1?}: \
          {delivered:.0} events/s delivered in all",
         percentile(&mut delays, 50),
         percentile(&mut delays, 99),
@@ -124,7 +124,7 @@ async fn follow(
     stream.message().await.expect("a message").expect("a bookmark");
     ready.wait().await;
     let (mut delays, mut seen) = (Vec::with_capacity(EVENTS), 0);
-    while seen < EVENTS + FLOOD {
+    while seen < EVENTS + FLOOD_EVENTS {
         let response = stream.message().await.expect("a message").expect("no end");
         let Some(Message::Event(event)) = response.message else { continue };
         seen += 1;
@@ -142,7 +142,7 @@ async fn follow(
 /// From the oldest event to the newest, against reading the same rows with COPY.
 async fn catch_up(bench: &Bench) {
     let namespace = "catch-up";
-    bench.fill_log(namespace, LOG).await;
+    bench.fill_log(namespace, CATCH_UP_EVENTS).await;
     let began = Instant::now();
     let bytes = bench.copy_log(namespace).await;
     let copied = began.elapsed();
@@ -150,15 +150,15 @@ async fn catch_up(bench: &Bench) {
     let began = Instant::now();
     let mut stream = viewer.watch(namespace, Start::Oldest).await;
     let mut seen = 0;
-    while seen < LOG {
+    while seen < CATCH_UP_EVENTS {
         let response = stream.message().await.expect("a message").expect("no end");
         seen += usize::from(matches!(response.message, Some(Message::Event(_))));
     }
     let caught_up = began.elapsed();
     println!(
-        "catch-up of {LOG} events: {:.0} events/s; COPY of the same rows ({} MiB): {:.0} events/s",
-        LOG as f64 / caught_up.as_secs_f64(),
+        "catch-up of {CATCH_UP_EVENTS} events: {:.0} events/s; COPY of the same rows ({} MiB): {:.0} events/s",
+        CATCH_UP_EVENTS as f64 / caught_up.as_secs_f64(),
         bytes / (1024 * 1024),
-        LOG as f64 / copied.as_secs_f64(),
+        CATCH_UP_EVENTS as f64 / copied.as_secs_f64(),
     );
 }

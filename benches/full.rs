@@ -4,7 +4,7 @@
 //! a million), five times as many events and a tenth as many open approvals. It measures there and
 //! in an empty namespace in turn. Compare the ratios.
 //!
-//! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=folder` keeps
+//! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=dir` keeps
 //! the database for the next run, and for `tests/it/performance/plans/mod.rs`.
 
 use std::path::PathBuf;
@@ -18,38 +18,38 @@ mod bench;
 use bench::{
     Bench, Caller,
     calls::{consume, create, join},
+    is_selected,
     measure::{Figures, head, measure},
     place::{Operation, Place},
-    wanted,
 };
 
-const CLOSED: usize = 1_000_000;
+const CLOSED_APPROVALS: usize = 1_000_000;
 
 /// The namespace that is filled: the one that `tests/it/performance/plans/mod.rs` looks at.
-const FULL: &str = "default";
+const FULL_NAMESPACE: &str = "default";
 
 /// Closed approvals that are written at once.
-const CHUNK: usize = 50_000;
+const CHUNK_SIZE: usize = 50_000;
 
 /// With ten million closed, fifty open ones lie in each, of a hundred that there may be.
 const WORKSPACES: usize = 20_000;
 
 /// Workspaces of a tree in which nothing was ever asked: too many to be looked at one by one.
-const RARE: i32 = 12_000;
+const UNUSED_WORKSPACES: i32 = 12_000;
 
 /// Approvals that are consumed by one measurement at most.
-const PREPARED: usize = 12_000;
+const PREPARED_APPROVALS: usize = 12_000;
 
 /// A workspace whose list is measured, and how long that is.
-const LISTED: &str = "w7";
-const PAGE: usize = 50;
+const LISTED_WORKSPACE: &str = "w7";
+const PAGE_SIZE: usize = 50;
 
 /// Each is measured so often in each namespace.
-const TURNS: usize = 3;
+const ROUNDS: usize = 3;
 
 const CALLERS: [usize; 2] = [1, 16];
 
-const RARE_TREE: &str = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
+const INSERT_UNUSED_TREE: &str = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
     SELECT $1, 'rare', NULL, '' UNION ALL SELECT $1, 'r' || n, 'rare', '' FROM generate_series(1, $2) AS n
     ON CONFLICT DO NOTHING";
 
@@ -59,14 +59,15 @@ const SCANS: &str = "SELECT relname::text, seq_scan, seq_tup_read FROM pg_stat_u
 
 #[tokio::main]
 async fn main() {
-    if !wanted("full") {
+    if !is_selected("full") {
         return;
     }
-    let closed = std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(CLOSED);
+    let closed =
+        std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(CLOSED_APPROVALS);
     let kept = std::env::var_os("BENCH_DATABASE").map(PathBuf::from);
-    let is_filled = kept.as_ref().is_some_and(|folder| folder.exists());
+    let is_filled = kept.as_ref().is_some_and(|dir| dir.exists());
     let bench = match kept {
-        Some(folder) => Bench::start_in(&folder, Keep::Data).await,
+        Some(dir) => Bench::start_in(&dir, Keep::Data).await,
         None => Bench::start().await,
     };
     // A new name for each run, because the database keeps the approvals of earlier runs.
@@ -75,26 +76,31 @@ async fn main() {
     Place::begin(&bench, std::slice::from_ref(&empty), WORKSPACES).await;
     consume_a_page(&bench, &empty).await;
     if !is_filled {
-        Place::begin(&bench, &[FULL.to_owned()], WORKSPACES).await;
+        Place::begin(&bench, &[FULL_NAMESPACE.to_owned()], WORKSPACES).await;
         fill(&bench, closed).await;
     }
-    for namespace in [&empty, FULL] {
-        bench.connect().await.execute(RARE_TREE, &[&namespace, &RARE]).await.expect("filled");
+    for namespace in [&empty, FULL_NAMESPACE] {
+        bench
+            .connect()
+            .await
+            .execute(INSERT_UNUSED_TREE, &[&namespace, &UNUSED_WORKSPACES])
+            .await
+            .expect("filled");
     }
     let scans = scans(&bench).await;
     println!("{closed} closed approvals\n\n{}", head());
     let mut rows = Vec::new();
-    for turn in 0..TURNS {
+    for turn in 0..ROUNDS {
         for callers in CALLERS {
             // Numbers that nobody has used, in this run or another.
             let first =
                 run * 1_000_000 + (turn * CALLERS.len() + usize::from(callers > 1)) * 100_000;
-            for (what, namespace) in [("empty", empty.as_str()), ("full", FULL)] {
+            for (what, namespace) in [("empty", empty.as_str()), ("full", FULL_NAMESPACE)] {
                 rows.extend(measured(&bench, what, namespace, callers, first).await);
             }
         }
     }
-    println!("\np50 in the full one / in the empty one, the median of {TURNS} turns");
+    println!("\np50 in the full one / in the empty one, the median of {ROUNDS} turns");
     let mut names: Vec<&str> =
         rows.iter().filter_map(|row| row.what.strip_prefix("full ")).collect();
     names.sort_unstable();
@@ -121,8 +127,8 @@ async fn main() {
 /// A list is to be as long in the empty namespace as in the full one.
 async fn consume_a_page(bench: &Bench, namespace: &str) {
     let (backend, alice) = (bench.caller("backend").await, bench.caller("alice").await);
-    for number in 0..PAGE {
-        let (namespace, workspace) = (namespace.to_owned(), LISTED.to_owned());
+    for number in 0..PAGE_SIZE {
+        let (namespace, workspace) = (namespace.to_owned(), LISTED_WORKSPACE.to_owned());
         let operation = Operation { namespace, workspace, context: String::new(), number };
         alice.approve(&backend.ask_about(&operation).await).await;
         backend.ask_about(&operation).await;
@@ -142,7 +148,8 @@ async fn measured(
     let mut rows = vec![
         create(&format!("{what} create"), place(0), backends.clone()).await,
         join(&format!("{what} join"), place(60_000), backends.clone()).await,
-        consume(bench, &format!("{what} consume"), place(70_000), backends, PREPARED).await,
+        consume(bench, &format!("{what} consume"), place(70_000), backends, PREPARED_APPROVALS)
+            .await,
     ];
     let used_below = |root: &str| ListApprovalsRequest {
         workspace_ids: vec![root.to_owned()],
@@ -161,7 +168,10 @@ async fn measured(
         ),
         (
             "list a workspace",
-            ListApprovalsRequest { workspace_ids: vec![LISTED.to_owned()], ..Default::default() },
+            ListApprovalsRequest {
+                workspace_ids: vec![LISTED_WORKSPACE.to_owned()],
+                ..Default::default()
+            },
         ),
         ("list used in a tree", used_below("root")),
         ("list a rare tree", used_below("rare")),
@@ -183,8 +193,8 @@ async fn measured(
 async fn fill(bench: &Bench, closed: usize) {
     let client = bench.connect().await;
     client.batch_execute("SET session_replication_role = replica").await.expect("an owner");
-    for first in (1..=closed).step_by(CHUNK) {
-        let last = (first + CHUNK - 1).min(closed);
+    for first in (1..=closed).step_by(CHUNK_SIZE) {
+        let last = (first + CHUNK_SIZE - 1).min(closed);
         let fill = format!(
             include_str!("bench/full.sql"),
             workspaces = WORKSPACES,

@@ -15,29 +15,29 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 mod bench;
 
 use bench::{
-    Bench, Caller, all_wanted, calls,
+    Bench, Caller, all_selected, calls, is_selected,
     measure::{Figures, head, measure},
     place::Place,
-    simple, wanted,
+    simple,
 };
 
 const CALLERS: [usize; 4] = [1, 16, 64, 256];
 
 /// Where there is one figure only.
-const MANY: usize = 64;
+const DEFAULT_CALLERS: usize = 64;
 
 /// Connection counts to try for the simple gate. The fastest is used.
 const CONNECTIONS: [usize; 3] = [8, 16, 32];
 
 /// Callers on one connection to the server: fewer than may ask for health there at once (16), since
 /// the place of a call is free again only a little after its answer has come.
-const EACH: usize = 12;
+const CALLERS_PER_CONNECTION: usize = 12;
 
 /// The number of prepared approvals, which limits the number of calls.
-const PREPARED: usize = 24_000;
+const PREPARED_APPROVALS: usize = 24_000;
 
 /// How often the two builds take turns.
-const TURNS: usize = 5;
+const ROUNDS: usize = 5;
 
 #[tokio::main]
 async fn main() {
@@ -50,39 +50,39 @@ async fn main() {
     let on = best_connections(&bench).await;
     println!("{on} connections serve `simple` best\n\n{}", head());
     for callers in CALLERS {
-        if wanted("rpc") {
+        if is_selected("rpc") {
             table.add(rpc(&bench, callers).await);
         }
-        if wanted("create") {
+        if is_selected("create") {
             table.add(create(&bench, "create", callers, 1).await);
-            if callers == MANY {
+            if callers == DEFAULT_CALLERS {
                 table.add(create(&bench, "create, 64 namespaces", callers, 64).await);
             }
             table.add(simple::create(&bench, "simple create", callers, on).await);
         }
-        if wanted("join") {
+        if is_selected("join") {
             table.add(join(&bench, "join", callers).await);
         }
-        if wanted("cycle") {
+        if is_selected("cycle") {
             table.add(cycle(&bench, "cycle", callers, 1).await);
-            if callers == MANY {
+            if callers == DEFAULT_CALLERS {
                 table.add(cycle(&bench, "cycle, 64 namespaces", callers, 64).await);
             }
             table.add(simple::cycle(&bench, "simple cycle", callers, on).await);
         }
-        if wanted("consume") {
+        if is_selected("consume") {
             table.add(consume(&bench, callers).await);
         }
     }
-    if !all_wanted() {
+    if !all_selected() {
         return;
     }
     let kib = bench.server_kib();
     table.add(simple::insert(&bench, "simple insert").await);
     for servers in [2, 3] {
         bench.add_server().await;
-        table.add(create(&bench, &format!("create, {servers} servers"), MANY, 1).await);
-        table.add(cycle(&bench, &format!("cycle, {servers} servers"), MANY, 1).await);
+        table.add(create(&bench, &format!("create, {servers} servers"), DEFAULT_CALLERS, 1).await);
+        table.add(cycle(&bench, &format!("cycle, {servers} servers"), DEFAULT_CALLERS, 1).await);
     }
     table.finish(kib);
 }
@@ -93,10 +93,16 @@ async fn compare(baseline: &Path) {
     let (ours, other) = (Bench::start().await, Bench::start_build(baseline).await);
     println!("{}", head());
     let mut ratios = Vec::new();
-    let parts = [("create", MANY), ("cycle", MANY), ("join", MANY), ("create", 1), ("cycle", 1)];
-    for (what, count) in parts.into_iter().filter(|(what, _)| wanted(what)) {
+    let parts = [
+        ("create", DEFAULT_CALLERS),
+        ("cycle", DEFAULT_CALLERS),
+        ("join", DEFAULT_CALLERS),
+        ("create", 1),
+        ("cycle", 1),
+    ];
+    for (what, count) in parts.into_iter().filter(|(what, _)| is_selected(what)) {
         let mut turns = Vec::new();
-        for turn in 0..TURNS {
+        for turn in 0..ROUNDS {
             let measured = async |bench: &Bench, build: &str| {
                 let name = format!("{what} {turn}, {build}");
                 let figures = match what {
@@ -113,7 +119,7 @@ async fn compare(baseline: &Path) {
             let mut all: Vec<f64> =
                 turns.iter().map(|[new, old]| value(new) / value(old)).collect();
             all.sort_by(f64::total_cmp);
-            ratios.push((format!("{name} of {what}, {count} callers"), all[TURNS / 2]));
+            ratios.push((format!("{name} of {what}, {count} callers"), all[ROUNDS / 2]));
         };
         median("rate", |figures| figures.per_second);
         median("p50", |figures| figures.p50.as_secs_f64());
@@ -124,7 +130,7 @@ async fn compare(baseline: &Path) {
         median("write-ahead log", |figures| figures.database.wal_bytes as f64);
     }
     ratios.push(("memory".to_owned(), ours.server_kib() as f64 / other.server_kib() as f64));
-    println!("\nNew / old, medians of {TURNS} turns");
+    println!("\nNew / old, medians of {ROUNDS} turns");
     for (name, ratio) in ratios {
         println!("{name:<56} {ratio:>6.2}");
     }
@@ -133,7 +139,7 @@ async fn compare(baseline: &Path) {
 /// Callers spread over the servers, sixteen on a connection.
 async fn callers(bench: &Bench, subject: &str, count: usize) -> Vec<Caller> {
     let mut connections = Vec::new();
-    for number in 0..count.div_ceil(EACH).max(bench.servers.len()) {
+    for number in 0..count.div_ceil(CALLERS_PER_CONNECTION).max(bench.servers.len()) {
         let server = &bench.servers[number % bench.servers.len()];
         connections.push(bench.caller_of(server, subject).await);
     }
@@ -143,7 +149,7 @@ async fn callers(bench: &Bench, subject: &str, count: usize) -> Vec<Caller> {
 /// Empty calls, for the speed of the transport.
 async fn rpc(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
-    for _ in 0..count.div_ceil(EACH) {
+    for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
         let address = format!("http://{}", bench.servers[0].address);
         let endpoint = Endpoint::from_shared(address).expect("well-formed");
         connections.push(HealthClient::new(endpoint.connect().await.expect("a server")));
@@ -191,15 +197,20 @@ async fn consume(bench: &Bench, count: usize) -> Figures {
 
 /// How many a measurement will not use up: one caller makes fewer calls.
 fn prepared(callers: usize) -> usize {
-    if callers == 1 { PREPARED / 4 } else { PREPARED }
+    if callers == 1 { PREPARED_APPROVALS / 4 } else { PREPARED_APPROVALS }
 }
 
 /// The number of connections on which the simple gate is fastest.
 async fn best_connections(bench: &Bench) -> usize {
     let mut best = (0.0, CONNECTIONS[0]);
     for connections in CONNECTIONS {
-        let figures =
-            simple::create(bench, &format!("simple on {connections}"), MANY, connections).await;
+        let figures = simple::create(
+            bench,
+            &format!("simple on {connections}"),
+            DEFAULT_CALLERS,
+            connections,
+        )
+        .await;
         if figures.per_second > best.0 {
             best = (figures.per_second, connections);
         }
@@ -207,7 +218,6 @@ async fn best_connections(bench: &Bench) -> usize {
     best.1
 }
 
-/// The results.
 #[derive(Default)]
 struct Table {
     rows: Vec<Figures>,
@@ -234,15 +244,24 @@ impl Table {
     fn finish(&self, kib: i64) {
         let seconds = |what, callers| self.of(what, callers).p50.as_secs_f64();
         let rate = |what, callers| self.of(what, callers).per_second;
-        let many = self.of("create", MANY);
+        let many = self.of("create", DEFAULT_CALLERS);
         let ratios = [
-            ("create / simple, 64 callers", rate("create", MANY) / rate("simple create", MANY)),
-            ("cycle / simple, 64 callers", rate("cycle", MANY) / rate("simple cycle", MANY)),
+            (
+                "create / simple, 64 callers",
+                rate("create", DEFAULT_CALLERS) / rate("simple create", DEFAULT_CALLERS),
+            ),
+            (
+                "cycle / simple, 64 callers",
+                rate("cycle", DEFAULT_CALLERS) / rate("simple cycle", DEFAULT_CALLERS),
+            ),
             (
                 "create, 64 namespaces / 1",
-                rate("create, 64 namespaces", MANY) / rate("create", MANY),
+                rate("create, 64 namespaces", DEFAULT_CALLERS) / rate("create", DEFAULT_CALLERS),
             ),
-            ("cycle, 64 namespaces / 1", rate("cycle, 64 namespaces", MANY) / rate("cycle", MANY)),
+            (
+                "cycle, 64 namespaces / 1",
+                rate("cycle, 64 namespaces", DEFAULT_CALLERS) / rate("cycle", DEFAULT_CALLERS),
+            ),
             (
                 "p50 of create / (rpc + simple insert), 1 caller",
                 seconds("create", 1) / (seconds("rpc", 1) + seconds("simple insert", 1)),

@@ -30,10 +30,10 @@ use bench::{
 const CALLERS: [usize; 3] = [1, 16, 64];
 
 /// How often the calls take turns, so that a busy machine slows all of them.
-const TURNS: usize = 5;
+const ROUNDS: usize = 5;
 
 /// Callers on one connection: fewer than may ask for health there at once.
-const EACH: usize = 12;
+const CALLERS_PER_CONNECTION: usize = 12;
 
 /// The headers that a browser sends, and Envoy adds.
 const HEADERS: [(&str, &str); 14] = [
@@ -62,7 +62,7 @@ async fn main() {
     }
     for callers in CALLERS {
         let mut ratios = Vec::new();
-        for _ in 0..TURNS {
+        for _ in 0..ROUNDS {
             let (empty, known) = (rpc(&bench, callers).await, policy(&bench, callers).await);
             let check = check(&bench, callers).await;
             println!("{}\n{}\n{}", empty.line(), known.line(), check.line());
@@ -70,8 +70,8 @@ async fn main() {
         }
         for (place, other) in ["rpc", "get policy"].iter().enumerate() {
             ratios.sort_by(|one, two| one[place].total_cmp(&two[place]));
-            let median = ratios[TURNS / 2][place];
-            println!("check / {other}: {median:.2} as many a second, the median of {TURNS} turns");
+            let median = ratios[ROUNDS / 2][place];
+            println!("check / {other}: {median:.2} as many a second, the median of {ROUNDS} turns");
         }
     }
     let backend = backend().await;
@@ -90,7 +90,7 @@ async fn main() {
 /// Measures this build and another one by turns, with 64 callers.
 async fn compare(ours: &Bench, other: &Bench) {
     let mut turns = Vec::new();
-    for _ in 0..TURNS {
+    for _ in 0..ROUNDS {
         let all = [
             check(other, 64).await,
             check(ours, 64).await,
@@ -105,7 +105,7 @@ async fn compare(ours: &Bench, other: &Bench) {
         ["check, new / old", "check / get policy", "get policy / rpc"].iter().enumerate()
     {
         turns.sort_by(|one, two| one[place].total_cmp(&two[place]));
-        println!("{name}: {:.2}, the median of {TURNS} turns", turns[TURNS / 2][place]);
+        println!("{name}: {:.2}, the median of {ROUNDS} turns", turns[ROUNDS / 2][place]);
     }
 }
 
@@ -115,7 +115,7 @@ fn endpoint(bench: &Bench) -> Endpoint {
 
 async fn rpc(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
-    for _ in 0..count.div_ceil(EACH) {
+    for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
         connections.push(HealthClient::new(endpoint(bench).connect().await.expect("a server")));
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
@@ -128,7 +128,7 @@ async fn rpc(bench: &Bench, count: usize) -> Figures {
 /// Calls with a credential that need no database either.
 async fn policy(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
-    for _ in 0..count.div_ceil(EACH) {
+    for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
         connections.push(bench.caller("backend").await);
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
@@ -142,7 +142,7 @@ async fn policy(bench: &Bench, count: usize) -> Figures {
 /// measures the server.
 async fn check(bench: &Bench, count: usize) -> Figures {
     let mut connections = Vec::new();
-    for _ in 0..count.div_ceil(EACH) {
+    for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
         let channel = endpoint(bench).connect().await.expect("a server");
         connections.push(Grpc::new(channel));
     }

@@ -233,7 +233,7 @@ COMMENT ON COLUMN approval_authority.open_approvals.series_hash IS 'As in approv
 COMMENT ON COLUMN approval_authority.open_approvals.requested_by IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.on_behalf_of IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.wake_time IS
-    'When the keeper looks at it. A hint: never later than the time at which it expires or escalates, but it can be earlier';
+    'When the deadlines job looks at it. A hint: never later than the time at which it expires or escalates, but it can be earlier';
 CREATE INDEX open_approvals_behind_a_proxy ON approval_authority.open_approvals (namespace, denial_hash)
     WHERE denial_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_behind_a_proxy IS
@@ -242,7 +242,7 @@ CREATE INDEX open_approvals_of_a_series ON approval_authority.open_approvals (na
     WHERE series_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_of_a_series IS 'Finds the approvals that a run makes stale';
 CREATE INDEX open_approvals_to_wake ON approval_authority.open_approvals (namespace, wake_time);
-COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the approvals that the keeper must look at';
+COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the approvals that the deadlines job must look at';
 
 CREATE TABLE approval_authority.denials (
     namespace    text COLLATE "C" NOT NULL,
@@ -733,7 +733,7 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.wake_earlier() IS 'Moves the time at which the keeper looks at an approval';
+COMMENT ON FUNCTION approval_authority.wake_earlier() IS 'Moves the time at which the deadlines job looks at an approval';
 CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
     EXECUTE FUNCTION approval_authority.wake_earlier();

@@ -33,7 +33,7 @@ GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_b
 GRANT SELECT, INSERT, UPDATE (last_run) ON approval_authority.series TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_time), DELETE ON approval_authority.first_requests
     TO approval_authority_service;
--- The keeper moves the time at which it looks at an approval again.
+-- The deadlines job moves the time at which it looks at an approval again.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (parent_id, display_name), DELETE ON approval_authority.workspaces
     TO approval_authority_service;

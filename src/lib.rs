@@ -1,34 +1,29 @@
 //! An authority for human approvals: each approval permits one destructive operation, once.
 //!
-//! Backends use the crate [`approval_client`]. The commands for people are in [`approval_cli`].
-//! This library has no API for others: it exists for the program, its tests and its benchmarks.
+//! This crate is the service. It has no API for others: it exists for the binary, its tests and its
+//! benchmarks. The rules are in [`approval_core`], the names and messages in [`approval_api`], and
+//! the commands for people in [`approval_cli`]. Backends use the crate `approval-client`.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`approval`] | the rules: what a command or the time does to an approval. Pure functions, without I/O and clock |
-//! | [`policy`] | actions, people and roles, and the policy file. Pure |
-//! | [`parse`] | TOML, JSON, durations and certificates as people write them. Pure |
-//! | [`evidence`] | proofs that nobody has changed an event: leaves, trees, signed heads, receipts. Pure |
-//! | [`store`] | all SQL |
-//! | [`executor`] | the only way to change an approval: batches of commands, each in one transaction |
-//! | [`feed`] | new events, from the database to subscribers and to calls that wait |
-//! | [`auth`] | tokens, certificates and JWTs: who calls, and what they may do |
-//! | [`keeper`] | periodic work: escalation, expiry, retention, stops |
-//! | [`config`] | the configuration file |
-//! | [`contract`] | the generated services, conversions and statuses |
-//! | [`edge`] | connections, credentials and limits. Knows no approval |
-//! | [`calls`] | the calls of the contract, each in the file of its name |
-//! | [`proxy`] | requests that a proxy asks about |
+//! | [`commands`] | the operator's commands |
+//! | [`server`] | starts everything below, and shuts it down in order |
+//! | [`proxy`] | the checks that a proxy asks for |
 //! | [`inbox`] | the page on which people decide |
-//! | [`notify`] | messages to people and programs |
-//! | [`server`] | starts all of these, and ends them in order |
+//! | [`notify`] | notifications and webhooks |
+//! | [`rpc`] | the handlers of the gRPC API |
+//! | [`transport`] | connections, authentication and limits. Knows nothing of approvals |
+//! | [`proto`] | the generated services, conversions and statuses |
+//! | [`background`] | periodic jobs: expiry, escalation, retention, stops, checkpoints |
+//! | [`executor`] | the only way to change an approval: batches of commands, each in one transaction |
+//! | [`feed`] | new events, from the database to subscribers and to waiting calls |
+//! | [`store`] | all SQL |
+//! | [`config`] | the configuration file |
+//! | [`auth`] | tokens, certificates and JWTs: who calls, and what they may do |
 //! | [`telemetry`] | metrics, traces and outages |
-//! | [`restart`] | restarts background work that panics |
-//! | [`commands`] | the operator's commands. Those for people are in `clients/cli` |
+//! | [`restart`], [`pem`] | restarts background tasks that panic; reads certificates |
 //!
-//! Dependencies point one way: `commands -> server -> proxy, inbox, notify -> calls -> edge ->
-//! contract -> config -> keeper -> auth -> executor, feed -> store -> telemetry -> evidence ->
-//! approval, policy -> parse`. `scripts/check-architecture` checks this.
+//! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
 //!
 //! Rules that the modules share:
 //!

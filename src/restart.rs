@@ -5,13 +5,13 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
 
-/// The pause between a panic and the restart.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The delay between a panic and the restart.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs work, and restarts it when it panics. Returns when the work does.
 ///
-/// The work must not depend on state from before the panic: the keeper and the feed read theirs
-/// from the database.
+/// The work must not depend on state from before the panic: the background jobs and the feed read
+/// theirs from the database.
 pub async fn restart_on_panic<Work: Future>(name: &str, begin: impl Fn() -> Work) -> Work::Output {
     loop {
         match AssertUnwindSafe(begin()).catch_unwind().await {
@@ -19,7 +19,7 @@ pub async fn restart_on_panic<Work: Future>(name: &str, begin: impl Fn() -> Work
             // The process's hook has printed the panic.
             Err(_) => tracing::error!(name, "background work panicked; restarting it"),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn work_that_panics_begins_anew_until_it_is_done() {
+    async fn panicking_work_is_restarted_until_it_completes() {
         let turns = Cell::new(0);
         let work = async || {
             tokio::task::yield_now().await;

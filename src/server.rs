@@ -29,23 +29,23 @@ use crate::{
     transport::{
         admin::Readiness,
         auth_layer::AuthLayer,
-        bodies::REQUEST_BYTES,
+        bodies::MAX_REQUEST_BYTES,
         connect::ConnectLayer,
-        connections::UNAUTHENTICATED_CALLS,
+        connections::MAX_UNAUTHENTICATED_CALLS,
         grpc_server,
         health::Health,
         limits::{CallLimits, Limits},
         listener::{Listener, Tls},
-        metrics::Measured,
-        unauthenticated::{self, OpenToAll},
+        metrics::MetricsService,
+        unauthenticated::{self, UnauthenticatedService},
     },
 };
 
 /// Memory of a call to the health service.
-const HEALTH_BYTES: usize = 16 * 1024;
+const HEALTH_CALL_BYTES: usize = 16 * 1024;
 
-/// Memory of a call to reflection. It has two responses ready, each with the contract.
-const REFLECTION_BYTES: usize = 96 * 1024;
+/// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
+const REFLECTION_CALL_BYTES: usize = 96 * 1024;
 
 /// The parts of a server.
 pub struct Server {
@@ -55,19 +55,15 @@ pub struct Server {
     pub access: watch::Receiver<Arc<Access>>,
     /// The TLS configuration. `None` means plaintext.
     pub tls: Option<Tls>,
-    /// The limits.
     pub limits: Limits,
     /// How long closed approvals and events are kept.
     pub retention: SignedDuration,
     /// How long ungated operations are allowed while the database cannot tell what is stopped.
     pub stop_max_staleness: Duration,
-    /// The settings for proxies.
     pub proxy: Proxy,
     /// The inbox page. `None`: there is none.
     pub inbox: Option<inbox::Settings>,
-    /// The endpoints of notifications.
     pub notify: Vec<Endpoint>,
-    /// Whether reflection is on.
     pub reflection: bool,
     /// Whether the server is ready for callers.
     pub readiness: Readiness,
@@ -95,7 +91,7 @@ impl Server {
             failure.log("ungated calls must wait until the stops are read");
         }
         let executor = Executor::new(self.store.clone());
-        let keeper = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
+        let jobs = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
         let public_url = self.inbox.as_ref().map(|settings| &settings.public_url);
         let notifier = Notifier::new(self.notify, &self.store, &self.access, public_url, &draining);
         let approvals = Arc::new(ApprovalService {
@@ -103,24 +99,35 @@ impl Server {
             executor: executor.clone(),
             feed: feed.clone(),
             access: self.access.clone(),
-            unread: self.limits.unread,
+            write_timeout: self.limits.write_timeout,
             draining: draining.clone(),
             inbox: public_url.cloned(),
             stops: stops.clone(),
         });
         let call_limits = CallLimits::new(self.limits);
-        let guard = AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
+        let auth_layer =
+            AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
         let (health, health_service) = Health::serving(self.readiness).await;
         let checks = Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
-        let service =
-            services(&guard, approvals.clone(), checks.clone(), health_service, self.reflection);
+        let service = services(
+            &auth_layer,
+            approvals.clone(),
+            checks.clone(),
+            health_service,
+            self.reflection,
+        );
         let service = ConnectLayer { service, call_limits: call_limits.clone() };
-        let service = forward_auth::before(service, guard, checks);
+        let service = forward_auth::before(service, auth_layer, checks);
 
         // These stop first. Once `draining` is cancelled, they finish the work in progress.
         let listener = Listener::new(listener, self.tls, self.limits);
-        let calls =
-            grpc_server::serve(listener, &call_limits, service, self.limits.silent, &draining);
+        let calls = grpc_server::serve(
+            listener,
+            &call_limits,
+            service,
+            self.limits.ping_interval,
+            &draining,
+        );
         let notifications = AbortOnDropHandle::new(tokio::spawn(notifier.run()));
         let serving = async {
             calls.await;
@@ -132,7 +139,7 @@ impl Server {
         // These stop last, because calls in progress may need them. They have nothing to finish.
         let mut background = JoinSet::new();
         background.spawn(feed.run());
-        background.spawn(keeper.run());
+        background.spawn(jobs.run());
         background.spawn(stops.follow(executor.clone(), self.access.clone()));
         background.spawn(revoke_distrusted(self.store, executor, self.access));
         background.spawn(call_limits.unread().clone().close_overdue());
@@ -162,26 +169,32 @@ impl Server {
     }
 }
 
-/// The gRPC services, each behind the guard or open to all. Their calls are counted.
+/// The gRPC services, each behind authentication or open to all. Their calls are counted.
 fn services(
-    guard: &AuthLayer,
+    auth_layer: &AuthLayer,
     approvals: Arc<ApprovalService>,
     authorization: Arc<AuthorizationService>,
     health: HealthServer<impl health_server::Health>,
     reflection: bool,
-) -> Measured<Routes> {
-    let call_limits = &guard.call_limits;
+) -> MetricsService<Routes> {
+    let call_limits = &auth_layer.call_limits;
     let workspaces = WorkspaceService { store: approvals.store.clone() };
-    let approvals = ApprovalServiceServer::new(approvals).max_decoding_message_size(REQUEST_BYTES);
+    let approvals =
+        ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES);
     let workspaces =
-        WorkspaceServiceServer::new(workspaces).max_decoding_message_size(REQUEST_BYTES);
+        WorkspaceServiceServer::new(workspaces).max_decoding_message_size(MAX_REQUEST_BYTES);
     let authorization =
-        AuthorizationServer::from_arc(authorization).max_decoding_message_size(REQUEST_BYTES);
-    let health = health.max_decoding_message_size(unauthenticated::REQUEST_BYTES);
-    let mut routes = Routes::new(guard.protect(approvals))
-        .add_service(guard.protect(workspaces))
-        .add_service(guard.protect(authorization))
-        .add_service(OpenToAll::one_of(UNAUTHENTICATED_CALLS, HEALTH_BYTES, call_limits, health));
+        AuthorizationServer::from_arc(authorization).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
+    let mut routes = Routes::new(auth_layer.protect(approvals))
+        .add_service(auth_layer.protect(workspaces))
+        .add_service(auth_layer.protect(authorization))
+        .add_service(UnauthenticatedService::new(
+            MAX_UNAUTHENTICATED_CALLS,
+            HEALTH_CALL_BYTES,
+            call_limits,
+            health,
+        ));
     let mut descriptors = vec![DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET];
     if reflection {
         routes = routes
@@ -189,12 +202,12 @@ fn services(
             .add_service(reflecting(call_limits, reflection::v1alpha()));
         descriptors.extend([pb::v1::FILE_DESCRIPTOR_SET, pb::v1alpha::FILE_DESCRIPTOR_SET]);
     }
-    Measured::new(routes.prepare(), &descriptors)
+    MetricsService::new(routes.prepare(), &descriptors)
 }
 
 /// Clients may try both versions, so they need two calls on a connection.
-fn reflecting<S>(call_limits: &CallLimits, service: S) -> OpenToAll<S> {
-    OpenToAll::one_of(2, REFLECTION_BYTES, call_limits, service)
+fn reflecting<S>(call_limits: &CallLimits, service: S) -> UnauthenticatedService<S> {
+    UnauthenticatedService::new(2, REFLECTION_CALL_BYTES, call_limits, service)
 }
 
 mod reflection {
@@ -208,14 +221,14 @@ mod reflection {
     pub(crate) fn v1() -> v1::ServerReflectionServer<impl v1::ServerReflection> {
         let server = builder().build_v1();
         let server = server.expect("the descriptors are those that the build compiled");
-        server.max_decoding_message_size(unauthenticated::REQUEST_BYTES)
+        server.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES)
     }
 
     #[allow(clippy::expect_used)]
     pub(crate) fn v1alpha() -> v1alpha::ServerReflectionServer<impl v1alpha::ServerReflection> {
         let server = builder().build_v1alpha();
         let server = server.expect("the descriptors are those that the build compiled");
-        server.max_decoding_message_size(unauthenticated::REQUEST_BYTES)
+        server.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES)
     }
 
     fn builder() -> Builder<'static> {

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Pending approvals that callers join.
-const PENDING: usize = 64;
+const PENDING_APPROVALS: usize = 64;
 
 /// A new operation, held.
 pub async fn create(what: &str, place: Place, callers: Vec<Caller>) -> Figures {
@@ -23,11 +23,11 @@ pub async fn create(what: &str, place: Place, callers: Vec<Caller>) -> Figures {
 
 /// Joins pending approvals.
 pub async fn join(what: &str, place: Place, callers: Vec<Caller>) -> Figures {
-    for number in 0..PENDING {
+    for number in 0..PENDING_APPROVALS {
         callers[0].ask_about(&place.operation(number)).await;
     }
     measure(what, callers, usize::MAX, move |caller, number| {
-        let operation = place.operation(number % PENDING);
+        let operation = place.operation(number % PENDING_APPROVALS);
         async move { assert_eq!(caller.ask_about(&operation).await.outcome(), Outcome::Pending) }
     })
     .await

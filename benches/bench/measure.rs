@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 const WARM_UP: Duration = Duration::from_millis(500);
 
 /// How long callers call.
-const SPAN: Duration = Duration::from_secs(3);
+const MEASURE_DURATION: Duration = Duration::from_secs(3);
 
 /// The rate and the latencies of some calls.
 pub struct Figures {
@@ -57,7 +57,7 @@ where
         let (next, call) = (next.clone(), call.clone());
         tokio::spawn(async move {
             let mut took = Vec::new();
-            while began.elapsed() < WARM_UP + SPAN {
+            while began.elapsed() < WARM_UP + MEASURE_DURATION {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= most {
                     break;

@@ -12,7 +12,7 @@ use std::{
 use approval_authority::{
     auth::tokens,
     commands::postgres::{Cluster, Installation, Keep},
-    config::program_folders,
+    config::postgres_search_paths,
     store::schema::role::ROLE,
 };
 use approval_client::proto::{
@@ -39,7 +39,7 @@ use tonic::{
 };
 
 /// The build under test.
-const OURS: &str = env!("CARGO_BIN_EXE_approval-authority");
+const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
 
 const BINDINGS: &str = r#"
 [[bindings]]
@@ -73,7 +73,7 @@ action = "delete_workspace"
 request = "GET /{rest...}"
 allow = true
 "#;
-const PROXY: &str = "[proxy]\non_behalf_of = \"nobody\"\n";
+const PROXY_CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n";
 
 pub mod calls;
 pub mod measure;
@@ -82,12 +82,12 @@ pub mod simple;
 
 /// Whether a part was asked for: `make bench ARGS="-- catch-up"` runs that alone; without a name
 /// all are run.
-pub fn wanted(part: &str) -> bool {
-    all_wanted() || named().any(|name| name == part)
+pub fn is_selected(part: &str) -> bool {
+    all_selected() || named().any(|name| name == part)
 }
 
 /// Whether no part was asked for by name.
-pub fn all_wanted() -> bool {
+pub fn all_selected() -> bool {
     named().next().is_none()
 }
 
@@ -102,7 +102,7 @@ pub struct Bench {
     config: PathBuf,
     cluster: Cluster,
     program: PathBuf,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 /// A server on the database.
@@ -132,7 +132,7 @@ impl Server {
 impl Bench {
     /// On a database of its own, which is gone with it.
     pub async fn start() -> Self {
-        Self::start_build(Path::new(OURS)).await
+        Self::start_build(Path::new(CURRENT_BINARY)).await
     }
 
     /// The same for another build of the program, with its own schema.
@@ -141,13 +141,13 @@ impl Bench {
         Self::start_with(program, &postgres.keep(), Keep::Nothing).await
     }
 
-    /// On the database of a folder, which is made if it is not there.
+    /// On the database of a directory, which is made if it is not there.
     pub async fn start_in(postgres: &Path, keep: Keep) -> Self {
-        Self::start_with(Path::new(OURS), postgres, keep).await
+        Self::start_with(Path::new(CURRENT_BINARY), postgres, keep).await
     }
 
     async fn start_with(program: &Path, postgres: &Path, keep: Keep) -> Self {
-        let (pg_bin, path) = program_folders();
+        let (pg_bin, path) = postgres_search_paths();
         let installation =
             Installation::find(pg_bin, &path).expect("a PostgreSQL: see scripts/tool");
         let is_new = !postgres.join("data").exists();
@@ -159,8 +159,8 @@ impl Bench {
         if is_new {
             cluster.create_database("bench").await.expect("a database");
         }
-        let folder = tempfile::tempdir().expect("a folder");
-        let config = deployment(&folder, &cluster.url_as("service", "bench"));
+        let dir = tempfile::tempdir().expect("a folder");
+        let config = deployment(&dir, &cluster.url_as("service", "bench"));
         let mut migrate = Command::new(program);
         migrate.arg("migrate").arg("--config").arg(&config);
         migrate.env("APPROVAL_AUTHORITY_DATABASE__URL", &url).stdout(Stdio::null());
@@ -170,7 +170,7 @@ impl Bench {
         }
         let server = Server::start(program, &config).await;
         let program = program.to_owned();
-        Self { url, servers: vec![server], config, cluster, program, _folder: folder }
+        Self { url, servers: vec![server], config, cluster, program, _dir: dir }
     }
 
     /// Starts another server on the same database.
@@ -259,7 +259,7 @@ impl Bench {
         self.connect().await.batch_execute(&fill).await.expect("filled");
     }
 
-    /// Reads what a subscriber is told of with COPY; returns how many bytes it was.
+    /// Reads a subscriber's events with COPY; returns how many bytes it was.
     pub async fn copy_log(&self, namespace: &str) -> usize {
         let copy = format!(
             "COPY (SELECT e.revision, e.type, e.workspace_id, e.actor, e.note, e.event_time, e.batch_id, e.state,
@@ -295,7 +295,7 @@ fn ticks(fields: &[String], which: std::ops::Range<usize>) -> Duration {
     Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
-fn deployment(folder: &TempDir, url: &str) -> PathBuf {
+fn deployment(dir: &TempDir, url: &str) -> PathBuf {
     let entries = ["backend", "alice", "flood", "viewer"].map(|subject| {
         tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).expect("a subject")
     });
@@ -303,14 +303,14 @@ fn deployment(folder: &TempDir, url: &str) -> PathBuf {
     let config = format!(
         "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
          [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n\
-         {PROXY}[limits]\ncalls_per_principal = 10000\n"
+         {PROXY_CONFIG}[limits]\ncalls_per_principal = 10000\n"
     );
     let write =
-        |name: &str, text: &str| std::fs::write(folder.path().join(name), text).expect("written");
+        |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
     write("tokens.toml", &entries.join("\n"));
     write("policy.toml", &format!("{BUILT_IN}{BINDINGS}{ROUTES}"));
     write("approval-authority.toml", &config);
-    folder.path().join("approval-authority.toml")
+    dir.path().join("approval-authority.toml")
 }
 
 /// Adds a caller's credential to each call.
@@ -345,7 +345,6 @@ impl Caller {
         self.0.clone().require_approval(request).await.map(|_| ())
     }
 
-    /// Asks about an operation.
     pub async fn ask_about(&self, operation: &Operation) -> RequireApprovalResponse {
         let number = Value { kind: Some(Kind::NumberValue(operation.number as f64)) };
         let fields = [("n".to_owned(), number)].into_iter().collect();
@@ -372,7 +371,6 @@ impl Caller {
         self.0.clone().decide(request).await.expect("an answer");
     }
 
-    /// Reads the policy.
     pub async fn policy(&self) {
         self.0.clone().get_policy(GetPolicyRequest {}).await.expect("an answer");
     }

@@ -66,9 +66,9 @@ impl Connection {
         requested.expect("requested").get(0)
     }
 
-    async fn tell(&self, workspace: &str, approval: Uuid, kind: &str) {
-        let told = self.client.execute(&self.event, &[&workspace, &approval, &kind]).await;
-        told.expect("written");
+    async fn append_event(&self, workspace: &str, approval: Uuid, kind: &str) {
+        let inserted = self.client.execute(&self.event, &[&workspace, &approval, &kind]).await;
+        inserted.expect("written");
     }
 }
 
@@ -89,15 +89,15 @@ impl Simple {
         let workspace = operation.workspace.as_str();
         let consumed = on.client.query(&on.consume, &[&workspace, &ACTION, &hash]).await;
         if let Some(row) = consumed.expect("looked").first() {
-            on.tell(workspace, row.get(0), "consumed").await;
+            on.append_event(workspace, row.get(0), "consumed").await;
             return None;
         }
         let id = on.request(workspace, &hash).await;
-        on.tell(workspace, id, "requested").await;
+        on.append_event(workspace, id, "requested").await;
         let parent = on.client.query_one(&on.parent, &[&workspace]).await;
         let parent: Option<String> = parent.expect("a workspace").get(0);
         if let Some(parent) = parent {
-            on.tell(&parent, id, "escalated").await;
+            on.append_event(&parent, id, "escalated").await;
         }
         Some(id)
     }
@@ -106,7 +106,7 @@ impl Simple {
         let on = self.0.lock().await;
         let approved = on.client.execute(&on.approve, &[&id]).await;
         assert_eq!(approved.expect("an answer"), 1);
-        on.tell(workspace, id, "approved").await;
+        on.append_event(workspace, id, "approved").await;
     }
 }
 

@@ -11,24 +11,24 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     use prost::Message;
 
-    const CONTRACT: &str = "approvals/v1/approvals.proto";
+    const PROTO_FILE: &str = "approvals/v1/approvals.proto";
 
-    println!("cargo:rerun-if-changed=proto/{CONTRACT}");
-    let contract = protox::compile([CONTRACT], ["proto"])?;
+    println!("cargo:rerun-if-changed=proto/{PROTO_FILE}");
+    let descriptors = protox::compile([PROTO_FILE], ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    fs::write(out.join("approvals.bin"), contract.encode_to_vec())?;
-    let requests = contract.file.iter().flat_map(|file| &file.message_type).filter(|message| {
+    fs::write(out.join("approvals.bin"), descriptors.encode_to_vec())?;
+    let requests = descriptors.file.iter().flat_map(|file| &file.message_type).filter(|message| {
         message.name().ends_with("Request")
             && message.field.iter().any(|field| field.name() == "namespace")
     });
     let requests: Vec<String> =
         requests.map(|request| format!("super::{}", request.name())).collect();
-    fs::write(out.join("namespaced.rs"), format!("with_a_namespace!({});", requests.join(", ")))?;
+    fs::write(out.join("namespaced.rs"), format!("impl_namespaced!({});", requests.join(", ")))?;
     let mut config = prost_build::Config::new();
     // A message finds its descriptor, and so its form in JSON, by its name.
     config.enable_type_names();
     // Contexts stay encoded: see src/proto/object.rs.
     config.extern_path(".google.protobuf.Struct", "crate::proto::Struct");
-    config.compile_fds(contract)?;
+    config.compile_fds(descriptors)?;
     Ok(())
 }

@@ -98,7 +98,7 @@ tests:
             exp_annotations:
               summary: 'The database did not say what became of a COMMIT, and it could not be found out.'
               runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
-  - name: no keeper gets on
+  - name: a background job is stuck on every server
     interval: 1m
     input_series:
       - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="deadlines",instance="a"}'

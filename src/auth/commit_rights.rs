@@ -21,7 +21,7 @@ pub struct Commits(TaskTracker);
 impl Commits {
     /// Refuses new commits and waits for those in progress. After that, nothing that was allowed by
     /// the old policy or tokens takes effect.
-    pub async fn end(&self) {
+    pub async fn close(&self) {
         self.0.close();
         self.0.wait().await;
     }
@@ -29,14 +29,14 @@ impl Commits {
 
 /// Checks under the locks that a caller may give a command on an approval.
 #[derive(Clone)]
-pub struct ScopeCheck(Arc<Check>);
+pub struct ScopeCheck(Arc<ScopeCheckFn>);
 
 /// Gets the approval, and its workspace with all ancestors. Returns the part of this path that
 /// gives the right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
-type Check = dyn Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error> + Send + Sync;
+type ScopeCheckFn =
+    dyn Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error> + Send + Sync;
 
 impl ScopeCheck {
-    /// Wraps a check.
     pub fn new(
         check: impl Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error>
         + Send
@@ -46,7 +46,6 @@ impl ScopeCheck {
         Self(Arc::new(check))
     }
 
-    /// Runs the check.
     pub(crate) fn check(
         &self,
         approval: &Approval,
@@ -65,7 +64,6 @@ impl std::fmt::Debug for ScopeCheck {
 /// The rights that a command depends on.
 #[derive(Clone, Debug, Default)]
 pub struct CommitRights {
-    /// The people of the policy.
     pub people: Arc<People>,
     /// The reading of policy and tokens by which the rights were checked.
     pub commits: Commits,
@@ -81,7 +79,7 @@ impl CommitRights {
     /// [`Error::RightsChanged`] if policy and tokens have been read again,
     /// [`Error::Unauthenticated`] if the credential has expired.
     pub fn begin_commit(&self) -> Result<Commit, Error> {
-        // The token comes first: `end` either waits for it or has closed the tracker before.
+        // The token comes first: `close` either waits for it or has closed the tracker before.
         let commit = self.commits.0.token();
         if self.commits.0.is_closed() {
             return Err(Error::RightsChanged);
@@ -104,11 +102,11 @@ mod tests {
         let rights = CommitRights::default();
         let commit = rights.begin_commit().expect("the rights are current");
         let commits = rights.commits.clone();
-        let mut end = Box::pin(commits.end());
-        assert!(end.as_mut().now_or_never().is_none());
+        let mut close = Box::pin(commits.close());
+        assert!(close.as_mut().now_or_never().is_none());
         assert_eq!(rights.begin_commit().err(), Some(Error::RightsChanged));
         drop(commit);
-        end.await;
+        close.await;
     }
 
     #[test]

@@ -8,12 +8,12 @@ use std::{
 use reqwest::{Client, Url, redirect};
 
 /// For one request, from the DNS lookup to the last byte.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client for a URL of the configuration.
 pub fn new(url: &Url) -> reqwest::Result<Client> {
     let client = Client::builder()
-        .timeout(TIMEOUT)
+        .timeout(REQUEST_TIMEOUT)
         // The operator named this URL and no other.
         .redirect(redirect::Policy::none())
         // Some systems try ::1 first, where another local user may listen.

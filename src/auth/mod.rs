@@ -29,32 +29,28 @@ pub mod permissions;
 pub mod tokens;
 
 /// Oldest login for a decision on an action with `confirm = "login"`.
-pub const FRESH_LOGIN: SignedDuration = SignedDuration::from_mins(5);
+pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The credentials and the policy in force. A reload replaces both at once, so no call sees an old
 /// policy with new credentials.
 #[derive(Debug)]
 pub struct Access {
-    /// Known tokens.
     pub tokens: Tokens,
-    /// Issuers of JWTs.
     pub issuers: Issuers,
     /// Which name of a client certificate is its subject. `None`: certificates authenticate nobody.
-    pub mtls: Option<mtls::Subject>,
-    /// The policy in force.
+    pub mtls: Option<mtls::SubjectKind>,
     pub policy: Arc<Policy>,
     /// Commits under this policy and these tokens.
     pub commits: Commits,
 }
 
-/// The credential of a call. It is checked again while the call goes on.
+/// The credential of a call. It is checked again while the call runs.
 #[derive(Clone, Debug)]
 pub enum Credential {
     /// A token of the `tokens` authenticator.
     Token(TokenHash),
     /// A client certificate. The handshake verified it.
     Certificate(Arc<Certificate>),
-    /// A verified JWT.
     Jwt(Verified),
     /// A session of the inbox page.
     Session(Box<Identity>),
@@ -63,7 +59,6 @@ pub enum Credential {
 /// The credentials that came with a call. They cannot be printed.
 #[derive(Clone, Copy, Default)]
 pub struct Credentials<'a> {
-    /// The bearer token.
     pub bearer: Option<&'a str>,
     /// The client certificate of the connection.
     pub certificate: Option<&'a Arc<Certificate>>,
@@ -72,9 +67,7 @@ pub struct Credentials<'a> {
 /// The holder of a credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The principal.
     pub principal: Principal,
-    /// Its groups.
     pub groups: Vec<Principal>,
     /// When the credential expires, if ever.
     pub expires: Option<Timestamp>,
@@ -110,12 +103,12 @@ impl Access {
     /// proxy or a thief may have added one of them.
     pub async fn authenticate(
         &self,
-        shown: Credentials<'_>,
+        credentials: Credentials<'_>,
         grants: &'static [Grant],
         now: Timestamp,
     ) -> Result<Caller, Error> {
-        let credential = match (shown.bearer, self.naming(shown.certificate)) {
-            (Some(bearer), None) if jwt::is_meant(bearer) => {
+        let credential = match (credentials.bearer, self.with_subject(credentials.certificate)) {
+            (Some(bearer), None) if jwt::looks_like_jwt(bearer) => {
                 // Boxed, so that other calls do not copy its state.
                 Credential::Jwt(Box::pin(self.issuers.authenticate(bearer, now)).await?)
             }
@@ -138,7 +131,7 @@ impl Access {
     }
 
     /// The certificate, if it has a subject.
-    fn naming<'a>(
+    fn with_subject<'a>(
         &self,
         certificate: Option<&'a Arc<Certificate>>,
     ) -> Option<&'a Arc<Certificate>> {
@@ -153,12 +146,12 @@ impl Access {
             Credential::Certificate(certificate) => {
                 self.mtls.ok_or(Error::Unauthenticated)?.holder(certificate, now)
             }
-            Credential::Jwt(verified) => self.issuers.still_good(verified, now),
+            Credential::Jwt(verified) => self.issuers.revalidate(verified, now),
             Credential::Session(identity) => self.still_signed_in(identity, now),
         }
     }
 
-    /// The person of a session, for a call of the contract. They may have no role.
+    /// The person of a session, for an API call. They may have no role.
     pub fn signed_in(&self, identity: Identity, now: Timestamp) -> Result<Caller, Error> {
         let credential = Credential::Session(Box::new(identity));
         let identity = self.identify(&credential, now)?;
@@ -204,7 +197,7 @@ impl Access {
 /// Whether a login was in the last five minutes. An issuer's clock may be ahead of ours a little.
 fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
     let age = now.duration_since(login);
-    age <= FRESH_LOGIN && age >= -jwt::LEEWAY
+    age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
 }
 
 /// An authenticated caller, making a call under the policy in force.
@@ -214,7 +207,6 @@ pub struct Caller {
     pub principal: Principal,
     /// Its groups, as `<authenticator>:<group>`.
     pub groups: Vec<Principal>,
-    /// Its credential.
     pub credential: Credential,
     /// When its credential expires, if ever.
     pub expires: Option<Timestamp>,
@@ -246,7 +238,6 @@ pub struct ReadScope {
 /// The workspaces of a namespace for which a call is open to a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// All.
     All,
     /// These and all below them.
     Subtrees(Vec<WorkspaceId>),
@@ -296,7 +287,7 @@ impl Caller {
             && self.expires.is_none_or(|expires| now < expires)
     }
 
-    /// The same caller, for a call of the contract.
+    /// The same caller, for an API call.
     pub fn calling(&self, rpc: Rpc) -> Self {
         Self { grants: rpc.grants(), ..self.clone() }
     }
@@ -405,14 +396,14 @@ impl Caller {
 
     /// Whether the caller may make this call about every approval of a namespace, so that nothing
     /// depends on the approval.
-    pub fn holds_for_all(&self, namespace: &Namespace) -> bool {
+    pub fn is_allowed_for_all(&self, namespace: &Namespace) -> bool {
         let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
         bindings.any(|binding| {
             let is_everywhere = matches!(binding.workspaces, Selector::All(_));
             is_everywhere
-                && self.grants.iter().any(|(role, reach)| {
+                && self.grants.iter().any(|(role, extent)| {
                     *role == binding.role
-                        && match reach {
+                        && match extent {
                             GrantedFor::Workspaces => true,
                             GrantedFor::Actions | GrantedFor::AllActions => {
                                 matches!(binding.actions, Selector::All(_))
@@ -424,7 +415,7 @@ impl Caller {
     }
 
     /// Whether the caller may make this call at all.
-    pub fn holds_any(&self) -> bool {
+    pub fn has_any_role(&self) -> bool {
         self.bindings().any(|binding| self.grants.iter().any(|(role, _)| *role == binding.role))
     }
 
@@ -436,8 +427,8 @@ impl Caller {
     ) -> Option<Scope> {
         let mut roots = Vec::new();
         for binding in self.bindings().filter(|binding| binding.namespaces.selects(namespace)) {
-            for (_, reach) in grants.iter().filter(|(role, _)| *role == binding.role) {
-                let opens = match (reach, about) {
+            for (_, extent) in grants.iter().filter(|(role, _)| *role == binding.role) {
+                let opens = match (extent, about) {
                     (GrantedFor::Workspaces, _) => true,
                     (GrantedFor::AllActions, _) => matches!(binding.actions, Selector::All(_)),
                     (GrantedFor::Actions, Some(about)) => binding.actions.selects(&about.action),

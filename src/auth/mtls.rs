@@ -15,7 +15,7 @@ use super::Identity;
 /// Prefixes the principals of this authenticator.
 pub const AUTHENTICATOR: &str = "mtls";
 
-/// The names in a certificate, and its end.
+/// The names in a certificate, and its expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     uris: Vec<String>,
@@ -26,7 +26,7 @@ pub struct Certificate {
 /// Which of a certificate's names is the subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub enum Subject {
+pub enum SubjectKind {
     /// Its URI, such as a SPIFFE id.
     Uri,
     /// Its DNS name.
@@ -43,8 +43,7 @@ impl Certificate {
         read.ok()
     }
 
-    /// When it expires.
-    pub fn end(&self) -> Timestamp {
+    pub fn not_after(&self) -> Timestamp {
         self.not_after
     }
 
@@ -69,7 +68,7 @@ impl Certificate {
     }
 }
 
-impl TryFrom<String> for Subject {
+impl TryFrom<String> for SubjectKind {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -81,7 +80,7 @@ impl TryFrom<String> for Subject {
     }
 }
 
-impl Subject {
+impl SubjectKind {
     /// The principal of a certificate. `None` if it does not have exactly one name of this kind, or
     /// if that is a wildcard.
     pub fn principal(self, certificate: &Certificate) -> Option<Principal> {
@@ -124,36 +123,39 @@ mod tests {
         Certificate::read(signed.der()).expect("readable")
     }
 
-    fn named(subject: Subject, uris: &[&str], dns_names: &[&str]) -> Option<String> {
+    fn named(subject: SubjectKind, uris: &[&str], dns_names: &[&str]) -> Option<String> {
         let principal = subject.principal(&certificate(uris, dns_names));
         principal.map(|principal| principal.as_str().to_owned())
     }
 
     #[test]
-    fn the_subject_is_the_one_name_of_its_kind() {
+    fn subject_is_the_only_name_of_the_configured_kind() {
         let id = "spiffe://example.org/backend";
-        assert_eq!(named(Subject::Uri, &[id], &[]), Some(format!("mtls:{id}")));
-        assert_eq!(named(Subject::Uri, &[id], &["a.test", "b.test"]), Some(format!("mtls:{id}")));
-        let dns = named(Subject::Dns, &[id, "urn:x"], &["Backend.TEST"]);
+        assert_eq!(named(SubjectKind::Uri, &[id], &[]), Some(format!("mtls:{id}")));
+        assert_eq!(
+            named(SubjectKind::Uri, &[id], &["a.test", "b.test"]),
+            Some(format!("mtls:{id}"))
+        );
+        let dns = named(SubjectKind::Dns, &[id, "urn:x"], &["Backend.TEST"]);
         assert_eq!(dns.as_deref(), Some("mtls:backend.test"));
     }
 
     #[test]
-    fn none_several_and_those_for_many_name_nobody() {
-        assert_eq!(named(Subject::Uri, &[], &["a.test"]), None);
-        assert_eq!(named(Subject::Dns, &["urn:a"], &[]), None);
-        assert_eq!(named(Subject::Uri, &["urn:a", "urn:b"], &[]), None);
-        assert_eq!(named(Subject::Uri, &["urn:a", "urn:a"], &[]), None);
-        assert_eq!(named(Subject::Dns, &[], &["a.test", "b.test"]), None);
-        assert_eq!(named(Subject::Dns, &[], &["*.test"]), None);
-        assert_eq!(named(Subject::Uri, &[&format!("urn:{}", "a".repeat(600))], &[]), None);
+    fn missing_multiple_or_wildcard_names_give_no_principal() {
+        assert_eq!(named(SubjectKind::Uri, &[], &["a.test"]), None);
+        assert_eq!(named(SubjectKind::Dns, &["urn:a"], &[]), None);
+        assert_eq!(named(SubjectKind::Uri, &["urn:a", "urn:b"], &[]), None);
+        assert_eq!(named(SubjectKind::Uri, &["urn:a", "urn:a"], &[]), None);
+        assert_eq!(named(SubjectKind::Dns, &[], &["a.test", "b.test"]), None);
+        assert_eq!(named(SubjectKind::Dns, &[], &["*.test"]), None);
+        assert_eq!(named(SubjectKind::Uri, &[&format!("urn:{}", "a".repeat(600))], &[]), None);
     }
 
     #[test]
-    fn it_is_good_up_to_its_end() {
+    fn certificate_is_valid_until_it_expires() {
         let certificate = certificate(&["urn:a"], &[]);
         let at = |time: &str| {
-            Subject::Uri.holder(&certificate, time.parse().expect("a time")).map(|i| i.expires)
+            SubjectKind::Uri.holder(&certificate, time.parse().expect("a time")).map(|i| i.expires)
         };
         let end = "2030-01-01T00:00:00Z".parse().expect("a time");
         assert_eq!(at("2029-12-31T23:59:59Z").expect("good"), Some(end));
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_says_nothing() {
+    fn invalid_certificate_has_no_identity() {
         assert_eq!(Certificate::read(b"\x30\x00"), None);
     }
 }

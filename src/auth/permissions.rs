@@ -98,7 +98,7 @@ pub fn grants_for(path: &str) -> &'static [Grant] {
     Rpc::ALL.iter().find(|rpc| rpc.path() == path).map_or(&[], |rpc| rpc.grants())
 }
 
-/// The error for a caller without a suitable role. The contract has a reason of its own for
+/// The error for a caller without a suitable role. The API has a reason of its own for
 /// approvers.
 pub fn refusal(grants: &[Grant]) -> Error {
     match grants {

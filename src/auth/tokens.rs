@@ -20,10 +20,10 @@ use super::Identity;
 pub const AUTHENTICATOR: &str = "tokens";
 
 /// Starts every token, so that secret scanners find leaked ones.
-const PREFIX: &str = "aa_";
+const TOKEN_PREFIX: &str = "aa_";
 
-/// Shorter tokens are refused. The file may contain the hash of an empty text by mistake.
-const TOKEN_BYTES: usize = 16;
+/// Shorter tokens are refused. The file may contain the hash of an empty string by mistake.
+const MIN_TOKEN_BYTES: usize = 16;
 
 /// The SHA-256 of a token.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,7 +33,7 @@ impl TokenHash {
     /// Hashes a token. Only hashes are compared, so the time of a comparison reveals nothing about
     /// the token.
     pub fn of(token: &str) -> Result<Self, Error> {
-        if token.len() < TOKEN_BYTES {
+        if token.len() < MIN_TOKEN_BYTES {
             return Err(Error::Unauthenticated);
         }
         Ok(Self(Sha256::digest(token).into()))
@@ -70,19 +70,19 @@ struct Entry {
 }
 
 impl Entry {
-    /// The hash and its holder; none if there is a fault.
-    fn read(self, faults: &mut FileErrors) -> Option<(TokenHash, Identity)> {
+    /// The hash and its holder; none if there is an error.
+    fn read(self, errors: &mut FileErrors) -> Option<(TokenHash, Identity)> {
         let mut hash = [0; 32];
         let is_hash = hex::decode_to_slice(self.sha256.get_ref(), &mut hash).is_ok();
         if !is_hash {
-            faults.add(&self.sha256.span(), "sha256 must be 64 hexadecimal digits");
+            errors.add(&self.sha256.span(), "sha256 must be 64 hexadecimal digits");
         }
         let mut principal = |name: &Spanned<String>| {
             let principal = match name.get_ref().as_str() {
                 "" => Err("must not be empty".to_owned()),
                 name => Principal::new(AUTHENTICATOR, name),
             };
-            principal.map_err(|why| faults.add(&name.span(), format!("the name {why}"))).ok()
+            principal.map_err(|why| errors.add(&name.span(), format!("the name {why}"))).ok()
         };
         let subject = principal(&self.subject);
         let groups: Option<Vec<Principal>> = self.groups.iter().map(principal).collect();
@@ -91,7 +91,7 @@ impl Entry {
             time.map_err(|_| {
                 let message =
                     "expires must be a time with its offset, such as 2027-01-01T00:00:00Z";
-                faults.add(&expires.span(), message);
+                errors.add(&expires.span(), message);
             })
         });
         let identity = Identity::new(subject?, expires.transpose().ok()?);
@@ -101,19 +101,19 @@ impl Entry {
 }
 
 impl Tokens {
-    /// Reads `tokens.toml`. The error has the first typo, or all faults of meaning.
+    /// Reads `tokens.toml`. The error has the first syntax error, or all validation errors.
     pub fn parse(text: &str) -> Result<Self, Vec<FileError>> {
         let file: TokensFile = document::read(text)?;
-        let mut faults = FileErrors::of(text);
+        let mut errors = FileErrors::of(text);
         let mut by_hash = HashMap::new();
         for entry in file.tokens {
-            let place = entry.span();
-            let Some((hash, identity)) = entry.into_inner().read(&mut faults) else { continue };
+            let span = entry.span();
+            let Some((hash, identity)) = entry.into_inner().read(&mut errors) else { continue };
             if by_hash.insert(hash, identity).is_some() {
-                faults.add(&place, "another entry has the same sha256");
+                errors.add(&span, "another entry has the same sha256");
             }
         }
-        faults.finish()?;
+        errors.finish()?;
         Ok(Self { by_hash })
     }
 
@@ -128,7 +128,7 @@ impl Tokens {
     }
 
     /// The holders of tokens that expire, and when.
-    pub fn ends(&self) -> impl Iterator<Item = (&Principal, Timestamp)> {
+    pub fn expiry_times(&self) -> impl Iterator<Item = (&Principal, Timestamp)> {
         let identities = self.by_hash.values();
         identities.filter_map(|identity| Some((&identity.principal, identity.expires?)))
     }
@@ -147,7 +147,7 @@ impl Tokens {
 /// A new token with 244 random bits from the operating system.
 pub fn new_token() -> String {
     let bytes = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
-    format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+    format!("{TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
 }
 
 /// The entry of `tokens.toml` for a token.
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_opens_and_its_hash_does_not() {
+    fn token_authenticates_but_its_hash_does_not() {
         let token = new_token();
         let tokens =
             Tokens::parse(&entry("ci \"x\"", &token, &["a"]).expect("ok")).expect("parses");
@@ -198,21 +198,21 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_of_nothing_lets_nobody_in() {
+    fn empty_token_is_refused_even_if_listed() {
         let tokens = Tokens::parse(&entry("ci", "", &[]).expect("well-formed")).expect("parses");
         assert!(holder(&tokens, "", "2026-01-01T00:00:00Z").is_err());
     }
 
     #[test]
-    fn all_faults_of_meaning_are_reported_with_their_lines() {
+    fn all_validation_errors_are_reported_with_their_lines() {
         let twice = entry("a", "t", &[]).expect("well-formed");
         let hash = "a".repeat(64);
         let text = format!(
             "{twice}{twice}\n[[tokens]]\nsubject = \"\"\nsha256 = \"aa_secret\"\n\
              [[tokens]]\nsubject = \"b\"\nsha256 = \"{hash}\"\nexpires = 2026-06-01\n"
         );
-        let faults = Tokens::parse(&text).expect_err("faults");
-        let reported: Vec<String> = faults.iter().map(FileError::to_string).collect();
+        let errors = Tokens::parse(&text).expect_err("faults");
+        let reported: Vec<String> = errors.iter().map(FileError::to_string).collect();
         let expected = [
             "line 5: another entry has the same sha256",
             "line 11: the name must not be empty",
@@ -238,7 +238,7 @@ mod tests {
 
     /// Somebody may put the token itself into the file. It must not get into the log.
     #[test]
-    fn no_fault_repeats_what_stands_where_it_does_not_belong() {
+    fn parse_errors_do_not_leak_a_misplaced_token() {
         let token = new_token();
         for line in [
             format!("sha256 = \"{token}\""),
@@ -251,15 +251,15 @@ mod tests {
             format!("groups = \"{token}\""),
             token.clone(),
         ] {
-            let faults = Tokens::parse(&format!("[[tokens]]\nsubject = \"ci\"\n{line}\n"));
-            let told: Vec<String> =
-                faults.expect_err(&line).iter().map(FileError::to_string).collect();
-            assert!(!told.concat().contains(&token), "{told:?}");
+            let errors = Tokens::parse(&format!("[[tokens]]\nsubject = \"ci\"\n{line}\n"));
+            let reported: Vec<String> =
+                errors.expect_err(&line).iter().map(FileError::to_string).collect();
+            assert!(!reported.concat().contains(&token), "{reported:?}");
         }
     }
 
     #[test]
-    fn faults_are_refused_and_unknown_keys_too() {
+    fn invalid_entries_and_unknown_keys_are_refused() {
         assert!(Tokens::parse("[[tokens]]\nsubject = \"a\"\nsha256 = \"00\"\n").is_err());
         let entry = entry("a", "t", &[]).expect("well-formed");
         assert!(Tokens::parse(&format!("{entry}admin = true\n")).is_err());

@@ -13,14 +13,14 @@ use crate::{
     telemetry::metrics::METRICS,
 };
 
-/// Between two rounds. Approvals expire at most this much late.
+/// The time between two rounds. Approvals expire at most this much late.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a round waits for the approvals of the last one.
-const PATIENCE: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Most approvals of one round.
-const AT_ONCE: i64 = 1000;
+const MAX_APPROVALS_PER_ROUND: i64 = 1000;
 
 /// Some approvals are still due. The log says why.
 struct StillDue;
@@ -42,18 +42,18 @@ pub(super) async fn run(store: &Store, executor: &Executor) {
 
 /// Returns the number of due approvals.
 async fn apply_due(store: &Store, executor: &Executor) -> Result<i64, StillDue> {
-    let due = store.due(AT_ONCE).await.map_err(|failure| {
+    let due = store.due(MAX_APPROVALS_PER_ROUND).await.map_err(|failure| {
         failure.log("cannot read due approvals");
         StillDue
     })?;
     // An approval that hangs, for example behind a lock, must not delay the others.
     let work = due.iter().map(|(namespace, id)| async {
-        let keeping = executor.apply_deadlines(namespace, *id);
-        timeout(PATIENCE, keeping).await.unwrap_or(Err(Error::StoreUnavailable))
+        let applying = executor.apply_deadlines(namespace, *id);
+        timeout(APPLY_TIMEOUT, applying).await.unwrap_or(Err(Error::StoreUnavailable))
     });
     let mut done = Ok(due.len() as i64);
-    for (kept, (namespace, id)) in join_all(work).await.into_iter().zip(&due) {
-        if let Err(error) = kept {
+    for (result, (namespace, id)) in join_all(work).await.into_iter().zip(&due) {
+        if let Err(error) = result {
             // The next round finds it again.
             tracing::info!(%error, %namespace, %id, "cannot update a due approval");
             done = Err(StillDue);

@@ -13,8 +13,8 @@ use crate::{
     telemetry::log_retry,
 };
 
-/// The pause between two attempts to revoke approvals of distrusted principals.
-const RETRY: Duration = Duration::from_secs(1);
+/// The delay between two attempts to revoke approvals of distrusted principals.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Revokes unused approvals of principals that the policy distrusts, at the start and after each
 /// reload.
@@ -30,7 +30,7 @@ pub async fn revoke_distrusted(
             Ok(()) => {}
             Err(error) => {
                 log_retry(&error, "cannot revoke the approvals of distrusted principals yet");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::{store::Store, telemetry::metrics::METRICS};
 
-/// Between two counts.
+/// The time between two counts.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Counts until it is dropped.

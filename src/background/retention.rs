@@ -10,11 +10,11 @@ use crate::{
     telemetry::metrics::METRICS,
 };
 
-/// Between two rounds.
+/// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Chunks that are deleted from one log before the next log has its turn.
-const CHUNKS: usize = 50;
+const MAX_CHUNKS_PER_LOG: usize = 50;
 
 /// Deletes old events and approvals until this is dropped. `age`: how long events are kept.
 pub(super) async fn run(store: &Store, age: SignedDuration) {
@@ -24,8 +24,8 @@ pub(super) async fn run(store: &Store, age: SignedDuration) {
             METRICS.retention_last_run.set(Timestamp::now().as_second());
         }
         match done {
-            Ok(Left::More) => {}
-            Ok(Left::Nothing) => tokio::time::sleep(INTERVAL).await,
+            Ok(RemainingWork::More) => {}
+            Ok(RemainingWork::Nothing) => tokio::time::sleep(INTERVAL).await,
             Err(failure) => {
                 failure.log("cannot delete all old data yet");
                 tokio::time::sleep(INTERVAL).await;
@@ -36,18 +36,18 @@ pub(super) async fn run(store: &Store, age: SignedDuration) {
 
 /// Whether a round leaves work. If so, the next round follows at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Left {
+enum RemainingWork {
     Nothing,
     More,
 }
 
 /// Cuts every log that is due. Returns the last failure.
-async fn one_round(store: &Store, age: SignedDuration) -> Result<Left, StoreError> {
-    let mut done = Ok(Left::Nothing);
+async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, StoreError> {
+    let mut done = Ok(RemainingWork::Nothing);
     for namespace in store.logs_to_cut(age).await? {
         match cut(store, &namespace, age).await {
-            Ok(Left::Nothing) => {}
-            Ok(Left::More) => done = done.and(Ok(Left::More)),
+            Ok(RemainingWork::Nothing) => {}
+            Ok(RemainingWork::More) => done = done.and(Ok(RemainingWork::More)),
             Err(failure) => {
                 failure.log(&format!("cannot delete old events of {namespace}"));
                 done = Err(failure);
@@ -61,12 +61,12 @@ async fn cut(
     store: &Store,
     namespace: &Namespace,
     age: SignedDuration,
-) -> Result<Left, StoreError> {
-    let (mut events, mut left) = (0, Left::More);
-    for _ in 0..CHUNKS {
+) -> Result<RemainingWork, StoreError> {
+    let (mut events, mut remaining) = (0, RemainingWork::More);
+    for _ in 0..MAX_CHUNKS_PER_LOG {
         match store.cut_log(namespace, age).await? {
             0 => {
-                left = Left::Nothing;
+                remaining = RemainingWork::Nothing;
                 break;
             }
             cut => events += cut,
@@ -75,5 +75,5 @@ async fn cut(
     if events > 0 {
         tracing::info!(%namespace, events, "deleted old events");
     }
-    Ok(left)
+    Ok(remaining)
 }

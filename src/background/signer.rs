@@ -1,7 +1,7 @@
-//! Signs the head of each log once a second.
+//! Signs a checkpoint of each log once a second.
 //!
 //! Every server has a signer. For each log, the one that locks its tree first does the work of this
-//! second. If all signers are away, approvals go on, and the next signer catches up.
+//! second. If all signers are down, approvals continue, and the next signer catches up.
 
 use std::{path::Path, time::Duration};
 
@@ -14,19 +14,19 @@ use super::checkpoint_file::CheckpointFile;
 use crate::{
     store::{
         Store, StoreError,
-        evidence::trees::{Grown, Tree},
+        evidence::trees::{Tree, TreeRoot},
     },
     telemetry::metrics::METRICS,
 };
 
-/// Between two rounds.
+/// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Logs that are signed at once. They share the database's commits.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENCY: usize = 4;
 
 /// Tells the operator what to do about a restored database.
-const RESTORED: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
+const RESTORE_ADVICE: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
      restore could be used twice";
 
 /// Why nothing is signed.
@@ -34,7 +34,6 @@ const RESTORED: &str = "stop all servers and run `approval-authority migrate --n
 pub enum SignerError {
     /// The database was restored from a backup. The text says what to do.
     Restored(String),
-    /// The database failed.
     Store(StoreError),
 }
 
@@ -44,25 +43,24 @@ impl From<StoreError> for SignerError {
     }
 }
 
-/// Signs heads.
 pub struct Signer {
     store: Store,
     key: PrivateKey,
     seen: CheckpointFile,
-    /// Whether heads that another key has signed are signed again. Only at start: during a
+    /// Whether checkpoints that another key has signed are signed again. Only at start: during a
     /// rotation, servers have different keys.
-    replaces_heads: bool,
+    replaces_checkpoints: bool,
 }
 
 impl Signer {
-    /// A signer for all logs. The file holds the last heads.
+    /// A signer for all logs. The file holds the last checkpoints.
     pub fn new(store: &Store, key: PrivateKey, heads_file: &Path) -> Result<Self, String> {
         let seen = CheckpointFile::open(heads_file)?;
-        Ok(Self { store: store.for_background(), key, seen, replaces_heads: true })
+        Ok(Self { store: store.for_background(), key, seen, replaces_checkpoints: true })
     }
 
-    /// The trees of all logs. If one does not extend the last head that this server has seen, the
-    /// store refuses to write from now on.
+    /// The trees of all logs. If one does not extend the last checkpoint that this server has seen,
+    /// the store refuses to write from now on.
     pub async fn check(&self) -> Result<Vec<Tree>, SignerError> {
         let trees = self.store.trees(None).await?;
         let is_there = |seen: &Namespace| trees.iter().any(|tree| tree.namespace == *seen);
@@ -74,7 +72,7 @@ impl Signer {
         }
         let Some(namespace) = restored else { return Ok(trees) };
         let why = format!(
-            "the log {namespace} does not extend its last signed head: the database was restored; {RESTORED}"
+            "the log {namespace} does not extend its last signed head: the database was restored; {RESTORE_ADVICE}"
         );
         self.store.halt(why.clone());
         Err(SignerError::Restored(why))
@@ -100,12 +98,14 @@ impl Signer {
         }
     }
 
-    /// Signs each log that has new events. Returns whether every event is below a signed head.
+    /// Signs each log that has new events. Returns whether every event is below a signed
+    /// checkpoint.
     async fn round(&mut self) -> Result<bool, SignerError> {
         let trees = self.check().await?;
         // Another server may have signed them.
         let is_new = self.remember(&trees);
-        let signing = stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(AT_ONCE);
+        let signing =
+            stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(MAX_CONCURRENCY);
         let (mut trees, mut failure) = (Vec::new(), None);
         for signed in signing.collect::<Vec<_>>().await {
             match signed {
@@ -123,20 +123,20 @@ impl Signer {
             return Err(failure.into());
         }
         let is_complete = trees.iter().all(|tree| tree.signed_size() >= tree.newest);
-        self.replaces_heads &= !is_complete;
+        self.replaces_checkpoints &= !is_complete;
         Ok(is_complete)
     }
 
-    /// Remembers the signed heads of some trees. Returns whether one is new.
+    /// Remembers the signed checkpoints of some trees. Returns whether one is new.
     fn remember(&mut self, trees: &[Tree]) -> bool {
         let new = trees.iter().filter(|tree| self.seen.remember(tree, self.key.public()));
         new.count() > 0
     }
 
     /// Signs a log up to its newest event, in steps if there are many. Returns the tree with its
-    /// last signed head.
+    /// last signed checkpoint.
     async fn sign_all(&self, mut tree: Tree) -> Result<Tree, StoreError> {
-        if self.replaces_heads && !self.has_signed(&tree) {
+        if self.replaces_checkpoints && !self.has_signed(&tree) {
             tree.signed = None;
         }
         let mut last = self.seen.last(&tree);
@@ -145,7 +145,7 @@ impl Signer {
                 Some((grown, note)) if grown.size > tree.signed_size() => {
                     (last, tree.signed) = (Some(grown), Some((grown.size, note)));
                 }
-                // Another server is at it, or has done it.
+                // Another server is signing it, or has done it.
                 Some(_) | None => break,
             }
         }
@@ -154,25 +154,27 @@ impl Signer {
 
     fn has_signed(&self, tree: &Tree) -> bool {
         let key = std::slice::from_ref(self.key.public());
-        tree.signed.as_ref().is_some_and(|(_, head)| Checkpoint::verify(head, key).is_ok())
+        tree.signed
+            .as_ref()
+            .is_some_and(|(_, checkpoint)| Checkpoint::verify(checkpoint, key).is_ok())
     }
 
     /// Stores the next size and root, and signs them once they are durable.
     async fn sign(
         &self,
         tree: &Tree,
-        last: Option<Grown>,
-    ) -> Result<Option<(Grown, String)>, StoreError> {
+        last: Option<TreeRoot>,
+    ) -> Result<Option<(TreeRoot, String)>, StoreError> {
         let Some(grown) = self.store.grow_tree(tree, last).await? else {
             return Ok(None);
         };
         let origin = origin(self.key.public().name(), tree.namespace.as_str(), tree.epoch);
-        let head = Checkpoint { origin, size: grown.size.cast_unsigned(), root: grown.root };
-        let note = self.key.sign(&head.to_string());
-        if Checkpoint::verify(&note, std::slice::from_ref(self.key.public())) != Ok(head) {
+        let checkpoint = Checkpoint { origin, size: grown.size.cast_unsigned(), root: grown.root };
+        let note = self.key.sign(&checkpoint.to_string());
+        if Checkpoint::verify(&note, std::slice::from_ref(self.key.public())) != Ok(checkpoint) {
             return Err(StoreError::Internal("a new signature is wrong".to_owned()));
         }
-        self.store.publish_head(tree, grown.size, &note).await?;
+        self.store.publish_checkpoint(tree, grown.size, &note).await?;
         Ok(Some((grown, note)))
     }
 }

@@ -1,4 +1,4 @@
-//! Stops, as this server knows them. [`calls`] begins, lifts and lists them.
+//! Stops, as this server knows them. [`rpc`](crate::rpc) begins, lifts and lists them.
 //!
 //! Gated calls read the stops in the transaction that consumes. Ungated calls need no database:
 //! they go by the stops that this server has read last. If that was more than a second ago, for
@@ -28,51 +28,51 @@ use crate::{
     auth::{Access, commit_rights::CommitRights},
     executor::Executor,
     store::{
-        REACHING, Store, StoreError,
+        CONNECTION_OUTAGE, Store, StoreError,
         approvals::listing::{Filter, Selection},
     },
     telemetry::log_retry,
 };
 
 /// How often the stops are read. So a stop reaches ungated calls on other servers within a second.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How old the stops may be without another read.
-const FRESH: Duration = Duration::from_secs(1);
+const MAX_FRESH_AGE: Duration = Duration::from_secs(1);
 
 /// How long calls wait for such a read.
-const WAIT: Duration = Duration::from_millis(300);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The delay between failed reads within that time.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long no call waits again after that failed: the database is away, and reading traffic goes
-/// on.
-const PAUSE: Duration = Duration::from_secs(5);
+/// How long no call waits again after that failed: the database is unreachable, and reading traffic
+/// continues.
+const REFRESH_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Open approvals that are read at once.
-const PAGE: usize = 100;
+const SWEEP_PAGE_SIZE: usize = 100;
 
 /// The stops of all organisations, as this server knows them.
 #[derive(Clone)]
 pub struct Stops {
     store: Store,
-    known: Arc<watch::Sender<Known>>,
-    /// How long ungated calls go on without the database.
+    cache: Arc<watch::Sender<StopCache>>,
+    /// How long ungated calls continue without the database.
     max_staleness: Duration,
     /// When calls have waited for a read in vain. Locked by the call that waits for all.
     waited: Arc<Mutex<Option<Duration>>>,
 }
 
-struct Known {
+struct StopCache {
     stops: Arc<[Stop]>,
     /// The [`uptime`] before the read. `None`: never.
     read: Option<Duration>,
 }
 
-impl Known {
+impl StopCache {
     fn is_fresh(&self) -> bool {
-        age(self.read).is_some_and(|age| age <= FRESH)
+        age(self.read).is_some_and(|age| age <= MAX_FRESH_AGE)
     }
 }
 
@@ -91,16 +91,14 @@ fn age(time: Option<Duration>) -> Option<Duration> {
 }
 
 /// Somebody who may be stopped.
-pub struct Subject<'a> {
-    /// The calling principal.
+pub struct StopSubject<'a> {
     pub requester: Actor,
     /// The person for whom it calls.
     pub on_behalf_of: Option<&'a OnBehalfOf>,
-    /// The policy's people.
     pub people: &'a People,
 }
 
-impl Subject<'_> {
+impl StopSubject<'_> {
     /// Whether a stop concerns it, wherever.
     pub fn is_stopped_by(&self, stop: &Stop) -> bool {
         stop.concerns(&self.requester, self.on_behalf_of, self.people)
@@ -108,12 +106,12 @@ impl Subject<'_> {
 }
 
 impl Stops {
-    /// Without a read, it goes on for `max_staleness`.
+    /// Cached stops stay usable for `max_staleness` after the last successful read.
     pub fn new(store: &Store, max_staleness: Duration) -> Self {
-        let known = Known { stops: Arc::new([]), read: None };
+        let cache = StopCache { stops: Arc::new([]), read: None };
         Self {
             store: store.clone(),
-            known: Arc::new(watch::channel(known).0),
+            cache: Arc::new(watch::channel(cache).0),
             max_staleness,
             waited: Arc::default(),
         }
@@ -124,26 +122,26 @@ impl Stops {
         if !self.is_fresh() {
             self.wait_for_read().await;
         }
-        let known = self.known.borrow();
-        match age(known.read) {
-            Some(age) if age <= self.max_staleness => Ok(known.stops.clone()),
+        let cache = self.cache.borrow();
+        match age(cache.read) {
+            Some(age) if age <= self.max_staleness => Ok(cache.stops.clone()),
             _ => Err(Error::StoreUnavailable),
         }
     }
 
     fn is_fresh(&self) -> bool {
-        self.known.borrow().is_fresh()
+        self.cache.borrow().is_fresh()
     }
 
     /// Reads the stops, once for all calls that wait.
     async fn wait_for_read(&self) {
         let mut waited = self.waited.lock().await;
         // A later read shows that the database is back.
-        let in_vain = waited.filter(|time| Some(*time) > self.known.borrow().read);
-        if self.is_fresh() || age(in_vain).is_some_and(|age| age <= PAUSE) {
+        let timed_out_at = waited.filter(|time| Some(*time) > self.cache.borrow().read);
+        if self.is_fresh() || age(timed_out_at).is_some_and(|age| age <= REFRESH_BACKOFF) {
             return;
         }
-        let (stops, deadline) = (self.clone(), Instant::now() + WAIT);
+        let (stops, deadline) = (self.clone(), Instant::now() + REFRESH_TIMEOUT);
         // One failure does not show that the database is down: after a freeze, the pool can hold
         // sessions that have ended. A task of its own lets a slow read finish after the deadline.
         tokio::spawn(async move {
@@ -153,8 +151,8 @@ impl Stops {
                 }
             }
         });
-        let mut known = self.known.subscribe();
-        let is_read = timeout_at(deadline, known.wait_for(Known::is_fresh)).await.is_ok();
+        let mut cache = self.cache.subscribe();
+        let is_read = timeout_at(deadline, cache.wait_for(StopCache::is_fresh)).await.is_ok();
         *waited = if is_read { None } else { uptime() };
     }
 
@@ -163,7 +161,7 @@ impl Stops {
         &self,
         namespace: &Namespace,
         workspace: &WorkspaceId,
-        subject: &Subject<'_>,
+        subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
         loop {
             let stops = self.in_force().await?;
@@ -193,7 +191,7 @@ impl Stops {
         loop {
             match self.read().await {
                 Ok(unswept) => {
-                    REACHING.works();
+                    CONNECTION_OUTAGE.works();
                     sweeping.try_join_next();
                     if sweeping.is_empty() && !unswept.is_empty() {
                         let people = access.borrow().policy.people().clone();
@@ -207,7 +205,7 @@ impl Stops {
                 }
                 Err(failure) => failure.log("cannot read the stops"),
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -216,11 +214,11 @@ impl Stops {
         let read = uptime();
         let stops = self.store.for_background().stops().await?;
         let in_force = stops.iter().map(|(stop, _)| stop).filter(|stop| !stop.is_lifted).cloned();
-        let newer = Known { stops: in_force.collect(), read };
-        self.known.send_if_modified(|known| {
-            let is_newer = newer.read > known.read;
+        let newer = StopCache { stops: in_force.collect(), read };
+        self.cache.send_if_modified(|cache| {
+            let is_newer = newer.read > cache.read;
             if is_newer {
-                *known = newer;
+                *cache = newer;
             }
             is_newer
         });
@@ -247,14 +245,14 @@ async fn sweep(
     let end = Command::End { by, reason };
     let mut before = None;
     loop {
-        let (open, rest) = open_approvals(store, stop, people, before, PAGE).await?;
+        let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;
         for approval in open.iter().filter(|approval| stop.ends(approval)) {
             let (id, rights) = (approval.id(), CommitRights::default());
             executor.command(&stop.namespace, id, end.clone(), rights).await?;
         }
         match rest {
             Some(last) => before = Some(last),
-            None => return Ok(store.stop_is_swept(stop).await?),
+            None => return Ok(store.mark_stop_swept(stop).await?),
         }
     }
 }

@@ -7,7 +7,7 @@ use approval_api::{
     proto::{self, Approval, ListApprovalsRequest},
 };
 use approval_cli::{
-    authority::{Connection, PATIENCE},
+    authority::{CALL_TIMEOUT, ConnectionArgs},
     exit::{CommandFailure, Exit},
     output::{
         describe::{short, title},
@@ -38,7 +38,7 @@ pub(super) struct Compare {
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
     since: SignedDuration,
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionArgs,
 }
 
 impl Compare {
@@ -51,7 +51,7 @@ impl Compare {
         let (mut compared, mut different, mut token) = (0, 0, String::new());
         'pages: loop {
             let request = ListApprovalsRequest { page_token: token, ..Default::default() };
-            let page = authority.list(request, PAGE, PATIENCE).await?;
+            let page = authority.list(request, PAGE_SIZE, CALL_TIMEOUT).await?;
             for approval in &page.approvals {
                 if approval.create_time.is_some_and(|time| time.seconds < oldest) {
                     break 'pages;
@@ -98,8 +98,7 @@ impl Compare {
     }
 }
 
-/// Approvals on a page.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 /// The quorum and the groups of a request, and whether its user can approve it.
 fn approvals(required: u32, from: &[String], self_approval: bool) -> String {

@@ -29,38 +29,32 @@ use crate::{
         self, AdminConfig, AuthConfig, Config, DatabaseConfig, EndpointKind, LimitsConfig,
         LogConfig, McpConfig, McpPaths, NotifyConfig, PolicyConfig, ProxyConfig, PublicUrl,
         RetentionConfig, ServerConfig, StopConfig, TelemetryConfig, TokensConfig, UserSource,
-        default_data_dir, program_folders,
+        default_data_dir, postgres_search_paths,
     },
     inbox::{
         self,
-        auth::login::{Link, Login},
+        auth::login::{LoginMethod, OneTimeLink},
     },
     store::schema::{MigrationState, role::ROLE},
     transport::admin::Readiness,
 };
 
-/// The database's name.
 const DATABASE: &str = "approvals";
 /// The service's login in the database.
-const SERVICE: &str = "service";
-/// The backend.
+const SERVICE_LOGIN: &str = "service";
 const BACKEND: &str = "workspace-server";
-/// A coding agent.
 const AGENT: &str = "coding-agent";
-/// The first approver.
-const PERSON: &str = "alice";
+const FIRST_APPROVER: &str = "alice";
 /// The second approver, for actions that need two.
-const SECOND: &str = "bob";
-/// The usual address of the inbox page.
-const INBOX: &str = "127.0.0.1:8080";
+const SECOND_APPROVER: &str = "bob";
+const DEFAULT_INBOX_ADDRESS: &str = "127.0.0.1:8080";
 /// How long the link to the inbox page works.
-const LINK_LIFE: Duration = Duration::from_hours(1);
-/// The approvers.
-const APPROVERS: &str = "approvers";
+const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
+const APPROVER_GROUP: &str = "approvers";
 
 /// Arguments of `dev`.
 #[derive(clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct DevArgs {
     /// The folder for the database, tokens and policy [default: a folder of this user]
     #[arg(long)]
     data_dir: Option<PathBuf>,
@@ -75,7 +69,7 @@ pub(super) struct Arguments {
     ntfy: Option<String>,
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<()> {
+pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     for address in [Some(arguments.listen), arguments.inbox].into_iter().flatten() {
         if !address.ip().is_loopback() {
             bail!("dev listens on loopback only; {address} is not");
@@ -89,14 +83,14 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         }
     };
     tokio::pin!(stop);
-    let folder = std::path::absolute(arguments.data_dir.unwrap_or_else(default_data_dir))?;
-    let _lock = lock(&folder)?;
-    let tokens = credentials(&folder)?;
-    let policy = policy(&folder)?;
+    let dir = std::path::absolute(arguments.data_dir.unwrap_or_else(default_data_dir))?;
+    let _lock = lock(&dir)?;
+    let tokens = credentials(&dir)?;
+    let policy = policy(&dir)?;
 
-    let (pg_bin, path) = program_folders();
+    let (pg_bin, path) = postgres_search_paths();
     let installation = Installation::find(pg_bin, &path)?;
-    let postgres = folder.join("postgres");
+    let postgres = dir.join("postgres");
     let cluster = tokio::select! {
         cluster = Cluster::start(&installation, &postgres, &[], Keep::Data) => cluster?,
         () = &mut stop => return Ok(()),
@@ -126,12 +120,12 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         // For a proxy in front of one agent, as in examples/envoy.
         proxy: ProxyConfig {
             on_behalf_of: Some(UserSource::Nobody),
-            hiding_key_file: Some(hiding_key(&folder)?),
+            hiding_key_file: Some(hiding_key(&dir)?),
             ..ProxyConfig::default()
         },
         mcp: McpConfig { path: mcp },
         inbox: None,
-        notify: phone(&folder, arguments.ntfy.as_deref())?,
+        notify: ntfy_endpoint(&dir, arguments.ntfy.as_deref())?,
         limits: LimitsConfig::default(),
         retention: RetentionConfig::default(),
         stop: StopConfig::default(),
@@ -146,8 +140,8 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         cluster.create_database(DATABASE).await?;
     }
     owner.migrate().await?;
-    cluster.add_login(SERVICE, ROLE).await?;
-    config.database.url = cluster.url_as(SERVICE, DATABASE);
+    cluster.add_login(SERVICE_LOGIN, ROLE).await?;
+    config.database.url = cluster.url_as(SERVICE_LOGIN, DATABASE);
     let listener = TcpListener::bind(arguments.listen)
         .await
         .with_context(|| format!("cannot listen on {}", arguments.listen))?;
@@ -155,7 +149,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     let (inbox, link) = open_inbox(arguments.inbox, tokens.person.clone()).await?;
     server.inbox = Some(inbox);
     let address = listener.local_addr()?;
-    welcome(address, &link, &folder, &environment(address, &folder, &tokens)?);
+    welcome(address, &link, &dir, &environment(address, &dir, &tokens)?);
     server.run(listener, stop).await;
     cluster.stop();
     Ok(())
@@ -175,9 +169,9 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 }
 
 /// The endpoint of a phone, if there is one.
-fn phone(folder: &Path, topic: Option<&str>) -> Result<Vec<NotifyConfig>> {
+fn ntfy_endpoint(dir: &Path, topic: Option<&str>) -> Result<Vec<NotifyConfig>> {
     let Some(topic) = topic else { return Ok(Vec::new()) };
-    let file = folder.join("ntfy-url");
+    let file = dir.join("ntfy-url");
     private_file::write(&file, topic)?;
     Ok(vec![NotifyConfig::new("phone", EndpointKind::Ntfy, file)])
 }
@@ -189,7 +183,7 @@ async fn open_inbox(
 ) -> Result<(inbox::Settings, String)> {
     let listener = match address {
         Some(address) => TcpListener::bind(address).await,
-        None => match TcpListener::bind(INBOX).await {
+        None => match TcpListener::bind(DEFAULT_INBOX_ADDRESS).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 TcpListener::bind("127.0.0.1:0").await
             }
@@ -200,54 +194,57 @@ async fn open_inbox(
     let public_url = format!("http://{}", listener.local_addr()?);
     let public_url =
         PublicUrl::try_from(public_url).map_err(|why| anyhow!("the page's URL {why}"))?;
-    let (link, path) = Link::new(token, LINK_LIFE);
+    let (link, path) = OneTimeLink::new(token, LOGIN_LINK_TTL);
     let url = public_url.join(&path);
-    Ok((inbox::Settings { listener, public_url, login: Login::Link(link) }, url))
+    Ok((inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }, url))
 }
 
 /// The tokens of the backend and the first approver, and the path of `tokens.toml`.
-struct Credentials {
+struct DevTokens {
     file: PathBuf,
     backend: String,
     person: String,
 }
 
-/// Creates the folder and locks it, since two programs cannot share the database.
-fn lock(folder: &Path) -> Result<File> {
-    if !folder.exists() {
-        // The server's user must be able to pass through the folder. Its contents are closed to
+/// Creates the directory and locks it, since two programs cannot share the database.
+fn lock(dir: &Path) -> Result<File> {
+    if !dir.exists() {
+        // The server's user must be able to pass through the directory. Its contents are closed to
         // others.
-        fs::DirBuilder::new().recursive(true).mode(0o711).create(folder)?;
-        fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;
+        fs::DirBuilder::new().recursive(true).mode(0o711).create(dir)?;
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o711))?;
     }
-    let about = fs::symlink_metadata(folder)?;
-    let ours = about.is_dir() && about.uid() == geteuid().as_raw();
-    if !ours || about.mode() & 0o022 != 0 {
+    let metadata = fs::symlink_metadata(dir)?;
+    let ours = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
+    if !ours || metadata.mode() & 0o022 != 0 {
         bail!(
             "{} must be a folder that belongs to you and that nobody else can write to",
-            folder.display()
+            dir.display()
         );
     }
     let mut options = OpenOptions::new();
     let lock =
-        options.write(true).create(true).truncate(false).mode(0o600).open(folder.join("lock"))?;
+        options.write(true).create(true).truncate(false).mode(0o600).open(dir.join("lock"))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(fs::TryLockError::WouldBlock) => bail!("another dev is using {}", folder.display()),
+        Err(fs::TryLockError::WouldBlock) => bail!("another dev is using {}", dir.display()),
         Err(fs::TryLockError::Error(error)) => Err(error.into()),
     }
 }
 
-fn credentials(folder: &Path) -> Result<Credentials> {
-    let file = folder.join("tokens.toml");
-    let (backend, person) = (secret_file(folder, BACKEND), secret_file(folder, PERSON));
+fn credentials(dir: &Path) -> Result<DevTokens> {
+    let file = dir.join("tokens.toml");
+    let (backend, person) = (secret_file(dir, BACKEND), secret_file(dir, FIRST_APPROVER));
     if !file.exists() {
         let mut entries = Vec::new();
-        for (subject, groups) in
-            [(BACKEND, &[][..]), (AGENT, &[]), (PERSON, &[APPROVERS]), (SECOND, &[APPROVERS])]
-        {
+        for (subject, groups) in [
+            (BACKEND, &[][..]),
+            (AGENT, &[]),
+            (FIRST_APPROVER, &[APPROVER_GROUP]),
+            (SECOND_APPROVER, &[APPROVER_GROUP]),
+        ] {
             let token = tokens::new_token();
-            private_file::write(&secret_file(folder, subject), &token)?;
+            private_file::write(&secret_file(dir, subject), &token)?;
             entries.push(tokens::entry(subject, &token, groups).map_err(|why| anyhow!(why))?);
         }
         private_file::write(&file, &entries.join("\n"))?;
@@ -256,34 +253,34 @@ fn credentials(folder: &Path) -> Result<Credentials> {
         let token = fs::read_to_string(path);
         Ok(token.with_context(|| format!("cannot read {}", path.display()))?.trim().to_owned())
     };
-    Ok(Credentials { backend: read(&backend)?, person: read(&person)?, file })
+    Ok(DevTokens { backend: read(&backend)?, person: read(&person)?, file })
 }
 
 /// The key of the hashes that stand for hidden values.
-fn hiding_key(folder: &Path) -> Result<PathBuf> {
-    let file = folder.join("hiding-key");
+fn hiding_key(dir: &Path) -> Result<PathBuf> {
+    let file = dir.join("hiding-key");
     if !file.exists() {
         private_file::write(&file, &tokens::new_token())?;
     }
     Ok(file)
 }
 
-fn secret_file(folder: &Path, subject: &str) -> PathBuf {
-    folder.join(format!("{subject}.token"))
+fn secret_file(dir: &Path, subject: &str) -> PathBuf {
+    dir.join(format!("{subject}.token"))
 }
 
 /// Writes a policy for trying and editing: the built-in rules, with an approval for every action,
 /// and the roles.
-fn policy(folder: &Path) -> Result<PathBuf> {
-    let file = folder.join("policy.toml");
+fn policy(dir: &Path) -> Result<PathBuf> {
+    let file = dir.join("policy.toml");
     if !file.exists() {
         let bindings = format!(
             "\n[[bindings]]\nrole = \"requester\"\n\
              principals = [\"tokens:{BACKEND}\", \"tokens:{AGENT}\"]\n\
              namespaces = [\"*\"]\nworkspaces = [\"*\"]\n\
-             \n[[bindings]]\nrole = \"approver\"\ngroups = [\"tokens:{APPROVERS}\"]\n\
+             \n[[bindings]]\nrole = \"approver\"\ngroups = [\"tokens:{APPROVER_GROUP}\"]\n\
              namespaces = [\"*\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]\n\
-             \n[[bindings]]\nrole = \"admin\"\ngroups = [\"tokens:{APPROVERS}\"]\n\
+             \n[[bindings]]\nrole = \"admin\"\ngroups = [\"tokens:{APPROVER_GROUP}\"]\n\
              namespaces = [\"*\"]\nworkspaces = [\"*\"]\n"
         );
         // A newcomer's own action should need an approval too.
@@ -293,20 +290,20 @@ fn policy(folder: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// Writes a file for shells: the program's folder, the server's address, and the credentials.
-fn environment(address: SocketAddr, folder: &Path, tokens: &Credentials) -> Result<PathBuf> {
-    let Credentials { backend, person, .. } = tokens;
-    let program = config::program();
-    let programs = program.parent().unwrap_or(Path::new("."));
+/// Writes a file for shells: the binary's directory, the server's address, and the credentials.
+fn environment(address: SocketAddr, dir: &Path, tokens: &DevTokens) -> Result<PathBuf> {
+    let DevTokens { backend, person, .. } = tokens;
+    let executable_path = config::executable_path();
+    let bin_dir = executable_path.parent().unwrap_or(Path::new("."));
     let text = format!(
         "export PATH={}:$PATH\nexport APPROVAL_AUTHORITY_SERVER={address}\n\
          export APPROVAL_AUTHORITY_TOKEN_FILE={}\nexport BACKEND_TOKEN_FILE={}\n\
          export BACKEND={backend}\nexport PERSON={person}",
-        quoted(programs),
-        quoted(&secret_file(folder, PERSON)),
-        quoted(&secret_file(folder, BACKEND)),
+        quoted(bin_dir),
+        quoted(&secret_file(dir, FIRST_APPROVER)),
+        quoted(&secret_file(dir, BACKEND)),
     );
-    let file = folder.join("env");
+    let file = dir.join("env");
     private_file::write(&file, &text)?;
     Ok(file)
 }
@@ -317,19 +314,19 @@ fn quoted(path: &Path) -> String {
 }
 
 /// Prints the next steps.
-fn welcome(address: SocketAddr, link: &str, folder: &Path, environment: &Path) {
+fn welcome(address: SocketAddr, link: &str, dir: &Path, environment: &Path) {
     println!(
         r#"listening on {address}
-data in {folder}
+data in {dir}
 inbox {link}
 
-Open the link to decide as {PERSON}. It works once, within an hour.
+Open the link to decide as {FIRST_APPROVER}. It works once, within an hour.
 
 To play the backend, paste this line into another terminal:
 
 . {environment}
 
-The backend asks and is held. {PERSON} approves, on the page or here. The backend asks again and is allowed, once:
+The backend asks and is held. {FIRST_APPROVER} approves, on the page or here. The backend asks again and is allowed, once:
 
 approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approval-authority approve w1
@@ -337,13 +334,13 @@ approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
 To hold the commands of a coding agent, make this line its hook, as docs/coding-agents.md says:
 
-{program} hook --server {address} --token-file {token} --workspace w1
+{executable_path} hook --server {address} --token-file {token} --workspace w1
 
-The policy is {folder}/policy.toml. It gates every action. org_token_mint takes two approvers, {PERSON} and {SECOND}.
+The policy is {dir}/policy.toml. It gates every action. org_token_mint takes two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
 Ctrl-C stops the server; the data stays."#,
-        folder = folder.display(),
+        dir = dir.display(),
         environment = quoted(environment),
-        program = quoted(&config::program()),
-        token = quoted(&secret_file(folder, AGENT)),
+        executable_path = quoted(&config::executable_path()),
+        token = quoted(&secret_file(dir, AGENT)),
     );
 }

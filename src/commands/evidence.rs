@@ -28,7 +28,7 @@ use crate::{
 /// Arguments of `receipt`.
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(super) struct ReceiptArguments {
+pub(super) struct ReceiptArgs {
     #[command(subcommand)]
     check: Option<ReceiptCommand>,
     /// The id of the approval, as `show` prints it in full.
@@ -63,7 +63,7 @@ enum ReceiptCommand {
 
 /// Arguments of `audit`.
 #[derive(clap::Args)]
-pub(super) struct AuditArguments {
+pub(super) struct AuditArgs {
     /// Check only this namespace.
     #[arg(long, value_parser = |name: &str| Namespace::parse(name))]
     namespace: Option<Namespace>,
@@ -80,25 +80,25 @@ pub(super) struct AuditArguments {
 
 /// Exit codes. If an audit of several logs has several, the first in this order counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
+enum AuditOutcome {
     Altered = 1,
     CannotVerify = 2,
     VerifiedWithLimits = 3,
     Verified = 4,
 }
 
-impl From<Outcome> for ExitCode {
-    fn from(outcome: Outcome) -> Self {
+impl From<AuditOutcome> for ExitCode {
+    fn from(outcome: AuditOutcome) -> Self {
         match outcome {
-            Outcome::Verified => Self::SUCCESS,
+            AuditOutcome::Verified => Self::SUCCESS,
             other => Self::from(other as u8),
         }
     }
 }
 
-impl From<&VerifyError> for Outcome {
-    fn from(fault: &VerifyError) -> Self {
-        match fault {
+impl From<&VerifyError> for AuditOutcome {
+    fn from(error: &VerifyError) -> Self {
+        match error {
             VerifyError::Altered(_) => Self::Altered,
             VerifyError::CannotVerify(_) => Self::CannotVerify,
         }
@@ -108,12 +108,12 @@ impl From<&VerifyError> for Outcome {
 /// Prints an error that kept something from being verified.
 fn cannot_verify(error: &anyhow::Error) -> ExitCode {
     eprintln!("cannot verify: {}", Sentence(&format!("{error:#}")));
-    Outcome::CannotVerify.into()
+    AuditOutcome::CannotVerify.into()
 }
 
 /// Writes or checks a receipt.
-pub(super) async fn receipt(arguments: ReceiptArguments) -> ExitCode {
-    let ReceiptArguments { check, id, namespace, output, config } = arguments;
+pub(super) async fn receipt(arguments: ReceiptArgs) -> ExitCode {
+    let ReceiptArgs { check, id, namespace, output, config } = arguments;
     let done = match (check, id) {
         (Some(ReceiptCommand::Check { file, keys }), _) => return check_receipt(&file, &keys),
         (None, Some(id)) => write_receipt(id, &namespace, output, &config).await,
@@ -147,7 +147,7 @@ async fn write_receipt(
     let file = output.unwrap_or_else(|| PathBuf::from(format!("receipt-{id}.json")));
     fs::write(&file, receipt.text()?)
         .with_context(|| format!("cannot write {}", file.display()))?;
-    tell!("wrote {}", file.display());
+    print_line!("wrote {}", file.display());
     Ok(())
 }
 
@@ -158,111 +158,122 @@ fn check_receipt(file: &Path, keys: &[PublicKey]) -> ExitCode {
     };
     match Receipt::check(&text, keys) {
         Ok(checked) => {
-            tell!("{}", checked.to_string().trim_end());
+            print_line!("{}", checked.to_string().trim_end());
             ExitCode::SUCCESS
         }
-        Err(fault) => {
-            tell!("{}", Sentence(&fault.to_string()));
-            Outcome::from(&fault).into()
+        Err(error) => {
+            print_line!("{}", Sentence(&error.to_string()));
+            AuditOutcome::from(&error).into()
         }
     }
 }
 
-/// Checks logs against their signed heads.
-pub(super) async fn audit(arguments: AuditArguments) -> ExitCode {
+/// Checks logs against their checkpoints.
+pub(super) async fn audit(arguments: AuditArgs) -> ExitCode {
     audit_all(arguments).await.map_or_else(|error| cannot_verify(&error), ExitCode::from)
 }
 
-async fn audit_all(arguments: AuditArguments) -> Result<Outcome> {
-    let AuditArguments { namespace, mut keys, seen, config } = arguments;
+async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
+    let AuditArgs { namespace, mut keys, seen, config } = arguments;
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     if keys.is_empty() {
         let evidence = config.evidence.as_ref().context("name a public key with --key")?;
         keys.push(evidence.private_key().map_err(Error::msg)?.public().clone());
     }
-    let seen =
-        seen.iter().map(|file| seen_head(file, &keys)).collect::<Result<Vec<Checkpoint>>>()?;
+    let seen = seen
+        .iter()
+        .map(|file| read_checkpoint(file, &keys))
+        .collect::<Result<Vec<Checkpoint>>>()?;
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let mut worst = None;
     let mut unknown = seen.clone();
-    // A log whose events are all gone still has its signed head.
+    // A log whose events are all gone still has its checkpoint.
     for tree in trees.iter().filter(|tree| tree.newest > 0 || tree.signed.is_some()) {
-        let is_its_own = |head: &Checkpoint| {
+        let is_its_own = |checkpoint: &Checkpoint| {
             let mut names =
                 keys.iter().map(|key| origin(key.name(), tree.namespace.as_str(), tree.epoch));
-            names.any(|name| name == head.origin)
+            names.any(|name| name == checkpoint.origin)
         };
-        unknown.retain(|head| !is_its_own(head));
-        let heads: Vec<Checkpoint> = seen.iter().filter(|head| is_its_own(head)).cloned().collect();
-        let outcome = match audit_log(&store, tree, &keys, is_its_own, heads).await {
+        unknown.retain(|checkpoint| !is_its_own(checkpoint));
+        let checkpoints: Vec<Checkpoint> =
+            seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
+        let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints).await {
             // Another log may be altered, which is the worse news.
             Err(error) => {
-                tell!("{}: cannot verify: {}", tree.namespace, Sentence(&format!("{error:#}")));
-                Outcome::CannotVerify
+                print_line!(
+                    "{}: cannot verify: {}",
+                    tree.namespace,
+                    Sentence(&format!("{error:#}"))
+                );
+                AuditOutcome::CannotVerify
             }
             Ok(Ok((counts, outcome))) => {
-                tell!("{}: {counts}", tree.namespace);
+                print_line!("{}: {counts}", tree.namespace);
                 outcome
             }
-            Ok(Err(fault)) => {
-                tell!("{}: {}", tree.namespace, Sentence(&fault.to_string()));
-                Outcome::from(&fault)
+            Ok(Err(error)) => {
+                print_line!("{}: {}", tree.namespace, Sentence(&error.to_string()));
+                AuditOutcome::from(&error)
             }
         };
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
     for Checkpoint { origin, .. } in &unknown {
-        tell!("altered: the database has another history than the log {}", Sentence(origin));
-        worst = Some(Outcome::Altered);
+        print_line!("altered: the database has another history than the log {}", Sentence(origin));
+        worst = Some(AuditOutcome::Altered);
     }
     worst.context("there are no events")
 }
 
-/// Checks one log. The heads that somebody has seen must be part of it.
+/// Checks one log. The checkpoints that somebody has seen must be part of it.
 async fn audit_log(
     store: &Store,
     tree: &Tree,
     keys: &[PublicKey],
     is_its_own: impl Fn(&Checkpoint) -> bool,
-    mut heads: Vec<Checkpoint>,
-) -> Result<std::result::Result<(String, Outcome), VerifyError>> {
-    // The audit of the logs before this one can take long, and servers sign new heads meanwhile.
+    mut checkpoints: Vec<Checkpoint>,
+) -> Result<std::result::Result<(String, AuditOutcome), VerifyError>> {
+    // The audit of the logs before this one can take long, and servers sign new checkpoints
+    // meanwhile.
     let trees = store.trees(Some(&tree.namespace)).await?;
     let tree = trees.first().unwrap_or(tree);
     let Some((_, note)) = &tree.signed else {
         return Ok(Err(VerifyError::CannotVerify("the log has no signed head".to_owned())));
     };
     match Checkpoint::verify(note, keys) {
-        Ok(head) if is_its_own(&head) => heads.insert(0, head),
+        Ok(checkpoint) if is_its_own(&checkpoint) => checkpoints.insert(0, checkpoint),
         Ok(_) => {
             return Ok(Err(VerifyError::Altered("the signed head is of another log".to_owned())));
         }
-        Err(fault) => return Ok(Err(fault)),
+        Err(error) => return Ok(Err(error)),
     }
-    let counts = store.audit(tree, &heads).await?;
+    let counts = store.audit(tree, &checkpoints).await?;
     Ok(counts.map(|counts| {
-        let outcome =
-            if counts.is_complete() { Outcome::Verified } else { Outcome::VerifiedWithLimits };
+        let outcome = if counts.is_complete() {
+            AuditOutcome::Verified
+        } else {
+            AuditOutcome::VerifiedWithLimits
+        };
         (counts.to_string(), outcome)
     }))
 }
 
-/// The signed head in a file: of a receipt, or by itself.
-fn seen_head(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
+/// The checkpoint in a file: of a receipt, or by itself.
+fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
-    let head = match text.starts_with('{') {
-        true => Receipt::check(&text, keys).map(|checked| checked.head),
+    let checkpoint = match text.starts_with('{') {
+        true => Receipt::check(&text, keys).map(|checked| checked.checkpoint),
         false => Checkpoint::verify(&text, keys),
     };
-    head.with_context(|| file.display().to_string())
+    checkpoint.with_context(|| file.display().to_string())
 }
 
 /// Erases what a closed approval says about people.
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     match open_store(&config)?.erase(namespace, id).await {
-        Ok(Ok(())) => tell!("erased the names, reasons and context of {id}"),
+        Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => bail!("the namespace {namespace} has no approval {id}"),
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial is still in force; try again when it has ended")

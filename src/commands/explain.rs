@@ -18,7 +18,7 @@ use crate::config::RequestsConfig;
 
 /// Arguments of `explain`.
 #[derive(clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct ExplainArgs {
     /// The method, such as DELETE.
     #[arg(required_unless_present = "action")]
     method: Option<String>,
@@ -38,7 +38,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "NAME", value_parser = |name: &str| Principal::parse(name))]
     principal: Option<Principal>,
     #[command(flatten)]
-    operation: explain_operation::Arguments,
+    operation: explain_operation::OperationArgs,
 }
 
 fn header(text: &str) -> Result<(String, String), String> {
@@ -46,7 +46,7 @@ fn header(text: &str) -> Result<(String, String), String> {
     Ok((name.trim().to_ascii_lowercase(), value.trim().to_owned()))
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<()> {
+pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
     let config = RequestsConfig::load(&arguments.config).map_err(|why| anyhow!(why))?;
     let policy = match config.policy.file {
         Some(file) => files::read(&file, file::parse)?,
@@ -54,7 +54,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     };
     let budgets = Budgets::of(arguments.principal, &arguments.config)?;
     if let Some(explanation) = arguments.operation.explanation(&policy, &budgets).await? {
-        tell!("{explanation}");
+        print_line!("{explanation}");
         return Ok(());
     }
     let (method, path) = (arguments.method.unwrap_or_default(), arguments.path.unwrap_or_default());
@@ -81,7 +81,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         ..HttpRequest::default()
     };
     if policy.routes().is_empty() {
-        tell!("refuse: the policy has no routes or tools, so the service for proxies is off");
+        print_line!("refuse: the policy has no routes or tools, so the service for proxies is off");
         return Ok(());
     }
     // Only the server can read the key, and each hidden value looks the same without it.
@@ -92,14 +92,14 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
         hiding_key: hiding_key.then(|| hmac::Key::new(hmac::HMAC_SHA256, &[])),
     };
     let (gating, _) = policy.routes().gating(&request, &settings);
-    tell!("{}", describe(&policy, &gating, &budgets).await?);
+    print_line!("{}", describe(&policy, &gating, &budgets).await?);
     Ok(())
 }
 
 async fn describe(policy: &Policy, gating: &Treatment, budgets: &Budgets) -> Result<String> {
     Ok(match gating {
         Treatment::Ungated => "allow: the request needs no approval".to_owned(),
-        Treatment::Gated(gated) => described(policy, gated, budgets).await?,
+        Treatment::Gated(gated) => describe_gated(policy, gated, budgets).await?,
         Treatment::Refused(refusal) => {
             let (code, why) = match refusal {
                 Refusal::Invalid(why) => (400, why),
@@ -111,26 +111,30 @@ async fn describe(policy: &Policy, gating: &Treatment, budgets: &Budgets) -> Res
     })
 }
 
-async fn described(policy: &Policy, gated: &GatedRequest, budgets: &Budgets) -> Result<String> {
+async fn describe_gated(
+    policy: &Policy,
+    gated: &GatedRequest,
+    budgets: &Budgets,
+) -> Result<String> {
     let GatedRequest { namespace, workspace_id, action, context, idempotent, .. } = gated;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
-    let operation = gated.operation(nobody, explain_operation::somebody(policy));
+    let operation = gated.operation(nobody, explain_operation::example_person(policy));
     let path = [workspace_id.clone()];
-    let because = explain_operation::because(policy, &operation, &path);
+    let case_explanation = explain_operation::case_explanation(policy, &operation, &path);
     let mut text = match policy.gating(&operation, &gated.reason, Some(&path)) {
         Ok(Requirement::Approval(terms)) => {
             budgets.explain(namespace, &terms.charges, &what, "until it is approved").await?
         }
         Ok(Requirement::Exempt | Requirement::Nothing) => {
-            return Ok(format!("allow: {what} needs no approval{because}"));
+            return Ok(format!("allow: {what} needs no approval{case_explanation}"));
         }
         Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
     };
     let context: Value = serde_json::from_str(context.as_str()).unwrap_or_default();
     // Writing to a string cannot fail.
     let _ = write!(text, "\nnamespace: {namespace}\ncontext: {}", Sentence(&context.to_string()));
-    text += &because;
+    text += &case_explanation;
     if *idempotent {
         text.push_str("\nA request with the same Idempotency-Key passes again.");
     }

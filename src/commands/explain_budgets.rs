@@ -40,7 +40,7 @@ impl Budgets {
                 None => Usage::default(),
             };
             if usage.restore_time.is_none() {
-                lines += &format!("\n{}", left(&charge.budget, &usage));
+                lines += &format!("\n{}", describe_remaining(&charge.budget, &usage));
             }
             match charge.excess(&usage) {
                 Some(excess) => {
@@ -62,7 +62,7 @@ impl Budgets {
     }
 }
 
-fn left(Budget { name, up_to, calls, within }: &Budget, usage: &Usage) -> String {
+fn describe_remaining(Budget { name, up_to, calls, within }: &Budget, usage: &Usage) -> String {
     let sum = up_to
         .as_ref()
         .map(|up_to| format!("{} of {up_to}, and ", up_to.saturating_sub(&usage.sum)));

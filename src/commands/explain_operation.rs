@@ -11,7 +11,7 @@ use approval_api::{
 use approval_core::{
     approval::{Operation, Terms},
     error::Error,
-    policy::{CaseTerms, Fit, Policy, Requirement, Role, Selector, routes::REQUEST},
+    policy::{CaseMatch, CaseTerms, Policy, Requirement, Role, Selector, routes::REQUEST_FIELD},
 };
 
 use super::explain_budgets::Budgets;
@@ -19,7 +19,7 @@ use super::explain_budgets::Budgets;
 /// The operation on the command line.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(super) struct Arguments {
+pub(super) struct OperationArgs {
     /// The action of an operation, instead of a request behind a proxy.
     #[arg(long, value_name = "NAME", requires = "workspace", conflicts_with = "method", value_parser = |name: &str| Action::parse(name))]
     action: Option<Action>,
@@ -37,7 +37,7 @@ pub(super) struct Arguments {
     namespace: Namespace,
 }
 
-impl Arguments {
+impl OperationArgs {
     /// The explanation, if the command line names an operation.
     pub(super) async fn explanation(
         self,
@@ -53,7 +53,7 @@ impl Arguments {
         let context = Context::new(members).map_err(|error| why(&error))?;
         let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
         let operation =
-            Operation::new(workspace_id.clone(), action, context, nobody, somebody(policy));
+            Operation::new(workspace_id.clone(), action, context, nobody, example_person(policy));
         let path = [vec![workspace_id], self.above].concat();
         Ok(Some(explain(policy, &self.namespace, &operation, &path, budgets).await?))
     }
@@ -90,24 +90,30 @@ async fn explain(
     if path.len() == 1 && policy.reads_path(action) {
         text.push_str("\nif nothing is above the workspace: name what is with --below");
     }
-    Ok(text + &because(policy, operation, path))
+    Ok(text + &case_explanation(policy, operation, path))
 }
 
 /// The case that sets the terms, or why none does. Each sentence has a line of its own.
-pub(super) fn because(policy: &Policy, operation: &Operation, path: &[WorkspaceId]) -> String {
+pub(super) fn case_explanation(
+    policy: &Policy,
+    operation: &Operation,
+    path: &[WorkspaceId],
+) -> String {
     let Some(rule) = policy.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty())
     else {
         return String::new();
     };
     let (mut text, mut has_budget) = (String::new(), false);
-    for (place, (case, fit)) in rule.cases.iter().zip(rule.fits(operation, Some(path))).enumerate()
+    for (number, (case, fit)) in
+        rule.cases.iter().zip(rule.match_cases(operation, Some(path))).enumerate()
     {
-        let (place, when) = (place + 1, case.when.text());
+        let (number, when) = (number + 1, case.when.text());
         match (fit, &case.terms) {
-            (Fit::No, _) => {}
-            (Fit::Unread(members), _) => {
+            (CaseMatch::No, _) => {}
+            (CaseMatch::Unread(members), _) => {
                 // The rest of a proxy's request.
-                let is_rest = |name: &str| name == REQUEST && operation.own_denial_hash().is_some();
+                let is_rest =
+                    |name: &str| name == REQUEST_FIELD && operation.own_denial_hash().is_some();
                 let named: Vec<&str> =
                     members.iter().map(String::as_str).filter(|name| !is_rest(name)).collect();
                 let why = match named.as_slice() {
@@ -119,19 +125,19 @@ pub(super) fn because(policy: &Policy, operation: &Operation, path: &[WorkspaceI
                         Sentence(&named.join(", "))
                     ),
                 };
-                text += &format!("\ncase {place} would allow it, {why}");
+                text += &format!("\ncase {number} would allow it, {why}");
             }
-            (Fit::Yes, CaseTerms::Allow) if case.budget.is_some() => {
-                text += &format!("\ncase {place} allows it within a budget: {when}");
+            (CaseMatch::Yes, CaseTerms::Allow) if case.budget.is_some() => {
+                text += &format!("\ncase {number} allows it within a budget: {when}");
                 has_budget = true;
             }
-            (Fit::Yes, CaseTerms::Allow) => {
-                return format!("{text}\nbecause case {place} allows it: {when}");
+            (CaseMatch::Yes, CaseTerms::Allow) => {
+                return format!("{text}\nbecause case {number} allows it: {when}");
             }
-            (Fit::Yes, CaseTerms::Approvals { .. }) => {
-                return format!("{text}\nbecause case {place} sets the terms: {when}");
+            (CaseMatch::Yes, CaseTerms::Approvals { .. }) => {
+                return format!("{text}\nbecause case {number} sets the terms: {when}");
             }
-            (Fit::Unknown, _) => break,
+            (CaseMatch::Unknown, _) => break,
         }
     }
     if has_budget {
@@ -142,7 +148,7 @@ pub(super) fn because(policy: &Policy, operation: &Operation, path: &[WorkspaceI
 }
 
 /// Somebody for whom an operation may be requested.
-pub(super) fn somebody(policy: &Policy) -> Option<OnBehalfOf> {
+pub(super) fn example_person(policy: &Policy) -> Option<OnBehalfOf> {
     let listed = policy.people().listed.first().map(|person| person.name.as_str());
     OnBehalfOf::parse(listed.unwrap_or("somebody")).ok()
 }

@@ -21,7 +21,7 @@ use crate::{
     auth::{
         Access,
         commit_rights::Commits,
-        jwks::{Fetched, KeySet, Keys, RefreshPolicy},
+        jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys},
         jwt::Issuer,
         mtls,
         tokens::Tokens,
@@ -30,21 +30,22 @@ use crate::{
     telemetry::outage::failing,
 };
 
-/// All faults of the files, each on a line: `FILE: line N: message`.
+/// All errors of the files, each on a line: `FILE: line N: message`.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
-pub(super) struct Faulty(Vec<String>);
+pub(super) struct FileErrors(Vec<String>);
 
-/// Reads a file. The error has all its faults.
+/// Reads a file. The error has all its errors.
 pub(super) fn read<T>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, Vec<FileError>>,
-) -> Result<T, Faulty> {
+) -> Result<T, FileErrors> {
     let name = path.display();
     let text = std::fs::read_to_string(path)
-        .map_err(|error| Faulty(vec![format!("{name}: cannot be read: {error}")]))?;
-    parse(&text)
-        .map_err(|faults| Faulty(faults.iter().map(|fault| format!("{name}: {fault}")).collect()))
+        .map_err(|error| FileErrors(vec![format!("{name}: cannot be read: {error}")]))?;
+    parse(&text).map_err(|errors| {
+        FileErrors(errors.iter().map(|error| format!("{name}: {error}")).collect())
+    })
 }
 
 /// Reads the files, and reads them again after each SIGHUP. If all are good, they replace the old
@@ -52,7 +53,7 @@ pub(super) fn read<T>(
 pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
     // Before the first read, so that no signal is missed.
     let mut hangups = signal(SignalKind::hangup())?;
-    let files = Files::of(config)?;
+    let files = AccessFiles::of(config)?;
     let (in_force, access) = watch::channel(Arc::new(files.read()?));
     tokio::spawn(async move {
         // A signal that arrives during a reload causes another one.
@@ -64,9 +65,9 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
             failing("reloading the policy and the tokens").set((!is_good).into());
             match read {
                 Ok(Ok(access)) => replace(&in_force, access).await,
-                Ok(Err(Faulty(faults))) => {
-                    for fault in faults {
-                        tracing::error!("{fault}");
+                Ok(Err(FileErrors(errors))) => {
+                    for error in errors {
+                        tracing::error!("{error}");
                     }
                     tracing::error!("kept the old policy and tokens");
                 }
@@ -81,43 +82,42 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
 async fn replace(in_force: &watch::Sender<Arc<Access>>, access: Access) {
     let policy = access.policy.clone();
     let old = in_force.send_replace(Arc::new(access));
-    old.commits.end().await;
+    old.commits.close().await;
     tracing::info!(policy_digest = policy.digest(), "reloaded the policy and the tokens");
 }
 
 #[derive(Clone)]
-struct Files {
+struct AccessFiles {
     /// `None`: the built-in policy.
     policy: Option<PathBuf>,
     /// `None`: no tokens.
     tokens: Option<PathBuf>,
-    mtls: Option<mtls::Subject>,
-    issuers: Vec<Named>,
+    mtls: Option<mtls::SubjectKind>,
+    issuers: Vec<ConfiguredIssuer>,
     proxy: ProxyConfig,
     mcp: McpConfig,
 }
 
-/// A configured issuer.
 #[derive(Clone)]
-struct Named {
+struct ConfiguredIssuer {
     name: String,
     config: JwtConfig,
-    keys: Source,
+    keys: KeySource,
     /// The inbox page's client id, if people log in there. It is the audience of their ID tokens.
     client_id: Option<String>,
 }
 
 #[derive(Clone)]
-enum Source {
+enum KeySource {
     File(PathBuf),
-    Url(Fetched),
+    Url(RemoteKeys),
 }
 
-impl Named {
-    fn read(&self) -> Result<Issuer, Faulty> {
+impl ConfiguredIssuer {
+    fn read(&self) -> Result<Issuer, FileErrors> {
         let keys = match &self.keys {
-            Source::File(file) => Keys::Read(Arc::new(key_set(file)?)),
-            Source::Url(fetched) => Keys::Fetched(fetched.clone()),
+            KeySource::File(file) => Keys::Static(Arc::new(key_set(file)?)),
+            KeySource::Url(fetched) => Keys::Remote(fetched.clone()),
         };
         let JwtConfig { issuer, audience, audience_claim, subject_claim, .. } = self.config.clone();
         let JwtConfig { groups_claim, alias_claim, max_lifetime, .. } = self.config.clone();
@@ -136,17 +136,18 @@ impl Named {
     }
 }
 
-fn key_set(file: &Path) -> Result<KeySet, Faulty> {
-    let faulty = |why: String| Faulty(vec![format!("{}: {why}", file.display())]);
-    let json = std::fs::read(file).map_err(|error| faulty(format!("cannot be read: {error}")))?;
-    let keys = KeySet::parse(&json).map_err(faulty)?;
+fn key_set(file: &Path) -> Result<KeySet, FileErrors> {
+    let file_error = |why: String| FileErrors(vec![format!("{}: {why}", file.display())]);
+    let json =
+        std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
+    let keys = KeySet::parse(&json).map_err(file_error)?;
     if keys.is_empty() {
-        return Err(faulty("holds no key that can be used".to_owned()));
+        return Err(file_error("holds no key that can be used".to_owned()));
     }
     Ok(keys)
 }
 
-impl Files {
+impl AccessFiles {
     /// Starts to fetch the keys of issuers with a URL.
     fn of(config: &Config) -> Result<Self> {
         let inbox = config.inbox.as_ref();
@@ -154,12 +155,12 @@ impl Files {
             let client_id = inbox.filter(|inbox| inbox.login == *name);
             let client_id = client_id.map(|inbox| inbox.client_id.clone());
             let keys = match &config.jwks {
-                JwksSource::File(file) => Source::File(file.clone()),
+                JwksSource::File(file) => KeySource::File(file.clone()),
                 JwksSource::Url(url) => {
-                    Source::Url(Fetched::start(name, url.clone(), RefreshPolicy::default())?)
+                    KeySource::Url(RemoteKeys::start(name, url.clone(), RefreshPolicy::default())?)
                 }
             };
-            Ok(Named { name: name.clone(), config: config.clone(), keys, client_id })
+            Ok(ConfiguredIssuer { name: name.clone(), config: config.clone(), keys, client_id })
         });
         Ok(Self {
             policy: config.policy.file.clone(),
@@ -174,31 +175,36 @@ impl Files {
     /// Fetches the keys of issuers again: one may have been withdrawn.
     async fn fetch_keys(&self) {
         let refreshes = self.issuers.iter().filter_map(|issuer| match &issuer.keys {
-            Source::Url(fetched) => Some(fetched.refresh()),
-            Source::File(_) => None,
+            KeySource::Url(fetched) => Some(fetched.refresh()),
+            KeySource::File(_) => None,
         });
         join_all(refreshes).await;
     }
 
-    fn read(&self) -> Result<Access, Faulty> {
+    fn read(&self) -> Result<Access, FileErrors> {
         let policy = match &self.policy {
             Some(path) => read(path, file::parse),
-            None => file::parse(BUILT_IN).map_err(|faults| {
-                Faulty(faults.iter().map(|fault| format!("the built-in policy: {fault}")).collect())
+            None => file::parse(BUILT_IN).map_err(|errors| {
+                FileErrors(
+                    errors.iter().map(|error| format!("the built-in policy: {error}")).collect(),
+                )
             }),
         };
-        let mut faults = Vec::new();
-        let policy = kept(policy, &mut faults);
+        let mut errors = Vec::new();
+        let policy = collect_errors(policy, &mut errors);
         let routes = policy.iter().map(|policy| policy.routes());
-        faults.extend(routes.flat_map(|routes| config::missing(&self.proxy, &self.mcp, routes)));
+        errors.extend(
+            routes.flat_map(|routes| config::missing_settings(&self.proxy, &self.mcp, routes)),
+        );
         let tokens = self.tokens.as_ref().map_or_else(
             || Some(Tokens::default()),
-            |file| kept(read(file, Tokens::parse), &mut faults),
+            |file| collect_errors(read(file, Tokens::parse), &mut errors),
         );
-        let issuers = self.issuers.iter().filter_map(|one| kept(one.read(), &mut faults)).collect();
+        let issuers =
+            self.issuers.iter().filter_map(|one| collect_errors(one.read(), &mut errors)).collect();
         match (policy, tokens) {
-            (Some(policy), Some(tokens)) if faults.is_empty() => {
-                let forgotten = file::forgotten(&policy);
+            (Some(policy), Some(tokens)) if errors.is_empty() => {
+                let forgotten = file::unlisted_built_ins(&policy);
                 if !forgotten.is_empty() {
                     let unlisted = policy.unlisted_actions().as_str();
                     tracing::warn!(
@@ -210,17 +216,17 @@ impl Files {
                 let policy = Arc::new(policy);
                 Ok(Access { tokens, mtls: self.mtls, issuers, policy, commits: Commits::default() })
             }
-            _ => Err(Faulty(faults)),
+            _ => Err(FileErrors(errors)),
         }
     }
 }
 
-/// Collects the faults of a file, if it has any.
-fn kept<T>(read: Result<T, Faulty>, faults: &mut Vec<String>) -> Option<T> {
+/// Collects the errors of a file, if it has any.
+fn collect_errors<T>(read: Result<T, FileErrors>, errors: &mut Vec<String>) -> Option<T> {
     match read {
         Ok(read) => Some(read),
-        Err(Faulty(found)) => {
-            faults.extend(found);
+        Err(FileErrors(found)) => {
+            errors.extend(found);
             None
         }
     }

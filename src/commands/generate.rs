@@ -41,7 +41,7 @@ impl Completions {
             Shell::Zsh => clap_complete::Shell::Zsh,
             Shell::Fish => clap_complete::Shell::Fish,
         };
-        // clap's script for bash loses all options if the program's name has a dash
+        // clap's script for bash loses all options if the binary's name has a dash
         // (clap-rs/clap#6421).
         let name = if matches!(self.shell, Shell::Bash) { PLAIN_NAME } else { NAME };
         // Written to memory first, because clap panics if it cannot write.

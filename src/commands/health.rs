@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_listens_everywhere_is_asked_on_loopback() {
+    fn wildcard_address_is_probed_on_loopback() {
         for (listen, asked) in [
             ("0.0.0.0:50051", "127.0.0.1:50051"),
             ("[::]:50051", "[::1]:50051"),

@@ -4,12 +4,12 @@ use std::io::{IsTerminal, stderr};
 
 use tracing_subscriber::EnvFilter;
 
-use crate::{config::LogFormat, store::QUIET};
+use crate::{config::LogFormat, store::DRIVER_LOG_FILTER};
 
 /// Starts logging. RUST_LOG sets the level.
-pub(super) fn begin(format: LogFormat) {
+pub(super) fn init(format: LogFormat) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    let filter = match QUIET.parse() {
+    let filter = match DRIVER_LOG_FILTER.parse() {
         Ok(quiet) => filter.add_directive(quiet),
         Err(_) => filter,
     };

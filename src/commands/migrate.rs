@@ -12,12 +12,12 @@ use crate::{
     commands::open_store::open_store,
     config::Config,
     executor::Executor,
-    store::{Store, StoreError, client::pooler::Sessions, schema::MigrationState},
+    store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState},
 };
 
 /// Arguments of `migrate`.
 #[derive(clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct MigrateArgs {
     /// The configuration file.
     #[arg(long, default_value = "approval-authority.toml")]
     config: PathBuf,
@@ -38,7 +38,7 @@ pub(super) struct Arguments {
     release_budgets: bool,
 }
 
-pub(super) async fn run(arguments: Arguments) -> Result<()> {
+pub(super) async fn run(arguments: MigrateArgs) -> Result<()> {
     let config = Config::load(&arguments.config).map_err(|why| anyhow!(why))?;
     let done = migrate(&config, &arguments).await;
     done.map_err(|error| match error.downcast_ref() {
@@ -49,15 +49,15 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     })
 }
 
-async fn migrate(config: &Config, arguments: &Arguments) -> Result<()> {
-    let Arguments { status, new_history, stopped, release_budgets, .. } = *arguments;
+async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
+    let MigrateArgs { status, new_history, stopped, release_budgets, .. } = *arguments;
     let store = &open_store(config)?;
     if !status {
         for name in store.migrate().await? {
-            tell!("applied {name}");
+            print_line!("applied {name}");
         }
     }
-    let mut fits = true;
+    let mut is_compatible = true;
     for migration in store.migrations().await? {
         let state = match migration.state {
             MigrationState::Applied => "applied",
@@ -65,33 +65,33 @@ async fn migrate(config: &Config, arguments: &Arguments) -> Result<()> {
             MigrationState::Changed => "changed",
             MigrationState::Newer => "newer",
         };
-        fits &= matches!(migration.state, MigrationState::Applied | MigrationState::Newer);
-        tell!("{state:8} {}", migration.name);
+        is_compatible &= matches!(migration.state, MigrationState::Applied | MigrationState::Newer);
+        print_line!("{state:8} {}", migration.name);
     }
     if let Some(newer) = store.needs_newer_server().await? {
         let why = format!("the schema needs a server of version {newer} or newer");
         if !status {
             bail!("{why}; nothing was changed");
         }
-        tell!("refused  {why}");
-        fits = false;
+        print_line!("refused  {why}");
+        is_compatible = false;
     }
     if new_history {
         begin_histories(config, store, stopped).await?;
         if !release_budgets {
-            tell!(
+            print_line!(
                 "Each budget counts as used up for one window. `migrate --release-budgets` ends this wait."
             );
         }
-    } else if fits && store.has_unfinished_history().await? {
-        tell!("refused  `migrate --new-history` was interrupted: run it again");
-        fits = false;
+    } else if is_compatible && store.has_unfinished_history().await? {
+        print_line!("refused  `migrate --new-history` was interrupted: run it again");
+        is_compatible = false;
     }
     if release_budgets {
         store.release_budgets().await?;
-        tell!("Budgets allow operations again. Uses that a restore has lost do not count.");
+        print_line!("Budgets allow operations again. Uses that a restore has lost do not count.");
     }
-    if status && !fits {
+    if status && !is_compatible {
         bail!("this release cannot serve from the database as it is");
     }
     Ok(())
@@ -99,7 +99,7 @@ async fn migrate(config: &Config, arguments: &Arguments) -> Result<()> {
 
 async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
     // Its lock belongs to a session.
-    if store.sessions().await? != Sessions::Whole {
+    if store.session_mode().await? != SessionMode::Dedicated {
         bail!("database.url must lead past the pooler here");
     }
     let signed = signed_namespaces(config)?;
@@ -114,22 +114,22 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     let executor = Executor::new(begun.store.clone());
     for namespace in store.namespaces().await? {
         let ended = executor.begin_history(&namespace).await?;
-        tell!("{namespace}: a new history; open approvals ended: {ended}");
+        print_line!("{namespace}: a new history; open approvals ended: {ended}");
     }
     // While servers still refuse to start, so that no call gets ahead of the stops.
     for namespace in to_stop {
         owner_stops::stop_after_restore(&begun.store, namespace).await?;
     }
     begun.end().await?;
-    tell!("Stops and denials made since the backup are lost. Approvers must repeat them.");
-    tell!(
+    print_line!("Stops and denials made since the backup are lost. Approvers must repeat them.");
+    print_line!(
         "Series have forgotten their runs since the backup, so an outdated request gets no warning."
     );
-    tell!("{}", owner_stops::list(&store.stops_in_force().await?));
+    print_line!("{}", owner_stops::list(&store.stops_in_force().await?));
     if stopped {
-        tell!("A namespace that is not listed here is not stopped.");
+        print_line!("A namespace that is not listed here is not stopped.");
     } else {
-        tell!("To start with every namespace stopped, run this again with --stopped.");
+        print_line!("To start with every namespace stopped, run this again with --stopped.");
     }
     Ok(())
 }

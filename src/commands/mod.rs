@@ -1,4 +1,4 @@
-//! The program's commands.
+//! The subcommands of the binary.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -7,11 +7,11 @@ use approval_cli::exit;
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
 use uuid::Uuid;
 
-use self::files::Faulty;
+use self::files::FileErrors;
 use crate::config::{self, LogFormat};
 
-/// Prints a line. It is no fault if the reader has gone, as in `audit | true`.
-macro_rules! tell {
+/// Prints a line. It is not an error if the reader has gone, as in `audit | true`.
+macro_rules! print_line {
     ($($text:tt)*) => {
         drop(std::io::Write::write_fmt(&mut std::io::stdout(), format_args!("{}\n", format_args!($($text)*))))
     };
@@ -59,7 +59,7 @@ enum Command {
     /// Try the service: with a private PostgreSQL, the built-in policy, and tokens for a backend
     /// and two people.
     #[command(after_help = "Examples:\n  approval-authority dev --listen 127.0.0.1:50052")]
-    Dev(dev::Arguments),
+    Dev(dev::DevArgs),
     /// Run the service.
     #[command(
         after_help = "Examples:\n  approval-authority serve --config approval-authority.toml"
@@ -74,7 +74,7 @@ enum Command {
 Examples:
   approval-authority migrate --config approval-authority.toml --status
   approval-authority migrate --new-history --stopped")]
-    Migrate(migrate::Arguments),
+    Migrate(migrate::MigrateArgs),
     /// Lift a stop that no approver or admin can lift, as the schema's owner. The event log records
     /// it.
     #[command(
@@ -103,7 +103,7 @@ Examples:
   approval-authority explain --action refund --workspace w1 --context '{\"amount\": 20}'
   approval-authority explain DELETE /workspaces/w1
   approval-authority explain POST /mcp --body @call.json")]
-    Explain(explain::Arguments),
+    Explain(explain::ExplainArgs),
     /// Create tokens.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -111,13 +111,13 @@ Examples:
     #[command(
         after_help = "Examples:\n  approval-authority receipt 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
-    Receipt(evidence::ReceiptArguments),
+    Receipt(evidence::ReceiptArgs),
     /// Check that nobody has changed an event or an approval. Exit codes: 0 verified, 1 altered, 2
     /// cannot verify, 3 verified with limits.
     #[command(
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]
-    Audit(evidence::AuditArguments),
+    Audit(evidence::AuditArgs),
     /// Remove the names, reasons and context of a closed approval, as the schema's owner. All
     /// proofs stay valid.
     #[command(
@@ -237,7 +237,7 @@ pub fn main() -> ExitCode {
         | Command::Policy(PolicyCommand::Compare(_))
         | Command::Completions(_)
         | Command::Man(_) => {}
-        _ => logs::begin(LogFormat::Human),
+        _ => logs::init(LogFormat::Human),
     }
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
@@ -249,7 +249,7 @@ pub fn main() -> ExitCode {
             policy::check(file.as_deref(), config.as_deref())
         }
         Command::Policy(PolicyCommand::Compare(compare)) => {
-            return in_runtime_to_end(async { exit::end(compare.run().await) });
+            return in_runtime_with_exit_code(async { exit::exit_code(compare.run().await) });
         }
         Command::Explain(arguments) => in_runtime(explain::run(arguments)),
         Command::Token(TokenCommand::New { subject, groups }) => token::new(&subject, &groups),
@@ -257,8 +257,10 @@ pub fn main() -> ExitCode {
         Command::Erase { id, namespace, config } => {
             in_runtime(evidence::erase(id, &namespace, &config))
         }
-        Command::Receipt(arguments) => return in_runtime_to_end(evidence::receipt(arguments)),
-        Command::Audit(arguments) => return in_runtime_to_end(evidence::audit(arguments)),
+        Command::Receipt(arguments) => {
+            return in_runtime_with_exit_code(evidence::receipt(arguments));
+        }
+        Command::Audit(arguments) => return in_runtime_with_exit_code(evidence::audit(arguments)),
         Command::Notify(NotifyCommand::Test { name, config }) => {
             in_runtime(notify::test(&config, &name))
         }
@@ -266,22 +268,22 @@ pub fn main() -> ExitCode {
             in_runtime(notify::replay(&config, &name, &namespace, from))
         }
         Command::People(command) => {
-            let if_not_begun = command.prepare();
+            let startup_failure_code = command.prepare();
             let done = in_runtime(async { Ok(approval_cli::main(*command).await) });
             return done.unwrap_or_else(|error| {
-                explained(error);
-                if_not_begun
+                report_error(error);
+                startup_failure_code
             });
         }
-        Command::Completions(completions) => return exit::end(completions.run()),
-        Command::Man(man) => return exit::end(man.run()),
+        Command::Completions(completions) => return exit::exit_code(completions.run()),
+        Command::Man(man) => return exit::exit_code(man.run()),
     };
-    done.map_or_else(explained, |()| ExitCode::SUCCESS)
+    done.map_or_else(report_error, |()| ExitCode::SUCCESS)
 }
 
 /// The exit code of a failure. Prints its reason.
-fn explained(error: anyhow::Error) -> ExitCode {
-    if error.is::<Faulty>() {
+fn report_error(error: anyhow::Error) -> ExitCode {
+    if error.is::<FileErrors>() {
         // Each of these errors names its file.
         eprintln!("{error}");
     } else {
@@ -308,8 +310,8 @@ fn parse() -> CommandLine {
 }
 
 /// Runs a command with exit codes of its own.
-fn in_runtime_to_end(command: impl Future<Output = ExitCode>) -> ExitCode {
-    in_runtime(async { Ok(command.await) }).unwrap_or_else(explained)
+fn in_runtime_with_exit_code(command: impl Future<Output = ExitCode>) -> ExitCode {
+    in_runtime(async { Ok(command.await) }).unwrap_or_else(report_error)
 }
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

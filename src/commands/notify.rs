@@ -12,12 +12,11 @@ use crate::{
     store::{Store, log::Position},
 };
 
-/// Sends a test message.
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let sent = Endpoint::new(endpoint(&config, name)?)?.test().await;
     sent.map_err(|failure| anyhow!("{name} did not take the message: {failure}"))?;
-    tell!("sent a test message to {name}");
+    print_line!("sent a test message to {name}");
     Ok(())
 }
 
@@ -44,8 +43,8 @@ pub(super) async fn replay(
     }
     store.extend_lease(&lease, std::time::Duration::ZERO).await?;
     match from {
-        Some(revision) => tell!("{name} gets the events of {namespace} from {revision} on"),
-        None => tell!("{name} gets its next event now"),
+        Some(revision) => print_line!("{name} gets the events of {namespace} from {revision} on"),
+        None => print_line!("{name} gets its next event now"),
     }
     Ok(())
 }
@@ -54,7 +53,7 @@ pub(super) async fn replay(
 async fn before(store: &Store, namespace: &Namespace, revision: i64) -> Result<Position> {
     let before = revision.saturating_sub(1);
     let mut tag = None;
-    let log = store.judge(namespace, before, |log, tag_there| {
+    let log = store.validate_position(namespace, before, |log, tag_there| {
         tag = if before == log.floor { Some(log.floor_tag) } else { tag_there };
         Ok(())
     });

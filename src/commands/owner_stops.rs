@@ -17,7 +17,7 @@ use crate::{
     commands::open_store::open_store,
     config::Config,
     proto::convert,
-    store::{Store, schema::role::Rights},
+    store::{Store, schema::role::LogPrivileges},
 };
 
 /// Arguments of `force-resume`.
@@ -52,7 +52,7 @@ pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
         bail!("{} is not the id of exactly one stop\n{}", quoted(&wanted), list(&stops));
     };
     store.resume(stop, &owner, reason).await?;
-    tell!("resumed: {}", describe(stop));
+    print_line!("resumed: {}", describe(stop));
     Ok(())
 }
 
@@ -93,7 +93,11 @@ fn describe(stop: &Stop) -> String {
 /// change stops too, so this is what keeps a server's configuration from being enough.
 async fn owner(store: &Store) -> Result<Principal> {
     match store.rights().await? {
-        Rights::Rewrite(login) => Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg),
-        Rights::Append | Rights::TooFew(_) => bail!("database.url must be the schema owner's here"),
+        LogPrivileges::Rewrite(login) => {
+            Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg)
+        }
+        LogPrivileges::Append | LogPrivileges::Insufficient(_) => {
+            bail!("database.url must be the schema owner's here")
+        }
     }
 }

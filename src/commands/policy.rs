@@ -19,9 +19,9 @@ use crate::{
 };
 
 /// Stands for an empty cell.
-const NONE: &str = "-";
+const EMPTY_CELL: &str = "-";
 
-/// Checks the file, or that of the configuration. With a configuration, also checks that it fits
+/// Checks the file, or that of the configuration. With a configuration, also checks that it matches
 /// the policy.
 pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let config = config.map(RequestsConfig::load).transpose().map_err(|why| anyhow!(why))?;
@@ -29,7 +29,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let file = file.or(configured).context("the configuration names no policy.file")?;
     let (text, policy) = files::read(file, |text| Ok((text.to_owned(), file::parse(text)?)))?;
     if let Some(RequestsConfig { proxy, mcp, .. }) = &config {
-        let missing = config::missing(proxy, mcp, policy.routes());
+        let missing = config::missing_settings(proxy, mcp, policy.routes());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
@@ -44,11 +44,11 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
             && tokens.is_some_and(|tokens| !tokens.has_group(group))
     };
     let warnings = file::warnings(&text, &policy, is_empty).into_iter();
-    let warnings = warnings.map(|remark| format!("{}: {remark}", file.display()));
+    let warnings = warnings.map(|warning| format!("{}: {warning}", file.display()));
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
     let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
-    for remark in warnings.chain(unread) {
-        printed += &format!("\nwarning: {remark}\n");
+    for warning in warnings.chain(unread) {
+        printed += &format!("\nwarning: {warning}\n");
     }
     Ok(std::io::stdout().write_all(printed.as_bytes())?)
 }
@@ -160,7 +160,8 @@ fn requests(routes: &Routes) -> String {
 
 fn request_row(request: String, gate: Option<&GateRule>) -> [String; 6] {
     let Some(gate) = gate else {
-        return [&request, "(allow)", NONE, NONE, NONE, NONE].map(str::to_owned);
+        return [&request, "(allow)", EMPTY_CELL, EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
+            .map(str::to_owned);
     };
     let context =
         gate.context.iter().map(|(member, source)| format!("{}={}", name(member), name(source)));
@@ -231,7 +232,7 @@ fn binding_row(binding: &Binding) -> [String; 6] {
         selector(&binding.workspaces),
         match binding.role {
             Role::Approver => selector(&binding.actions),
-            Role::Requester | Role::Viewer | Role::Admin => NONE.to_owned(),
+            Role::Requester | Role::Viewer | Role::Admin => EMPTY_CELL.to_owned(),
         },
     ]
 }
@@ -250,12 +251,12 @@ fn selector<T: fmt::Display>(selector: &Selector<T>) -> String {
 
 fn list(items: impl Iterator<Item = String>) -> String {
     let items: Vec<String> = items.collect();
-    if items.is_empty() { NONE.to_owned() } else { items.join(", ") }
+    if items.is_empty() { EMPTY_CELL.to_owned() } else { items.join(", ") }
 }
 
 /// A name, in quotes if it looks like several names or like an empty cell.
 fn name(name: &impl fmt::Display) -> String {
     let name = name.to_string();
     let plain = |c: char| !c.is_whitespace() && !matches!(c, ',' | '"');
-    if name.chars().all(plain) && name != NONE { name } else { format!("{name:?}") }
+    if name.chars().all(plain) && name != EMPTY_CELL { name } else { format!("{name:?}") }
 }

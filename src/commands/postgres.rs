@@ -18,20 +18,19 @@ use tokio_postgres::NoTls;
 
 use crate::config;
 
-/// Longest path of a server's folder. The path of its socket must fit into the 108 bytes of
+/// Longest path of a server's directory. The path of its socket must fit into the 108 bytes of
 /// `sockaddr_un`.
-const FOLDER: usize = 78;
+const MAX_DIR_PATH_BYTES: usize = 78;
 
 /// Longest time to start, including recovery after a kill.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The superuser.
 const SUPERUSER: &str = "authority";
 
 /// Creates the data directory under another name and renames it, so that an interrupted run leaves
-/// no incomplete one. Arguments: the folder of PostgreSQL's programs, the server's folder, the
-/// superuser.
-const INITIALISE: &str = r#"
+/// no incomplete one. Arguments: the directory of PostgreSQL's binaries, the server's directory,
+/// the superuser.
+const INIT_SCRIPT: &str = r#"
 umask 077
 rm -rf "$2/data.new"
 "$1/initdb" -D "$2/data.new" -U "$3" --auth-local=trust --auth-host=reject \
@@ -39,10 +38,10 @@ rm -rf "$2/data.new"
 "#;
 
 /// Runs the server until its standard input ends, which happens when our process ends for any
-/// reason. Then it stops the server, and removes its folder if the third argument says so. The
+/// reason. Then it stops the server, and removes its directory if the third argument says so. The
 /// other arguments are the server's: on the command line the settings that keep it off the network
 /// cannot be lost.
-const SUPERVISE: &str = r#"
+const SUPERVISOR_SCRIPT: &str = r#"
 umask 077
 programs=$1 folder=$2 afterwards=$3
 shift 3
@@ -55,17 +54,17 @@ wait $!
 [ "$afterwards" = keep ] || rm -rf "$folder"
 "#;
 
-/// The programs of an installed PostgreSQL.
+/// The binaries of an installed PostgreSQL.
 #[derive(Clone, Debug)]
 pub struct Installation {
     bin: PathBuf,
 }
 
 impl Installation {
-    /// Finds PostgreSQL: in `PG_BIN`, from `pg_config`, in the usual folders, or on the PATH.
-    pub fn find(said: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
-        if let Some(bin) = said {
-            if !has_programs(&bin) {
+    /// Finds PostgreSQL: in `PG_BIN`, from `pg_config`, in the usual directories, or on the PATH.
+    pub fn find(pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
+        if let Some(bin) = pg_bin {
+            if !has_binaries(&bin) {
                 bail!("PG_BIN is {}, and there is no initdb and postgres there", bin.display());
             }
             return Ok(Self { bin });
@@ -80,7 +79,7 @@ impl Installation {
         }
         candidates.extend(["/usr/local/pgsql/bin", "/usr/pgsql/bin"].map(PathBuf::from));
         candidates.extend(path.iter().cloned());
-        match candidates.into_iter().find(|bin| has_programs(bin)) {
+        match candidates.into_iter().find(|bin| has_binaries(bin)) {
             Some(bin) => Ok(Self { bin }),
             None => bail!(
                 "no PostgreSQL server was found; install one (apt-get install postgresql) or set PG_BIN \
@@ -89,13 +88,13 @@ impl Installation {
         }
     }
 
-    /// The folder of the programs.
+    /// The directory of the binaries.
     pub fn bin(&self) -> &Path {
         &self.bin
     }
 }
 
-fn has_programs(bin: &Path) -> bool {
+fn has_binaries(bin: &Path) -> bool {
     ["initdb", "postgres", "pg_ctl"].iter().all(|program| bin.join(program).exists())
 }
 
@@ -105,7 +104,7 @@ fn pg_config() -> Option<PathBuf> {
     output.status.success().then(|| PathBuf::from(bin.trim()))
 }
 
-/// What happens to a server's folder when the server stops.
+/// What happens to a server's directory when the server stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// It is kept for the next start.
@@ -117,32 +116,33 @@ pub enum Keep {
 /// A running server. It stops when this is dropped or when this process ends, even by SIGKILL.
 #[derive(Debug)]
 pub struct Cluster {
-    folder: PathBuf,
+    dir: PathBuf,
     supervisor: Child,
 }
 
 impl Cluster {
-    /// Starts the server of a folder, and creates its data first if there is none. Settings have
+    /// Starts the server of a directory, and creates its data first if there is none. Settings have
     /// the form `name=value`.
     ///
-    /// The folder belongs to the server's user. If that is another user than ours, only processes
-    /// of that user change the folder: as root we would follow any symbolic link in it.
+    /// The directory belongs to the server's user. If that is another user than ours, only
+    /// processes of that user change the directory: as root we would follow any symbolic link in
+    /// it.
     pub async fn start(
         installation: &Installation,
-        folder: &Path,
+        dir: &Path,
         settings: &[&str],
         keep: Keep,
     ) -> Result<Self> {
         let owner = owner()?;
-        prepare(folder, owner.as_ref())?;
-        let data = folder.join("data");
+        prepare(dir, owner.as_ref())?;
+        let data = dir.join("data");
         if data.join("PG_VERSION").exists() {
             stop_leftover(installation, &data, owner.as_ref())?;
         } else {
-            initialise(installation, folder, owner.as_ref())?;
+            initialise(installation, dir, owner.as_ref())?;
         }
         let mut command = Command::new("sh");
-        command.args(["-c", SUPERVISE, "sh"]).arg(&installation.bin).arg(folder);
+        command.args(["-c", SUPERVISOR_SCRIPT, "sh"]).arg(&installation.bin).arg(dir);
         command.arg(match keep {
             Keep::Data => "keep",
             Keep::Nothing => "remove",
@@ -153,7 +153,7 @@ impl Cluster {
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         run_as(&mut command, owner.as_ref());
         let supervisor = command.spawn().context("cannot start the PostgreSQL server")?;
-        let mut cluster = Self { folder: folder.to_owned(), supervisor };
+        let mut cluster = Self { dir: dir.to_owned(), supervisor };
         cluster.wait_until_ready().await?;
         Ok(cluster)
     }
@@ -165,27 +165,27 @@ impl Cluster {
 
     /// The URL of a database, for a login from [`add_login`](Self::add_login).
     pub fn url_as(&self, login: &str, database: &str) -> String {
-        let socket = self.folder.join("socket");
+        let socket = self.dir.join("socket");
         format!("host='{}' user={login} dbname={database}", socket.display())
     }
 
     /// Creates a login if there is none, and makes it a member of a role.
     pub async fn add_login(&self, login: &str, role: &str) -> Result<()> {
-        let known = "SELECT 1 FROM pg_catalog.pg_roles AS r WHERE r.rolname = $1";
+        let exists_query = "SELECT 1 FROM pg_catalog.pg_roles AS r WHERE r.rolname = $1";
         let create = format!("CREATE ROLE {login} LOGIN IN ROLE {role}");
-        self.create_unless(known, login, &create).await
+        self.create_unless(exists_query, login, &create).await
     }
 
     /// The server's process id. `None` while it is not running.
     pub fn pid(&self) -> Option<i32> {
-        let file = fs::read_to_string(self.folder.join("data/postmaster.pid")).ok()?;
+        let file = fs::read_to_string(self.dir.join("data/postmaster.pid")).ok()?;
         file.lines().next()?.parse().ok()
     }
 
     /// Creates a database if there is none.
     pub async fn create_database(&self, database: &str) -> Result<()> {
-        let known = "SELECT 1 FROM pg_catalog.pg_database AS d WHERE d.datname = $1";
-        self.create_unless(known, database, &format!("CREATE DATABASE {database}")).await
+        let exists_query = "SELECT 1 FROM pg_catalog.pg_database AS d WHERE d.datname = $1";
+        self.create_unless(exists_query, database, &format!("CREATE DATABASE {database}")).await
     }
 
     /// Drops a database and ends its sessions.
@@ -197,10 +197,10 @@ impl Cluster {
         Ok(driver.await??)
     }
 
-    async fn create_unless(&self, known: &str, name: &str, create: &str) -> Result<()> {
+    async fn create_unless(&self, exists_query: &str, name: &str, create: &str) -> Result<()> {
         let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
         let driver = tokio::spawn(driver);
-        if client.query_opt(known, &[&name]).await?.is_none() {
+        if client.query_opt(exists_query, &[&name]).await?.is_none() {
             client.batch_execute(create).await?;
         }
         drop(client);
@@ -221,11 +221,11 @@ impl Cluster {
 
     async fn wait_until_ready(&mut self) -> Result<()> {
         let started = SystemTime::now();
-        let until = Instant::now() + START_PATIENCE;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             match tokio_postgres::connect(&self.url("postgres"), NoTls).await {
                 Ok(_) => return Ok(()),
-                Err(error) if Instant::now() > until || self.has_given_up(started) => {
+                Err(error) if Instant::now() > deadline || self.has_failed(started) => {
                     let log = fs::read_to_string(self.log()).unwrap_or_default();
                     bail!("the PostgreSQL server did not start: {error}\n{}", log.trim_end());
                 }
@@ -235,8 +235,8 @@ impl Cluster {
     }
 
     /// Whether the server has failed to start and logged why. Earlier logs do not count.
-    fn has_given_up(&self, started: SystemTime) -> bool {
-        let written = fs::metadata(self.log()).and_then(|about| about.modified());
+    fn has_failed(&self, started: SystemTime) -> bool {
+        let written = fs::metadata(self.log()).and_then(|metadata| metadata.modified());
         if !written.is_ok_and(|written| written > started) {
             return false;
         }
@@ -245,7 +245,7 @@ impl Cluster {
     }
 
     fn log(&self) -> PathBuf {
-        self.folder.join("postgres.log")
+        self.dir.join("postgres.log")
     }
 }
 
@@ -280,27 +280,27 @@ fn run_as(command: &mut Command, owner: Option<&User>) {
     }
 }
 
-/// Creates the folder, readable only by the server's user.
-fn prepare(folder: &Path, owner: Option<&User>) -> Result<()> {
-    if !folder.is_absolute() || folder.as_os_str().len() > FOLDER {
+/// Creates the directory, readable only by the server's user.
+fn prepare(dir: &Path, owner: Option<&User>) -> Result<()> {
+    if !dir.is_absolute() || dir.as_os_str().len() > MAX_DIR_PATH_BYTES {
         bail!(
-            "{} must be an absolute path of at most {FOLDER} bytes, for the socket in it",
-            folder.display()
+            "{} must be an absolute path of at most {MAX_DIR_PATH_BYTES} bytes, for the socket in it",
+            dir.display()
         );
     }
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)
-        .with_context(|| format!("cannot make {}", folder.display()))?;
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
+        .create(dir)
+        .with_context(|| format!("cannot make {}", dir.display()))?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
     if let Some(user) = owner {
-        chown(folder, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+        chown(dir, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
     }
     let own = owner.map_or(geteuid(), |user| user.uid);
-    for ancestor in folder.ancestors().skip(1) {
-        let about = fs::metadata(ancestor)?;
-        let enters = about.mode() & 0o001 != 0 || Uid::from_raw(about.uid()) == own;
+    for ancestor in dir.ancestors().skip(1) {
+        let metadata = fs::metadata(ancestor)?;
+        let enters = metadata.mode() & 0o001 != 0 || Uid::from_raw(metadata.uid()) == own;
         if owner.is_some() && !enters {
             bail!(
                 "the PostgreSQL server's user cannot enter {}; choose another folder",
@@ -311,9 +311,9 @@ fn prepare(folder: &Path, owner: Option<&User>) -> Result<()> {
     Ok(())
 }
 
-fn initialise(installation: &Installation, folder: &Path, owner: Option<&User>) -> Result<()> {
+fn initialise(installation: &Installation, dir: &Path, owner: Option<&User>) -> Result<()> {
     let mut command = Command::new("sh");
-    command.args(["-c", INITIALISE, "sh"]).arg(&installation.bin).arg(folder).arg(SUPERUSER);
+    command.args(["-c", INIT_SCRIPT, "sh"]).arg(&installation.bin).arg(dir).arg(SUPERUSER);
     run_as(&mut command, owner);
     let output = command.output().context("cannot run initdb")?;
     if !output.status.success() {

@@ -22,11 +22,11 @@ pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
         // `>> tokens.toml` and `| tee -a tokens.toml` must not write the token into the file of
         // hashes.
         eprintln!("{token}");
-        tell!("\n{}", entry.trim_end());
+        print_line!("\n{}", entry.trim_end());
         return Ok(());
     }
-    tell!("{token}\n");
-    tell!("# It is not shown again. Its entry for tokens.toml, which holds no secret:\n");
-    tell!("{}", entry.trim_end());
+    print_line!("{token}\n");
+    print_line!("# It is not shown again. Its entry for tokens.toml, which holds no secret:\n");
+    print_line!("{}", entry.trim_end());
     Ok(())
 }

@@ -64,8 +64,8 @@ pub(super) fn remove_overridden(file: &mut Table, overrides: &[(String, String)]
 }
 
 impl DatabaseConfig {
-    /// Reads the URLs from their files. All paths are relative to the folder.
-    pub(super) fn below(mut self, folder: &Path) -> Result<Self, String> {
+    /// Reads the URLs from their files. All paths are relative to the directory.
+    pub(super) fn resolve_paths(mut self, dir: &Path) -> Result<Self, String> {
         for (key, url, file) in [
             ("url", &mut self.url, &self.url_file),
             ("notify_url", &mut self.notify_url, &self.notify_url_file),
@@ -76,7 +76,7 @@ impl DatabaseConfig {
             if !url.is_empty() {
                 return Err(format!("database.{key} and database.{key}_file are both set"));
             }
-            let text = fs::read_to_string(folder.join(file))
+            let text = fs::read_to_string(dir.join(file))
                 .map_err(|error| format!("database.{key}_file cannot be read: {error}"))?;
             text.trim().clone_into(url);
             if url.is_empty() {
@@ -86,7 +86,7 @@ impl DatabaseConfig {
         if self.url.is_empty() {
             return Err("database.url is missing, and so is database.url_file".to_owned());
         }
-        self.ca = self.ca.filter(|ca| !ca.as_os_str().is_empty()).map(|ca| folder.join(ca));
+        self.ca = self.ca.filter(|ca| !ca.as_os_str().is_empty()).map(|ca| dir.join(ca));
         Ok(self)
     }
 }
@@ -98,10 +98,10 @@ mod tests {
     const TOKENS: &str = "[auth.tokens]\nfile = \"t.toml\"\n";
 
     fn read(database: &str) -> Result<Config, String> {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("url"), "postgres://u:secret@h/d\n").expect("written");
-        std::fs::write(folder.path().join("empty"), "\n").expect("written");
-        let file = folder.path().join("a.toml");
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").expect("written");
+        std::fs::write(dir.path().join("empty"), "\n").expect("written");
+        let file = dir.path().join("a.toml");
         std::fs::write(&file, format!("[database]\n{database}\n{TOKENS}")).expect("written");
         Config::read(&file, Vec::new())
     }
@@ -114,9 +114,9 @@ mod tests {
     }
 
     #[test]
-    fn what_the_environment_names_goes_before_the_other_key_of_the_file() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("url"), "postgres://in-the-file").expect("written");
+    fn environment_overrides_both_url_and_url_file() {
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::write(dir.path().join("url"), "postgres://in-the-file").expect("written");
         let given = |key: &str, value: &str| vec![(format!("DATABASE__{key}"), value.to_owned())];
         for (written, overrides, expected) in [
             ("url = \"x\"", given("URL_FILE", "url"), ["postgres://in-the-file", ""]),
@@ -129,18 +129,18 @@ mod tests {
             ),
             ("url = \"x\"\nnotify_url_file = \"nowhere\"", given("NOTIFY_URL", "y"), ["x", "y"]),
         ] {
-            let file = folder.path().join("a.toml");
+            let file = dir.path().join("a.toml");
             std::fs::write(&file, format!("[database]\n{written}\n{TOKENS}")).expect("written");
             let database = Config::read(&file, overrides).expect(written).database;
             assert_eq!([database.url, database.notify_url], expected, "{written}");
         }
         let both = [given("URL", "y"), given("URL_FILE", "url")].concat();
-        let fault = Config::read(&folder.path().join("a.toml"), both).expect_err("which of them?");
-        assert!(fault.contains("both"), "{fault}");
+        let error = Config::read(&dir.path().join("a.toml"), both).expect_err("which of them?");
+        assert!(error.contains("both"), "{error}");
     }
 
     #[test]
-    fn there_is_one_url_and_no_fault_repeats_it() {
+    fn exactly_one_url_is_required_and_errors_omit_it() {
         for (database, why) in [
             ("", "database.url is missing"),
             ("url = \"\"", "database.url is missing"),
@@ -149,8 +149,8 @@ mod tests {
             ("url = \"postgres://u:secret@h/d\"\nurl_file = \"url\"", "both"),
             ("url_file = \"url\"\nnotify_url = \"x\"\nnotify_url_file = \"url\"", "both"),
         ] {
-            let fault = read(database).expect_err(database);
-            assert!(fault.contains(why) && !fault.contains("secret"), "{fault}");
+            let error = read(database).expect_err(database);
+            assert!(error.contains(why) && !error.contains("secret"), "{error}");
         }
     }
 }

@@ -12,21 +12,20 @@ use serde::Deserialize;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EvidenceConfig {
-    /// The private key that signs the heads of the logs.
+    /// The private key that signs the checkpoints of the logs.
     pub key_file: PathBuf,
-    /// Where the server remembers the last heads, to notice a restored database. `None`: beside the
-    /// key.
+    /// Where the server remembers the latest checkpoints, to notice a restored database. `None`:
+    /// beside the key.
     heads_file: Option<PathBuf>,
 }
 
 impl EvidenceConfig {
-    /// Makes the paths relative to a folder.
-    pub(super) fn below(self, folder: &Path) -> Self {
-        let heads_file = self.heads_file.map(|file| folder.join(file));
-        Self { key_file: folder.join(self.key_file), heads_file }
+    /// Makes the paths relative to a directory.
+    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+        let heads_file = self.heads_file.map(|file| dir.join(file));
+        Self { key_file: dir.join(self.key_file), heads_file }
     }
 
-    /// Reads the private key.
     pub fn private_key(&self) -> Result<PrivateKey, String> {
         let name = self.key_file.display();
         let text = fs::read_to_string(&self.key_file)
@@ -34,7 +33,6 @@ impl EvidenceConfig {
         PrivateKey::parse(&text).map_err(|why| format!("{name} {why}"))
     }
 
-    /// The file with the last heads.
     pub fn heads_file(&self) -> PathBuf {
         self.heads_file.clone().unwrap_or_else(|| self.key_file.with_extension("heads"))
     }

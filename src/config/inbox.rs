@@ -30,11 +30,11 @@ pub struct InboxConfig {
     /// A file with the client's secret. `None`: the issuer asks for none.
     pub client_secret_file: Option<PathBuf>,
     /// What to ask the issuer for. It decides which claims the ID token has.
-    #[serde(default = "usual_scopes")]
+    #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
 }
 
-fn usual_scopes() -> Vec<String> {
+fn default_scopes() -> Vec<String> {
     ["openid", "email", "profile"].map(str::to_owned).to_vec()
 }
 
@@ -49,7 +49,6 @@ impl PublicUrl {
         format!("{}{path}", self.0.origin().ascii_serialization())
     }
 
-    /// The URL.
     pub fn url(&self) -> &Url {
         &self.0
     }
@@ -61,7 +60,7 @@ impl TryFrom<String> for PublicUrl {
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let url = Url::parse(&text)
             .map_err(|_| "must be a URL, such as https://approvals.example.com")?;
-        if !is_safe(&url) || url.host_str().is_none() {
+        if !is_secure_url(&url) || url.host_str().is_none() {
             return Err("must be an https URL: browsers send the session's cookie to it");
         }
         if url.path() != "/"
@@ -76,14 +75,14 @@ impl TryFrom<String> for PublicUrl {
 }
 
 /// Whether nobody on the network can read or change what is sent to a URL.
-pub fn is_safe(url: &Url) -> bool {
+pub fn is_secure_url(url: &Url) -> bool {
     url.scheme() == "https" || url.scheme() == "http" && is_loopback(url)
 }
 
 impl InboxConfig {
-    /// Makes the path of the secret relative to a folder.
-    pub(super) fn below(self, folder: &Path) -> Self {
-        let client_secret_file = self.client_secret_file.map(|file| folder.join(file));
+    /// Makes the path of the secret relative to a directory.
+    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+        let client_secret_file = self.client_secret_file.map(|file| dir.join(file));
         Self { client_secret_file, ..self }
     }
 
@@ -99,7 +98,7 @@ impl InboxConfig {
         let Some(JwtConfig { issuer, .. }) = issuers.get(login) else {
             return Err(format!("inbox.login = {login:?} is no issuer of auth.jwt"));
         };
-        if !Url::parse(issuer).is_ok_and(|issuer| is_safe(&issuer)) {
+        if !Url::parse(issuer).is_ok_and(|issuer| is_secure_url(&issuer)) {
             return Err(format!(
                 "auth.jwt.{login}.issuer must be an https URL for inbox.login: the page sends its client secret there"
             ));

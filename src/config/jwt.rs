@@ -10,11 +10,11 @@ use jiff::SignedDuration;
 use reqwest::Url;
 use serde::Deserialize;
 
-/// Longest name of an issuer.
-const NAME_CHARACTERS: usize = 63;
+const MAX_NAME_CHARS: usize = 63;
 
 /// The names of other authenticators.
-const TAKEN: [&str; 3] = ["tokens", "mtls", approval_core::approval::stop::OWNER_AUTHENTICATOR];
+const RESERVED_NAMES: [&str; 3] =
+    ["tokens", "mtls", approval_core::approval::stop::OWNER_AUTHENTICATOR];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]
@@ -27,7 +27,7 @@ pub struct JwtConfig {
     /// The claim that stands in for a missing `aud`. `None`: `aud` is needed.
     pub audience_claim: Option<String>,
     /// The claim that names the principal.
-    #[serde(default = "sub")]
+    #[serde(default = "default_subject_claim")]
     pub subject_claim: String,
     /// Its public keys.
     pub jwks: JwksSource,
@@ -36,15 +36,15 @@ pub struct JwtConfig {
     /// The claim that names the person, such as an e-mail address. Only tokens with it can approve.
     pub alias_claim: Option<String>,
     /// Longest time from now to a token's `exp`.
-    #[serde(default = "one_day", deserialize_with = "duration::deserialize")]
+    #[serde(default = "default_max_lifetime", deserialize_with = "duration::deserialize")]
     pub max_lifetime: SignedDuration,
 }
 
-fn sub() -> String {
+fn default_subject_claim() -> String {
     "sub".to_owned()
 }
 
-fn one_day() -> SignedDuration {
+fn default_max_lifetime() -> SignedDuration {
     SignedDuration::from_hours(24)
 }
 
@@ -52,7 +52,6 @@ fn one_day() -> SignedDuration {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum JwksSource {
-    /// A file.
     File(PathBuf),
     /// A URL. Plaintext only on this machine.
     Url(Url),
@@ -89,10 +88,10 @@ pub fn is_loopback(url: &Url) -> bool {
 }
 
 impl JwksSource {
-    /// Makes the path of a file relative to a folder.
-    pub(super) fn make_relative_to(&mut self, folder: &Path) {
+    /// Makes the path of a file relative to a directory.
+    pub(super) fn resolve_path(&mut self, dir: &Path) {
         if let Self::File(file) = self {
-            *file = folder.join(&*file);
+            *file = dir.join(&*file);
         }
     }
 }
@@ -104,12 +103,12 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
         let JwtConfig { issuer, audience, subject_claim, max_lifetime, .. } = config;
         let allowed =
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > NAME_CHARACTERS || !name.chars().all(allowed) {
+        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
             return Err(format!(
-                "auth.jwt.{name:?}: a name has 1 to {NAME_CHARACTERS} characters of a-z, 0-9, '-' and '_'"
+                "auth.jwt.{name:?}: a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9, '-' and '_'"
             ));
         }
-        if TAKEN.contains(&name.as_str()) {
+        if RESERVED_NAMES.contains(&name.as_str()) {
             return Err(format!("auth.jwt.{name} has the name of another authenticator"));
         }
         let claims = [&config.groups_claim, &config.alias_claim, &config.audience_claim];
@@ -163,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_known_and_what_is_needed_is_there() {
+    fn unknown_and_missing_issuer_keys_are_rejected() {
         assert!(issuer("jwks = \"k\"\ngroups_claim = \"groups\"").is_ok());
         assert!(issuer("jwks = \"k\"\ngroup_claim = \"groups\"").is_err());
         assert!(issuer("").is_err());
     }
 
     #[test]
-    fn issuers_can_be_told_apart() {
+    fn duplicate_or_invalid_issuers_are_rejected() {
         let one = issuer("jwks = \"k\"").expect("well-formed");
         let other = JwtConfig { issuer: "https://other".to_owned(), ..one.clone() };
         let checked = |issuers: &[(&str, &JwtConfig)]| {

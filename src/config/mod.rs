@@ -26,21 +26,21 @@ mod tls;
 
 pub use database::DatabaseConfig;
 pub use evidence::EvidenceConfig;
-pub use inbox::{InboxConfig, PublicUrl, is_safe};
+pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
 pub use notify::{EndpointKind, NotifyConfig};
 pub use proxy::{
-    McpConfig, McpPaths, PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing,
+    McpConfig, McpPaths, PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing_settings,
 };
 pub use tls::{MtlsConfig, TlsConfig};
 
 /// Starts the names of our environment variables.
-const PREFIX: &str = "APPROVAL_AUTHORITY_";
+const ENV_PREFIX: &str = "APPROVAL_AUTHORITY_";
 
 /// Recent denials and retries need the approvals of a day.
-const LEAST_RETENTION: SignedDuration = SignedDuration::from_hours(24);
+const MIN_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
-/// Variables with the same beginning that are not keys: the commands for people read them.
-const FOR_PEOPLE: [&str; 5] = ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA"];
+/// Variables with the same beginning that are not keys: the client commands read them.
+const CLIENT_ENV_VARS: [&str; 5] = ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA"];
 
 /// The configuration of a server. It needs a database and an authenticator; other keys have
 /// defaults.
@@ -53,18 +53,13 @@ pub struct Config {
     /// The listener for metrics and probes.
     #[serde(default)]
     pub admin: AdminConfig,
-    /// The log.
     #[serde(default)]
     pub log: LogConfig,
-    /// Traces.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
-    /// The database.
     pub database: DatabaseConfig,
-    /// The authentication of callers.
     #[serde(default)]
     pub auth: AuthConfig,
-    /// The policy.
     #[serde(default)]
     pub policy: PolicyConfig,
     /// Proxies that ask about their requests.
@@ -78,13 +73,11 @@ pub struct Config {
     /// The endpoints of notifications.
     #[serde(default)]
     pub notify: Vec<NotifyConfig>,
-    /// The limits.
     #[serde(default)]
     pub limits: LimitsConfig,
     /// The deletion of old data.
     #[serde(default)]
     pub retention: RetentionConfig,
-    /// Stops.
     #[serde(default)]
     pub stop: StopConfig,
     /// The proofs of events. `None`: there are none.
@@ -139,11 +132,9 @@ impl Default for AdminConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogConfig {
-    /// The format of its lines.
     pub format: LogFormat,
 }
 
-/// The format of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
@@ -225,12 +216,15 @@ impl Default for StopConfig {
 }
 
 impl StopConfig {
-    const SHORTEST: std::time::Duration = std::time::Duration::from_secs(2);
+    const MIN_STALENESS: std::time::Duration = std::time::Duration::from_secs(2);
 
-    /// The patience. The stops are read four times a second, so it must be longer than that.
+    /// Fails if it is below 2 s: it must be well above the 250 ms between two reads of the stops.
     pub fn max_staleness(&self) -> anyhow::Result<std::time::Duration> {
         let max_staleness = self.max_staleness.try_into().unwrap_or_default();
-        anyhow::ensure!(max_staleness >= Self::SHORTEST, "stop.max_staleness must be at least 2s");
+        anyhow::ensure!(
+            max_staleness >= Self::MIN_STALENESS,
+            "stop.max_staleness must be at least 2s"
+        );
         Ok(max_staleness)
     }
 }
@@ -296,30 +290,30 @@ impl Config {
     }
 
     fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
-        let named = |why: String| format!("{}: {why}", file.display());
+        let with_path = |why: String| format!("{}: {why}", file.display());
         let text = fs::read_to_string(file);
-        let text = text.map_err(|error| named(format!("cannot be read: {error}")))?;
-        let mut table = document::parse(&text).map_err(|fault| named(fault.to_string()))?;
+        let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
+        let mut table = document::parse(&text).map_err(|error| with_path(error.to_string()))?;
         database::remove_overridden(&mut table, &overrides);
         for (key, value) in overrides {
             set(&mut table, &key.to_lowercase(), value);
         }
-        let mut read: Self = document::convert(table).map_err(named)?;
-        let folder = file.parent().unwrap_or(Path::new("."));
+        let mut read: Self = document::convert(table).map_err(with_path)?;
+        let dir = file.parent().unwrap_or(Path::new("."));
         if let Some(tokens) = &mut read.auth.tokens {
-            tokens.file = folder.join(&tokens.file);
+            tokens.file = dir.join(&tokens.file);
         }
         for issuer in read.auth.jwt.values_mut() {
-            issuer.jwks.make_relative_to(folder);
+            issuer.jwks.resolve_path(dir);
         }
-        read.server.tls = read.server.tls.map(|tls| tls.below(folder));
-        read.database = read.database.below(folder).map_err(named)?;
-        read.inbox = read.inbox.map(|inbox| inbox.below(folder));
-        read.notify = read.notify.into_iter().map(|endpoint| endpoint.below(folder)).collect();
-        read.evidence = read.evidence.map(|evidence| evidence.below(folder));
-        read.proxy = read.proxy.below(folder);
-        read.policy.file = read.policy.file.map(|policy| folder.join(policy));
-        read.check().map_err(named)?;
+        read.server.tls = read.server.tls.map(|tls| tls.resolve_paths(dir));
+        read.database = read.database.resolve_paths(dir).map_err(with_path)?;
+        read.inbox = read.inbox.map(|inbox| inbox.resolve_paths(dir));
+        read.notify = read.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
+        read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
+        read.proxy = read.proxy.resolve_paths(dir);
+        read.policy.file = read.policy.file.map(|policy| dir.join(policy));
+        read.check().map_err(with_path)?;
         Ok(read)
     }
 
@@ -353,7 +347,7 @@ impl Config {
             inbox.check(&self.auth.jwt)?;
         }
         notify::check(&self.notify)?;
-        if self.retention.events < LEAST_RETENTION {
+        if self.retention.events < MIN_RETENTION {
             return Err("retention.events must be at least a day".to_owned());
         }
         self.telemetry.check()?;
@@ -364,20 +358,20 @@ impl Config {
 /// The key and value of an environment variable that overrides the file. Misspelt variables are
 /// refused: somebody relies on them.
 fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, String> {
-    let Some(key) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else {
+    let Some(key) = name.to_str().and_then(|name| name.strip_prefix(ENV_PREFIX)) else {
         return Ok(None);
     };
-    if FOR_PEOPLE.contains(&key) {
+    if CLIENT_ENV_VARS.contains(&key) {
         return Ok(None);
     }
     if !key.contains("__") {
         return Err(format!(
-            "{PREFIX}{key} is no key; its table and its name are parted by \"__\""
+            "{ENV_PREFIX}{key} is no key; its table and its name are parted by \"__\""
         ));
     }
     match value.to_str() {
         Some(value) => Ok(Some((key.to_owned(), value.to_owned()))),
-        None => Err(format!("{PREFIX}{key} is not UTF-8")),
+        None => Err(format!("{ENV_PREFIX}{key} is not UTF-8")),
     }
 }
 
@@ -401,13 +395,13 @@ fn set(table: &mut Table, key: &str, text: String) {
     }
 }
 
-/// The command line. The first word is the program's name.
+/// The command line. The first word is the binary's name.
 pub fn command_line() -> Vec<OsString> {
     env::args_os().collect()
 }
 
-/// The program's path, for commands to paste.
-pub fn program() -> PathBuf {
+/// The binary's path, for commands to paste.
+pub fn executable_path() -> PathBuf {
     env::current_exe().unwrap_or_else(|_| PathBuf::from("approval-authority"))
 }
 
@@ -416,13 +410,13 @@ pub fn libpq_variables() -> impl Iterator<Item = OsString> {
     env::vars_os().map(|(name, _)| name).filter(|name| name.as_encoded_bytes().starts_with(b"PG"))
 }
 
-/// The folders that may hold PostgreSQL's programs: `PG_BIN` and the PATH.
-pub fn program_folders() -> (Option<PathBuf>, Vec<PathBuf>) {
+/// The directories that may hold PostgreSQL's binaries: `PG_BIN` and the PATH.
+pub fn postgres_search_paths() -> (Option<PathBuf>, Vec<PathBuf>) {
     let path = env::var_os("PATH").map(|path| env::split_paths(&path).collect());
     (env::var_os("PG_BIN").map(PathBuf::from), path.unwrap_or_default())
 }
 
-/// The default folder of `dev`. As root it is outside root's home, because PostgreSQL runs as
+/// The default directory of `dev`. As root it is outside root's home, because PostgreSQL runs as
 /// another user.
 pub fn default_data_dir() -> PathBuf {
     if nix::unistd::geteuid().is_root() {

@@ -10,8 +10,7 @@ use approval_core::{approval::EventKind, policy::Selector};
 use lettre::message::Mailbox;
 use serde::Deserialize;
 
-/// Longest name of an endpoint.
-const NAME_CHARACTERS: usize = 63;
+const MAX_NAME_CHARS: usize = 63;
 
 /// `[[notify]]`: an endpoint.
 #[derive(Clone, Debug, Deserialize)]
@@ -19,7 +18,6 @@ const NAME_CHARACTERS: usize = 63;
 pub struct NotifyConfig {
     /// The name. The endpoint's cursors in the database belong to it.
     pub name: String,
-    /// The kind of receiver.
     pub kind: EndpointKind,
     /// A file with the URL, which is a secret of most receivers.
     pub url_file: PathBuf,
@@ -33,10 +31,8 @@ pub struct NotifyConfig {
     /// For e-mail: whether the server may be reached without TLS.
     #[serde(default)]
     pub allow_plaintext: bool,
-    /// The types of events.
-    #[serde(default = "requests")]
+    #[serde(default = "default_events")]
     pub events: Selector<EventKind>,
-    /// The namespaces.
     #[serde(default = "default_namespace")]
     pub namespaces: Selector<Namespace>,
     /// The workspaces, with all below them.
@@ -58,7 +54,7 @@ pub enum EndpointKind {
     Email,
 }
 
-fn requests() -> Selector<EventKind> {
+fn default_events() -> Selector<EventKind> {
     Selector::Some(vec![EventKind::Requested, EventKind::Escalated])
 }
 
@@ -77,16 +73,16 @@ impl NotifyConfig {
             from: None,
             to: Vec::new(),
             allow_plaintext: false,
-            events: requests(),
+            events: default_events(),
             namespaces: default_namespace(),
             workspaces: Selector::all(),
         }
     }
 
-    /// Makes the paths relative to a folder.
-    pub(super) fn below(self, folder: &Path) -> Self {
-        let url_file = folder.join(self.url_file);
-        Self { url_file, keys_file: self.keys_file.map(|file| folder.join(file)), ..self }
+    /// Makes the paths relative to a directory.
+    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+        let url_file = dir.join(self.url_file);
+        Self { url_file, keys_file: self.keys_file.map(|file| dir.join(file)), ..self }
     }
 
     fn check(&self) -> Result<(), &'static str> {
@@ -115,9 +111,9 @@ pub(super) fn check(endpoints: &[NotifyConfig]) -> Result<(), String> {
         let name = &endpoint.name;
         let allowed =
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
-        if name.is_empty() || name.len() > NAME_CHARACTERS || !name.chars().all(allowed) {
+        if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
             return Err(format!(
-                "notify: name = {name:?}: a name has 1 to {NAME_CHARACTERS} characters of a-z, 0-9, '-' and '_'"
+                "notify: name = {name:?}: a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9, '-' and '_'"
             ));
         }
         if !seen.insert(name) {
@@ -147,9 +143,9 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_hears_of_requests_in_the_default_namespace() {
+    fn endpoint_defaults_to_requests_in_the_default_namespace() {
         let usual = endpoint(WEBHOOK).expect("well-formed");
-        assert_eq!(usual.events, requests());
+        assert_eq!(usual.events, default_events());
         assert!(usual.namespaces.selects(&Namespace::default_namespace()));
         assert!(!usual.namespaces.selects(&Namespace::parse("acme").expect("a name")));
         assert_eq!(usual.workspaces, Selector::all());
@@ -172,8 +168,8 @@ mod tests {
             (WEBHOOK.replace("audit", "Audit log"), "a name has"),
             (WEBHOOK.replace("url_file", "url"), "unknown field"),
         ] {
-            let fault = checked(&text).expect_err(why);
-            assert!(fault.to_lowercase().contains(why), "{fault}");
+            let error = checked(&text).expect_err(why);
+            assert!(error.to_lowercase().contains(why), "{error}");
         }
         let twice = [WEBHOOK, MAIL].map(|text| endpoint(&text.replace("\"mail\"", "\"audit\"")));
         let twice = twice.map(|endpoint| endpoint.expect("well-formed"));

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::{PolicyConfig, TokensConfig};
 
 /// The fewest characters of the key that hides values.
-const SHORTEST_KEY: usize = 32;
+const MIN_HIDING_KEY_BYTES: usize = 32;
 
 /// `[proxy]`
 #[derive(Clone, Debug, Deserialize)]
@@ -43,21 +43,23 @@ impl Default for ProxyConfig {
 }
 
 impl ProxyConfig {
-    /// Makes the path relative to a folder.
-    pub(super) fn below(self, folder: &Path) -> Self {
-        let hiding_key_file = self.hiding_key_file.map(|file| folder.join(file));
+    /// Makes the path relative to a directory.
+    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+        let hiding_key_file = self.hiding_key_file.map(|file| dir.join(file));
         Self { hiding_key_file, ..self }
     }
 
     /// The settings for the rules for requests.
     pub fn settings(&self, mcp: &McpConfig) -> Result<Settings, String> {
         let read = |file: &PathBuf| {
-            let named = |why: String| format!("proxy.hiding_key_file: {}: {why}", file.display());
-            let text = std::fs::read_to_string(file).map_err(|error| named(error.to_string()))?;
+            let with_path =
+                |why: String| format!("proxy.hiding_key_file: {}: {why}", file.display());
+            let text =
+                std::fs::read_to_string(file).map_err(|error| with_path(error.to_string()))?;
             match text.trim() {
-                key if key.len() < SHORTEST_KEY => {
-                    Err(named(format!("must have at least {SHORTEST_KEY} random characters")))
-                }
+                key if key.len() < MIN_HIDING_KEY_BYTES => Err(with_path(format!(
+                    "must have at least {MIN_HIDING_KEY_BYTES} random characters"
+                ))),
                 key => Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())),
             }
         };
@@ -136,7 +138,7 @@ impl TryFrom<String> for UserSource {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct McpConfig {
-    /// The paths of the MCP server behind a proxy: one text, or a list. A policy with tools needs
+    /// The paths of the MCP server behind a proxy: one string, or a list. A policy with tools needs
     /// it.
     pub path: McpPaths,
 }
@@ -175,7 +177,7 @@ impl TryFrom<Vec<String>> for McpPaths {
 
 /// The settings that a policy with these routes and tools needs and the configuration lacks, as
 /// errors.
-pub fn missing(proxy: &ProxyConfig, mcp: &McpConfig, routes: &Routes) -> Vec<String> {
+pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, routes: &Routes) -> Vec<String> {
     let mut missing = Vec::new();
     if proxy.on_behalf_of.is_none() && !routes.is_empty() {
         missing.push(
@@ -200,13 +202,10 @@ pub fn missing(proxy: &ProxyConfig, mcp: &McpConfig, routes: &Routes) -> Vec<Str
 /// The parts of a configuration that matter to HTTP requests.
 #[derive(Deserialize)]
 pub struct RequestsConfig {
-    /// The policy.
     #[serde(default)]
     pub policy: PolicyConfig,
-    /// The users.
     #[serde(default)]
     pub proxy: ProxyConfig,
-    /// The MCP server.
     #[serde(default)]
     pub mcp: McpConfig,
     #[serde(default)]
@@ -222,14 +221,15 @@ struct TokensPart {
 impl RequestsConfig {
     /// Reads these parts alone. The rest may name files and secrets that only the server has.
     pub fn load(file: &Path) -> Result<Self, String> {
-        let named = |why: String| format!("{}: {why}", file.display());
+        let with_path = |why: String| format!("{}: {why}", file.display());
         let text = std::fs::read_to_string(file);
-        let text = text.map_err(|error| named(format!("cannot be read: {error}")))?;
-        let mut read: Self = document::parse(&text).map_err(|fault| named(fault.to_string()))?;
-        let folder = file.parent().unwrap_or(Path::new("."));
-        read.policy.file = read.policy.file.map(|policy: PathBuf| folder.join(policy));
+        let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
+        let mut read: Self =
+            document::parse(&text).map_err(|error| with_path(error.to_string()))?;
+        let dir = file.parent().unwrap_or(Path::new("."));
+        read.policy.file = read.policy.file.map(|policy: PathBuf| dir.join(policy));
         read.auth.tokens =
-            read.auth.tokens.map(|tokens| TokensConfig { file: folder.join(tokens.file) });
+            read.auth.tokens.map(|tokens| TokensConfig { file: dir.join(tokens.file) });
         Ok(read)
     }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::auth::mtls::Subject;
+use crate::auth::mtls::SubjectKind;
 
 /// `[server.tls]`: PEM files. The server reads them again when they change.
 #[derive(Clone, Debug, Deserialize)]
@@ -23,16 +23,16 @@ pub struct TlsConfig {
 #[serde(deny_unknown_fields)]
 pub struct MtlsConfig {
     /// Which name of a client certificate is the subject.
-    pub subject: Subject,
+    pub subject: SubjectKind,
 }
 
 impl TlsConfig {
-    /// Makes the paths relative to a folder.
-    pub(super) fn below(self, folder: &Path) -> Self {
+    /// Makes the paths relative to a directory.
+    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         Self {
-            cert: folder.join(self.cert),
-            key: folder.join(self.key),
-            client_ca: self.client_ca.map(|client_ca| folder.join(client_ca)),
+            cert: dir.join(self.cert),
+            key: dir.join(self.key),
+            client_ca: self.client_ca.map(|client_ca| dir.join(client_ca)),
         }
     }
 }
@@ -48,14 +48,14 @@ mod tests {
     const CLIENTS: &str = "client_ca = \"a.pem\"\n";
 
     fn read(parts: &[&str]) -> Result<Config, String> {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("a.toml");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("a.toml");
         std::fs::write(&file, parts.concat()).expect("written");
         Config::read(&file, Vec::new())
     }
 
     #[test]
-    fn the_files_are_named_together_and_are_relative_to_the_configuration() {
+    fn cert_and_key_are_both_required_and_relative_to_the_config() {
         let config = read(&[DATABASE, TOKENS, TLS, CLIENTS]).expect("well-formed");
         let tls = config.server.tls.expect("it");
         let client_ca = tls.client_ca.expect("it");
@@ -66,14 +66,14 @@ mod tests {
     }
 
     #[test]
-    fn with_tls_any_address_will_do() {
+    fn tls_allows_non_loopback_addresses() {
         let open = "[server]\nlisten = \"0.0.0.0:50051\"\n";
         assert!(read(&[DATABASE, TOKENS, open]).is_err());
         assert!(read(&[DATABASE, TOKENS, open, TLS]).is_ok());
     }
 
     #[test]
-    fn there_is_an_authenticator_and_what_it_needs() {
+    fn an_authenticator_and_its_settings_are_required() {
         assert!(read(&[DATABASE, MTLS, TLS, CLIENTS]).is_ok(), "tokens are not needed");
         for (parts, key) in [
             (&[DATABASE, "[auth]\n"][..], "auth.tokens"),
@@ -82,8 +82,8 @@ mod tests {
             (&[DATABASE, "[auth.mtls]\n", TLS, CLIENTS], "subject"),
             (&[DATABASE, "[auth.mtls]\nsubject = \"cn\"\n", TLS, CLIENTS], "dns"),
         ] {
-            let fault = read(parts).expect_err("a fault");
-            assert!(fault.contains(key), "{fault}");
+            let error = read(parts).expect_err("a fault");
+            assert!(error.contains(key), "{error}");
         }
     }
 }

@@ -21,7 +21,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    AT_ONCE, Shared,
+    MAX_CONCURRENCY, Shared,
     in_doubt::find_outcome,
     job::{Effect, Job, Task},
     queue::Lane,
@@ -29,8 +29,8 @@ use super::{
 use crate::{
     auth::commit_rights::Commit,
     store::{
-        Store, StoreError, WRITING,
-        batch::{self, Found, Locks, Subjects},
+        Store, StoreError, WRITE_OUTAGE,
+        batch::{self, BatchReads, Locks, Subjects},
         client::transaction::Transaction,
         log::append::NewEvents,
     },
@@ -38,25 +38,25 @@ use crate::{
 };
 
 /// How often a batch is tried if the database was not there, or has rolled it back.
-const ATTEMPTS: u32 = 2;
+const MAX_ATTEMPTS: u32 = 2;
 
-/// Carries out a batch and replies to its callers.
+/// Runs a batch and replies to its callers.
 ///
 /// If it fails for a reason that may lie in one command, each command is run by itself: the others
 /// must not suffer for it.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, locks: Locks) {
     let failed = run_together(&shared, jobs, locks).await;
     let each = failed.into_iter().map(|job| run_together(&shared, vec![job], locks));
-    stream::iter(each).for_each_concurrent(AT_ONCE, |work| work.map(drop)).await;
+    stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
 }
 
-/// Carries out commands in one transaction and replies to their callers. Returns the jobs if the
-/// failure may lie in one of several.
+/// Runs commands in one transaction and replies to their callers. Returns the jobs if the failure
+/// may lie in one of several.
 async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) -> Vec<Job> {
     let mut attempts = 0;
     loop {
         // Nothing is consumed for a caller that has gone.
-        jobs.retain(|job| !job.is_given_up());
+        jobs.retain(|job| !job.is_abandoned());
         if jobs.is_empty() {
             return jobs;
         }
@@ -67,7 +67,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
             Ok(changed) => {
                 reply(shared, jobs);
                 if !changed.is_empty() {
-                    WRITING.works();
+                    WRITE_OUTAGE.works();
                 }
                 // The callers come first.
                 let announcer = shared.store.announcer();
@@ -78,7 +78,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return jobs;
             }
-            Err(failure @ StoreError::Unavailable(_)) if attempts < ATTEMPTS => {
+            Err(failure @ StoreError::Unavailable(_)) if attempts < MAX_ATTEMPTS => {
                 failure.log("trying a batch again");
             }
             Err(failure) => {
@@ -89,9 +89,9 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
     }
 }
 
-/// Tells all callers that the database failed.
+/// Reports a database failure to all callers.
 pub(super) fn fail(jobs: Vec<Job>, failure: StoreError) {
-    // A fault is logged under the first trace.
+    // An internal error is logged under the first trace.
     let trace = jobs.iter().find_map(|job| job.trace.attach());
     let error = Error::from(failure);
     drop(trace);
@@ -124,7 +124,7 @@ async fn attempt(
     // Held until the outcome of COMMIT is known.
     let (_commits, changes) = decide_jobs(jobs, found);
     let events = &changes.entries;
-    let kept: Vec<ApprovalKey> = jobs
+    let rescheduled: Vec<ApprovalKey> = jobs
         .iter()
         .filter(|job| job.is_deadline() && job.needs_commit())
         .filter_map(Job::named)
@@ -134,7 +134,7 @@ async fn attempt(
         return Ok(BTreeSet::new());
     }
     let new = NewEvents::new(&tx, events, heads.clone())?;
-    match batch::write_and_commit(tx, &new, &changes, &kept).await {
+    match batch::write_and_commit(tx, &new, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
             let outcome = find_outcome(store, &new).await;
             let found = match &outcome {
@@ -150,7 +150,7 @@ async fn attempt(
         }
         committed => committed?,
     }
-    shared.lengths.note(heads, events.iter().map(|(namespace, _)| namespace));
+    shared.lengths.record_commit(heads, events.iter().map(|(namespace, _)| namespace));
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {
@@ -177,7 +177,7 @@ async fn begin(
     store: &Store,
     jobs: &[Job],
     locks: Locks,
-) -> Result<(Transaction, Found), StoreError> {
+) -> Result<(Transaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
     };
@@ -190,7 +190,7 @@ async fn begin(
         using: (0..)
             .zip(jobs.iter().filter(|job| job.call().is_some()))
             .filter(|(_, job)| !job.may_be_new())
-            .map(|(place, _)| place)
+            .map(|(index, _)| index)
             .collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
     };
@@ -204,7 +204,7 @@ async fn begin(
 }
 
 /// Lets the rules decide the jobs that are ready, and prepares the replies.
-fn decide_jobs(jobs: &mut [Job], mut found: Found) -> (Vec<Commit>, Changes) {
+fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes) {
     let mut all_inputs = std::mem::take(&mut found.inputs).into_iter();
     let (mut commits, mut ready, mut ready_inputs) = (Vec::new(), Vec::new(), Vec::new());
     for job in jobs {
@@ -226,7 +226,7 @@ fn decide_jobs(jobs: &mut [Job], mut found: Found) -> (Vec<Commit>, Changes) {
             Err(error) => job.refuse(error),
         }
     }
-    let Found { snapshot, paths, .. } = found;
+    let BatchReads { snapshot, paths, .. } = found;
     let steps = ready.iter().zip(ready_inputs).map(|(job, inputs)| {
         let (key, people) = (|id: &Uuid| (job.namespace.clone(), *id), &*job.rights.people);
         match &job.task {
@@ -247,7 +247,7 @@ fn decide_jobs(jobs: &mut [Job], mut found: Found) -> (Vec<Commit>, Changes) {
 }
 
 /// What becomes of a job whose log or approvals the batch has not locked. `None`: it has them all.
-fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &Found) -> Option<Effect> {
+fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -> Option<Effect> {
     let named = job.named();
     let is_needed = |key: &ApprovalKey| {
         named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
@@ -274,7 +274,7 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &Found) -> Opt
 
 /// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
 /// A verdict records the path that gave the right.
-fn check_scope(job: &mut Job, found: &Found) -> Result<(), Error> {
+fn check_scope(job: &mut Job, found: &BatchReads) -> Result<(), Error> {
     let (Task::Command(id, command, _), Some(check)) = (&mut job.task, &job.rights.scope_check)
     else {
         return Ok(());

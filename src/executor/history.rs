@@ -4,7 +4,7 @@ use approval_api::names::Namespace;
 use approval_core::{approval::transition::Command, error::Error};
 use futures_util::future::try_join_all;
 
-use super::{BATCH, Executor};
+use super::{Executor, MAX_BATCH_SIZE};
 use crate::auth::commit_rights::CommitRights;
 
 impl Executor {
@@ -15,10 +15,10 @@ impl Executor {
     /// cursors could match new events. No server may run meanwhile. After a failure, run this
     /// again.
     pub async fn begin_history(&self, namespace: &Namespace) -> Result<usize, Error> {
-        let at_once = i64::try_from(BATCH).map_err(Error::internal)?;
+        let limit = i64::try_from(MAX_BATCH_SIZE).map_err(Error::internal)?;
         let mut revoked = 0;
         loop {
-            let open = self.shared.store.open_approvals(namespace, at_once).await?;
+            let open = self.shared.store.open_approvals(namespace, limit).await?;
             let ended = open.iter().map(|id| {
                 let end = Command::End { by: None, reason: None };
                 self.command(namespace, *id, end, CommitRights::default())

@@ -1,4 +1,4 @@
-//! Doubtful commits: the database did not say whether a COMMIT succeeded, so the executor looks it
+//! In-doubt commits: the database did not say whether a COMMIT succeeded, so the executor looks it
 //! up in the log.
 
 use std::time::Duration;
@@ -8,21 +8,21 @@ use tokio::time::Instant;
 use crate::store::{Store, StoreError, log::append::NewEvents};
 
 /// How long the executor tries to find the outcome.
-const PATIENCE: Duration = Duration::from_secs(8);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The time between two attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Finds out whether a batch was committed. A batch without events
 /// leaves nothing to look for.
 ///
-/// [`StoreError::Unavailable`] if it was rolled back, [`StoreError::Unknown`] if that cannot be found
-/// out.
+/// [`StoreError::Unavailable`] if it was rolled back, [`StoreError::Unknown`] if that cannot be
+/// found out.
 pub(super) async fn find_outcome(store: &Store, events: &NewEvents<'_>) -> Result<(), StoreError> {
     if events.is_empty() {
         return Err(StoreError::Unknown);
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + RESOLVE_TIMEOUT;
     while Instant::now() < until {
         match store.is_committed(events).await {
             Ok(true) => return Ok(()),
@@ -31,7 +31,7 @@ pub(super) async fn find_outcome(store: &Store, events: &NewEvents<'_>) -> Resul
             }
             Err(failure) => failure.log("the outcome of a batch is not known yet"),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Err(StoreError::Unknown)
 }

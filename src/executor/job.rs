@@ -35,8 +35,8 @@ pub(super) struct Job {
     /// The trace of the call that gives the command.
     pub(super) trace: Trace,
     /// Cancelled when the caller has gone.
-    pub(super) gone: CancellationToken,
-    /// Set by each attempt to carry out the batch.
+    pub(super) cancelled: CancellationToken,
+    /// Set by each attempt to run the batch.
     pub(super) effect: Effect,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Task {
     Require(Box<Require>, Reply<Permission>),
     /// A command on an approval that exists.
     Command(Uuid, Command, Reply<Approval>),
-    /// The keeper's: expire or escalate an approval that is due.
+    /// From the deadlines job: expire or escalate an approval that is due.
     Deadlines(Uuid, Reply<()>),
 }
 
@@ -89,7 +89,7 @@ impl<T> Reply<T> {
         matches!(self.result, Some(Ok(_)))
     }
 
-    /// Sends a result. A caller that has gone does not hear it.
+    /// Sends a result. A caller that has gone does not receive it.
     fn send(self, result: Result<T, Error>) {
         let _ = self.sender.send(result);
     }
@@ -157,20 +157,20 @@ impl Job {
     }
 
     /// Whether nobody waits for the reply any more.
-    pub(super) fn is_given_up(&self) -> bool {
+    pub(super) fn is_abandoned(&self) -> bool {
         let is_closed = match &self.task {
             Task::Require(_, reply) => reply.sender.is_closed(),
             Task::Command(.., reply) => reply.sender.is_closed(),
             Task::Deadlines(_, reply) => reply.sender.is_closed(),
         };
-        self.gone.is_cancelled() || is_closed
+        self.cancelled.is_cancelled() || is_closed
     }
 
     /// Begins to commit the command, unless its caller has gone or the caller's rights have
     /// changed.
     pub(super) fn begin_commit(&self) -> Result<Commit, Error> {
         // The locks may have taken long.
-        if self.is_given_up() { Err(Error::OutcomeUnknown) } else { self.rights.begin_commit() }
+        if self.is_abandoned() { Err(Error::OutcomeUnknown) } else { self.rights.begin_commit() }
     }
 
     /// Prepares an error as the reply; nothing happens.
@@ -213,7 +213,6 @@ impl Job {
         }
     }
 
-    /// Sends the prepared reply.
     pub(super) fn reply(self) {
         match self.task {
             Task::Require(_, reply) => reply.send_prepared(),
@@ -222,7 +221,6 @@ impl Job {
         }
     }
 
-    /// Sends an error.
     pub(super) fn fail(self, error: Error) {
         match self.task {
             Task::Require(_, reply) => reply.send(Err(error)),

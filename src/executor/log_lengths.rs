@@ -26,7 +26,7 @@ impl LogLengths {
     }
 
     /// Notes a commit after `heads`. `logs` names the log of each new event.
-    pub(super) fn note<'a>(
+    pub(super) fn record_commit<'a>(
         &self,
         mut heads: BTreeMap<Namespace, i64>,
         logs: impl Iterator<Item = &'a Namespace>,

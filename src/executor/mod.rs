@@ -6,8 +6,8 @@
 //! find a denial. The others go into a batch.
 //!
 //! There is one lookup and one batch at a time, for all namespaces. Jobs that arrive meanwhile form
-//! the next batch, so a single caller does not wait and a crowd shares one commit: see [`queue`].
-//! If a batch hangs, the next one begins beside it.
+//! the next batch, so a single caller does not wait and concurrent callers share one commit: see
+//! [`queue`]. If a batch hangs, the next one begins beside it.
 //!
 //! Batches do not wait for locks. If somebody else has locked a log or an approval, its commands go
 //! into another batch, which belongs to their namespace alone and waits.
@@ -42,20 +42,20 @@ mod queue;
 mod seen_operations;
 
 use job::{Effect, Job, Reply, Task};
-use queue::{Crowd, Lane, Queues};
+use queue::{ExpectedCallers, Lane, Queues};
 use seen_operations::SeenOperations;
 
 /// Most commands in one transaction. More gain little and hold the log longer.
-const BATCH: usize = 128;
+const MAX_BATCH_SIZE: usize = 128;
 
 /// After this time, the next batch or lookup begins, even if the last one has not ended. For
-/// example, its connection may have gone silent. Only the organisations in the last one go on
+/// example, its connection may have gone silent. Only the organisations in the last one keep
 /// waiting.
-const SLOW: Duration = Duration::from_millis(200);
+const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// Most lookups at once, most batches of the shared lane, and most commands of a batch that has
 /// failed. Others need connections, too.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENCY: usize = 4;
 
 /// How often a call to the gate is looked up again because its approvals changed meanwhile, before
 /// the caller has to come back. Waiting for its turn behind equal calls does not count.
@@ -76,7 +76,6 @@ struct Shared {
 }
 
 impl Executor {
-    /// An executor on this store.
     pub fn new(store: Store) -> Self {
         let (lookups, commits) = (Queues::default(), Queues::default());
         let (seen, lengths) = Default::default();
@@ -85,14 +84,14 @@ impl Executor {
 
     /// Consumes a matching approval, or joins or creates the pending one.
     ///
-    /// Nothing is consumed once the caller is `gone`: it would not act on the approval. The result
-    /// is then [`Error::OutcomeUnknown`]. [`Error::RightsChanged`] if the rights have to be checked
-    /// again.
+    /// Nothing is consumed once `cancelled` fires: the caller would not act on the approval. The
+    /// result is then [`Error::OutcomeUnknown`]. [`Error::RightsChanged`] if the rights have to be
+    /// checked again.
     pub async fn require(
         &self,
         require: Require,
         rights: CommitRights,
-        gone: &CancellationToken,
+        cancelled: &CancellationToken,
     ) -> Result<Permission, Error> {
         let (reply, result) = Reply::new();
         let namespace = require.namespace.clone();
@@ -101,7 +100,7 @@ impl Executor {
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
         let is_first = self.shared.seen.insert(&require) && is_shared;
         let task = Task::Require(Box::new(require), reply);
-        let mut job = job(namespace, task, rights, gone.clone());
+        let mut job = job(namespace, task, rights, cancelled.clone());
         job.found.extend(approved.map(|id| (job.namespace.clone(), id)));
         if is_first || !job.found.is_empty() {
             self.shared.commit_in(Lane::Shared, vec![job]);
@@ -109,13 +108,13 @@ impl Executor {
             self.shared.look_up(vec![job]);
         }
         match result.await {
-            Err(_) if gone.is_cancelled() => Err(Error::OutcomeUnknown),
+            Err(_) if cancelled.is_cancelled() => Err(Error::OutcomeUnknown),
             result => received(result),
         }
     }
 
-    /// Carries out a command on an approval. [`Error::RightsChanged`] if the caller's rights have
-    /// to be checked again.
+    /// Runs a command on an approval. [`Error::RightsChanged`] if the caller's rights have to be
+    /// checked again.
     pub async fn command(
         &self,
         namespace: &Namespace,
@@ -124,21 +123,31 @@ impl Executor {
         rights: CommitRights,
     ) -> Result<Approval, Error> {
         let (reply, result) = Reply::new();
-        let (task, here) = (Task::Command(id, command, reply), CancellationToken::new());
-        self.shared.commit(job(namespace.clone(), task, rights, here));
+        let (task, never_cancelled) = (Task::Command(id, command, reply), CancellationToken::new());
+        self.shared.commit(job(namespace.clone(), task, rights, never_cancelled));
         received(result.await)
     }
 
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
-        let (rights, here) = (CommitRights::default(), CancellationToken::new());
-        self.shared.commit(job(namespace.clone(), Task::Deadlines(id, reply), rights, here));
+        let (rights, never_cancelled) = (CommitRights::default(), CancellationToken::new());
+        self.shared.commit(job(
+            namespace.clone(),
+            Task::Deadlines(id, reply),
+            rights,
+            never_cancelled,
+        ));
         received(result.await)
     }
 }
 
-fn job(namespace: Namespace, task: Task, rights: CommitRights, gone: CancellationToken) -> Job {
+fn job(
+    namespace: Namespace,
+    task: Task,
+    rights: CommitRights,
+    cancelled: CancellationToken,
+) -> Job {
     let (trace, effect) = (Trace::current(), Effect::LookUpAgain);
     Job {
         namespace,
@@ -149,7 +158,7 @@ fn job(namespace: Namespace, task: Task, rights: CommitRights, gone: Cancellatio
         was_looked_up: false,
         retries: 0,
         trace,
-        gone,
+        cancelled,
         effect,
     }
 }
@@ -178,39 +187,40 @@ impl Shared {
     async fn run_lookups(self: Arc<Self>) {
         let mut running = JoinSet::new();
         while let Some(mut waiting) = self.lookups.take(&Lane::Shared) {
-            waiting.retain(|job| !job.is_given_up());
+            waiting.retain(|job| !job.is_abandoned());
             if waiting.is_empty() {
                 continue;
             }
-            let rest = waiting.split_off(BATCH.min(waiting.len()));
+            let rest = waiting.split_off(MAX_BATCH_SIZE.min(waiting.len()));
             self.lookups.put_back(&Lane::Shared, rest);
-            run(&mut running, AT_ONCE, self.clone().look_up_together(waiting)).await;
+            run(&mut running, MAX_CONCURRENCY, self.clone().look_up_together(waiting)).await;
         }
         running.detach_all();
     }
 
     async fn run_commits(self: Arc<Self>, lane: Lane) {
-        let (locks, at_once) = match lane {
-            Lane::Shared => (Locks::Free, AT_ONCE),
+        let (locks, concurrency) = match lane {
+            Lane::Shared => (Locks::Free, MAX_CONCURRENCY),
             Lane::Of(_) => (Locks::Awaited, 1),
         };
-        let (mut running, mut crowd) = (JoinSet::new(), None);
+        let (mut running, mut expected) = (JoinSet::new(), None);
         loop {
-            if let Some(crowd) = crowd.take() {
-                self.commits.gather(&lane, crowd, BATCH).await;
+            if let Some(expected) = expected.take() {
+                self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
             }
             let Some(waiting) = self.commits.take(&lane) else { break };
-            let (batch, same, rest) = choose(waiting);
+            let (batch, duplicates, rest) = split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let (began, answered) = (Instant::now(), batch.len());
-            run(&mut running, at_once, batch::run(self.clone(), batch, locks)).await;
+            run(&mut running, concurrency, batch::run(self.clone(), batch, locks)).await;
             // A slow batch may have answered nobody, and a lane of a namespace's own should end
             // soon.
-            if lane == Lane::Shared && began.elapsed() < SLOW {
-                crowd = Some(Crowd::after(began, answered, self.commits.waiting(&lane)));
+            if lane == Lane::Shared && began.elapsed() < SLOW_BATCH_THRESHOLD {
+                expected =
+                    Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }
             // Another call has just done the same: these join it.
-            self.look_up(same);
+            self.look_up(duplicates);
         }
         running.detach_all();
     }
@@ -235,7 +245,7 @@ impl Shared {
         for (mut job, (inputs, now)) in jobs.into_iter().zip(found) {
             job.was_looked_up = true;
             let people = &job.rights.people;
-            let call = job.call().filter(|call| !gate::meets_stop(call, &inputs, people));
+            let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
             // The lookup may have taken long.
             let answer = answer.map(|permission| job.begin_commit().map(|_| permission));
@@ -269,17 +279,17 @@ impl Shared {
     }
 }
 
-/// Carries out a batch or a lookup in a task of its own: a panic costs its callers an error, and
-/// the queue goes on. Returns when the next one may begin: when this one ends, or when it is slow
-/// and fewer than `at_once` are running.
+/// Runs a batch or a lookup in a task of its own: a panic costs its callers an error, and the queue
+/// continues. Returns when the next one may begin: when this one ends, or when it is slow and fewer
+/// than `concurrency` are running.
 async fn run(
     running: &mut JoinSet<()>,
-    at_once: usize,
+    concurrency: usize,
     work: impl Future<Output = ()> + Send + 'static,
 ) {
     running.spawn(work);
-    let ended = if running.len() < at_once {
-        tokio::time::timeout(SLOW, running.join_next()).await.ok().flatten()
+    let ended = if running.len() < concurrency {
+        tokio::time::timeout(SLOW_BATCH_THRESHOLD, running.join_next()).await.ok().flatten()
     } else {
         running.join_next().await
     };
@@ -290,20 +300,20 @@ async fn run(
 
 /// Splits the waiting jobs into three: a batch in which no two commands concern the same approval,
 /// repeated calls of that batch, and the rest. Drops the jobs of callers who have disconnected.
-fn choose(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
-    let (mut batch, mut same, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
+    let (mut batch, mut duplicates, mut rest) = (Vec::new(), Vec::new(), Vec::new());
     let mut claimed = HashSet::new();
-    for job in waiting.into_iter().filter(|job| !job.is_given_up()) {
+    for job in waiting.into_iter().filter(|job| !job.is_abandoned()) {
         let claims = job.claims();
         let is_free = claims.iter().all(|claim| !claimed.contains(claim));
-        if is_free && batch.len() < BATCH {
+        if is_free && batch.len() < MAX_BATCH_SIZE {
             claimed.extend(claims);
             batch.push(job);
         } else if !is_free && job.call().is_some() {
-            same.push(job);
+            duplicates.push(job);
         } else {
             rest.push(job);
         }
     }
-    (batch, same, rest)
+    (batch, duplicates, rest)
 }

@@ -36,14 +36,15 @@ pub(super) struct Queues<J> {
 /// The number of callers that we expect soon: the callers of the last batch, and the jobs that
 /// waited at its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Crowd {
+pub(super) struct ExpectedCallers {
     size: usize,
     /// They are not expected later than this.
     until: Instant,
 }
 
-impl Crowd {
-    /// The crowd after a batch that began at `began`, answered so many callers and has just ended.
+impl ExpectedCallers {
+    /// The callers to expect after a batch that began at `began`, answered so many callers and has
+    /// just ended.
     pub(super) fn after(began: Instant, answered: usize, waiting: usize) -> Self {
         let now = Instant::now();
         Self { size: answered + waiting, until: now + (now - began) }
@@ -75,16 +76,15 @@ impl<J> Queues<J> {
         }
     }
 
-    /// How many jobs wait.
     pub(super) fn waiting(&self, lane: &Lane) -> usize {
         let queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
         queues.get(lane).map_or(0, Vec::len)
     }
 
-    /// Waits until a crowd has come to the lane, or `most` of it.
-    pub(super) async fn gather(&self, lane: &Lane, crowd: Crowd, most: usize) {
-        while self.waiting(lane) < crowd.size.min(most) {
-            if timeout_at(crowd.until, self.joined.notified()).await.is_err() {
+    /// Waits until the expected callers have joined the lane, or `max_size` of them.
+    pub(super) async fn gather(&self, lane: &Lane, expected: ExpectedCallers, max_size: usize) {
+        while self.waiting(lane) < expected.size.min(max_size) {
+            if timeout_at(expected.until, self.joined.notified()).await.is_err() {
                 return;
             }
         }
@@ -128,13 +128,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_waits_for_the_crowd_of_the_last_one_and_no_longer_than_that_took() {
+    async fn batch_waits_for_previous_callers_at_most_as_long_as_previous_batch_took() {
         let (queues, lane) = (Queues::default(), Lane::Shared);
         let took = Duration::from_millis(10);
         let began = Instant::now();
         tokio::time::advance(took).await;
         let ended = Instant::now();
-        let [single, three] = [1, 3].map(|answered| Crowd::after(began, answered, 0));
+        let [single, three] = [1, 3].map(|answered| ExpectedCallers::after(began, answered, 0));
         assert!(queues.push(&lane, vec![1]));
         queues.gather(&lane, single, 128).await;
         assert_eq!(Instant::now(), ended, "a single caller does not wait");
@@ -144,9 +144,9 @@ mod tests {
         };
         tokio::join!(queues.gather(&lane, three, 128), late);
         assert_eq!(Instant::now(), ended + took / 2, "all are here");
-        queues.gather(&lane, Crowd::after(began, 9, 0), 3).await;
+        queues.gather(&lane, ExpectedCallers::after(began, 9, 0), 3).await;
         assert_eq!(Instant::now(), ended + took / 2, "no more fit into a batch");
-        let others = Crowd::after(ended, 9, 3);
+        let others = ExpectedCallers::after(ended, 9, 3);
         queues.gather(&lane, others, 128).await;
         assert_eq!(Instant::now(), ended + took, "they do not come back");
     }

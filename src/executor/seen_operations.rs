@@ -24,23 +24,22 @@ use approval_core::approval::{
 };
 use uuid::Uuid;
 
-/// Operations that are remembered. They use half a megabyte. If there are more, some take the
-/// places of others.
-const PLACES: usize = 1 << 16;
+/// Operations that are remembered. They use half a megabyte. If there are more, some evict others.
+const CAPACITY: usize = 1 << 16;
 
 /// Operations by their hashes.
 pub(super) struct SeenOperations {
     hasher: RandomState,
-    /// The last operation in each place.
-    places: Box<[AtomicU64]>,
+    /// The last operation in each slot.
+    slots: Box<[AtomicU64]>,
     /// Approvals that nobody has used yet.
     approved: Mutex<HashMap<u64, Uuid>>,
 }
 
 impl Default for SeenOperations {
     fn default() -> Self {
-        let places = (0..PLACES).map(|_| AtomicU64::new(0)).collect();
-        Self { hasher: RandomState::new(), places, approved: Mutex::default() }
+        let slots = (0..CAPACITY).map(|_| AtomicU64::new(0)).collect();
+        Self { hasher: RandomState::new(), slots, approved: Mutex::default() }
     }
 }
 
@@ -48,7 +47,7 @@ impl SeenOperations {
     /// Adds the operation of a call. Returns whether it is new.
     pub(super) fn insert(&self, call: &Require) -> bool {
         let hash = self.hash(&call.namespace, &call.operation);
-        self.places[hash as usize % PLACES].swap(hash, Ordering::Relaxed) != hash
+        self.slots[hash as usize % CAPACITY].swap(hash, Ordering::Relaxed) != hash
     }
 
     /// Adds an approval that was just given.
@@ -56,7 +55,7 @@ impl SeenOperations {
         let request = &approval.request;
         let hash = self.hash(&request.namespace, &request.operation);
         let mut approved = self.approved.lock().unwrap_or_else(PoisonError::into_inner);
-        if approved.len() >= PLACES {
+        if approved.len() >= CAPACITY {
             approved.clear();
         }
         approved.insert(hash, request.id);

@@ -12,11 +12,11 @@ use crate::store::log::Position;
 /// For each late tail: the end of the log when it was found late, and the time. The tail has caught
 /// up when it reaches that position, even if there are newer events.
 #[derive(Default)]
-pub(super) struct Behind(HashMap<Namespace, (i64, Instant)>);
+pub(super) struct LagTracker(HashMap<Namespace, (i64, Instant)>);
 
-impl Behind {
+impl LagTracker {
     /// Compares a tail with its log.
-    pub(super) fn look(
+    pub(super) fn observe(
         &mut self,
         namespace: Namespace,
         published: Option<Position>,
@@ -49,25 +49,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tail_is_behind_for_as_long_as_it_has_not_come_to_where_the_log_was() {
+    fn tail_lags_until_it_reaches_the_observed_head() {
         let at = |revision| Position { revision, tag: revision };
         let log = Namespace::default_namespace;
-        let since = |behind: &Behind| behind.0.get(&log()).map(|(_, since)| *since);
-        let mut behind = Behind::default();
-        behind.look(log(), Some(at(3)), at(3));
-        assert_eq!(since(&behind), None, "it is at the end");
-        behind.look(log(), Some(at(3)), at(5));
-        let first = since(&behind).expect("behind");
-        behind.look(log(), Some(at(4)), at(9));
-        assert_eq!(since(&behind), Some(first), "it has not come to 5");
-        behind.look(log(), Some(at(5)), at(12));
-        assert!(since(&behind).expect("behind again") > first, "it keeps up with a busy log");
-        behind.look(log(), None, at(12));
-        assert!(since(&behind).is_some(), "it has yet to begin");
-        behind.look(log(), Some(at(1)), at(1));
-        assert_eq!(since(&behind), None, "the log is another one");
-        behind.look(log(), Some(at(1)), at(2));
-        behind.retain(|_| false);
-        assert_eq!(behind.longest(), Duration::ZERO);
+        let since = |lag: &LagTracker| lag.0.get(&log()).map(|(_, since)| *since);
+        let mut lag = LagTracker::default();
+        lag.observe(log(), Some(at(3)), at(3));
+        assert_eq!(since(&lag), None, "it is at the end");
+        lag.observe(log(), Some(at(3)), at(5));
+        let first = since(&lag).expect("behind");
+        lag.observe(log(), Some(at(4)), at(9));
+        assert_eq!(since(&lag), Some(first), "it has not come to 5");
+        lag.observe(log(), Some(at(5)), at(12));
+        assert!(since(&lag).expect("behind again") > first, "it keeps up with a busy log");
+        lag.observe(log(), None, at(12));
+        assert!(since(&lag).is_some(), "it has yet to begin");
+        lag.observe(log(), Some(at(1)), at(1));
+        assert_eq!(since(&lag), None, "the log is another one");
+        lag.observe(log(), Some(at(1)), at(2));
+        lag.retain(|_| false);
+        assert_eq!(lag.longest(), Duration::ZERO);
     }
 }

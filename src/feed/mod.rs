@@ -29,52 +29,52 @@ mod lag;
 mod subscription;
 mod waiting;
 
-use lag::Behind;
+use lag::LagTracker;
 pub use subscription::Subscription;
 pub use waiting::Waiter;
-use waiting::Waiting;
+use waiting::Waiters;
 
 /// The longest delay of an event whose notification was lost.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Events that the tail keeps. Subscribers that are further behind read the table.
-const TAIL: usize = 1024;
+const TAIL_CAPACITY: usize = 1024;
 
 /// Most memory for the events of all tails, in bytes.
-const TAILS_BYTES: usize = 8 * 1024 * 1024;
+const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
 
 /// Most events in one read of the table. Each can have the largest context.
-const PAGE: i64 = 128;
+const MAX_PAGE_SIZE: i64 = 128;
 
 /// Events in a subscriber's first read. The number doubles with each read, so that little memory is
 /// used for a client that does not read.
-const FIRST_PAGE: i64 = 32;
+const FIRST_PAGE_SIZE: i64 = 32;
 
-/// The pause after an error of the database.
-const BACKOFF: Duration = Duration::from_millis(250);
+/// The delay after an error of the database.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Follows logs. Cheap to clone.
 #[derive(Clone)]
 pub struct Feed {
     store: Store,
     /// For the tailers, so that subscribers do not delay them.
-    ahead: Store,
+    tailer_store: Store,
     tails: Arc<Mutex<HashMap<Namespace, Weak<Tail>>>>,
-    newest: Arc<Mutex<Newest>>,
+    cache: Arc<Mutex<EventCache>>,
 }
 
 /// The newest events of all tails. If an event is no longer here, subscribers read the table.
 #[derive(Default)]
-struct Newest {
+struct EventCache {
     events: VecDeque<Arc<LoggedEvent>>,
     bytes: usize,
 }
 
-impl Newest {
-    fn keep(&mut self, logged: Arc<LoggedEvent>) {
+impl EventCache {
+    fn insert(&mut self, logged: Arc<LoggedEvent>) {
         self.bytes += logged.bytes();
         self.events.push_back(logged);
-        while self.bytes > TAILS_BYTES {
+        while self.bytes > MAX_CACHE_BYTES {
             let Some(oldest) = self.events.pop_front() else { return };
             self.bytes -= oldest.bytes();
         }
@@ -83,20 +83,19 @@ impl Newest {
 
 /// The newest events of one log. It exists while somebody follows it.
 struct Tail {
-    news: broadcast::Sender<TailMessage>,
+    messages: broadcast::Sender<TailMessage>,
     /// The last published position. `None` until the tailer has found the log's end.
     published: watch::Sender<Option<Position>>,
-    waiting: Waiting,
+    waiting: Waiters,
     wake: Arc<Notify>,
 }
 
 /// A message from a tailer to its subscribers.
 #[derive(Clone)]
 enum TailMessage {
-    /// A new event.
     Event(Weak<LoggedEvent>),
     /// The log may have been replaced. Each subscriber must check its position.
-    LookAgain,
+    Resync,
 }
 
 impl TailMessage {
@@ -104,7 +103,7 @@ impl TailMessage {
     fn event(self) -> Option<Arc<LoggedEvent>> {
         match self {
             Self::Event(logged) => logged.upgrade(),
-            Self::LookAgain => None,
+            Self::Resync => None,
         }
     }
 }
@@ -119,7 +118,12 @@ impl Drop for Tail {
 impl Feed {
     /// Makes a feed. It does nothing until [`run`](Self::run).
     pub fn new(store: Store) -> Self {
-        Self { ahead: store.for_background(), store, tails: Arc::default(), newest: Arc::default() }
+        Self {
+            tailer_store: store.for_background(),
+            store,
+            tails: Arc::default(),
+            cache: Arc::default(),
+        }
     }
 
     /// The same feed for one principal. Its subscriptions read the table on few connections.
@@ -132,7 +136,7 @@ impl Feed {
         tokio::join!(
             restart_on_panic("sending wake-ups", || self.store.send_wake_ups()),
             restart_on_panic("receiving wake-ups", || self.receive_wake_ups()),
-            restart_on_panic("passing wake-ups on", || self.pass_wake_ups_on()),
+            restart_on_panic("passing wake-ups on", || self.forward_wake_ups()),
             restart_on_panic("polling the logs", || self.poll())
         );
     }
@@ -154,16 +158,16 @@ impl Feed {
             return tail;
         }
         let tail = Arc::new(Tail {
-            news: broadcast::channel(TAIL).0,
+            messages: broadcast::channel(TAIL_CAPACITY).0,
             published: watch::channel(None).0,
-            waiting: Waiting::default(),
+            waiting: Waiters::default(),
             wake: Arc::default(),
         });
         tails.insert(namespace.clone(), Arc::downgrade(&tail));
-        let (store, newest) = (self.ahead.clone(), self.newest.clone());
+        let (store, cache) = (self.tailer_store.clone(), self.cache.clone());
         let (namespace, followed) = (namespace.clone(), Arc::downgrade(&tail));
         tokio::spawn(async move {
-            let work = || follow(&store, &namespace, &followed, &newest);
+            let work = || follow(&store, &namespace, &followed, &cache);
             restart_on_panic("following a log", work).await;
         });
         tail
@@ -184,11 +188,11 @@ impl Feed {
         loop {
             let failure = self.store.receive_wake_ups(|| self.wake_all()).await;
             failure.log("no notifications from other servers; polling instead");
-            tokio::time::sleep(BACKOFF).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn pass_wake_ups_on(&self) {
+    async fn forward_wake_ups(&self) {
         let mut wake_ups = self.store.announcer().listen();
         loop {
             match wake_ups.recv().await {
@@ -208,17 +212,17 @@ impl Feed {
     /// Polls all logs in use with one statement, even without an error: a connection that looks
     /// healthy may deliver no notifications.
     async fn poll(&self) {
-        let mut behind = Behind::default();
+        let mut lag = LagTracker::default();
         loop {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let in_use: HashMap<Namespace, Arc<Tail>> = self.in_use().into_iter().collect();
-            behind.retain(|namespace| in_use.contains_key(namespace));
+            lag.retain(|namespace| in_use.contains_key(namespace));
             if in_use.is_empty() {
                 METRICS.feed_lag.set(0.0);
                 continue;
             }
             let namespaces: Vec<Namespace> = in_use.keys().cloned().collect();
-            match self.ahead.heads(&namespaces).await {
+            match self.tailer_store.heads(&namespaces).await {
                 Ok(heads) => {
                     for (namespace, head) in heads {
                         let Some(tail) = in_use.get(&namespace) else { continue };
@@ -226,27 +230,32 @@ impl Feed {
                         if published != Some(head) {
                             tail.wake.notify_one();
                         }
-                        behind.look(namespace, published, head);
+                        lag.observe(namespace, published, head);
                     }
                 }
                 Err(failure) => failure.log("cannot poll the logs of events"),
             }
-            METRICS.feed_lag.set(behind.longest().as_secs_f64());
+            METRICS.feed_lag.set(lag.longest().as_secs_f64());
         }
     }
 }
 
 /// The tailer: publishes new events whenever it is woken, until nobody follows the log.
-async fn follow(store: &Store, namespace: &Namespace, tail: &Weak<Tail>, newest: &Mutex<Newest>) {
+async fn follow(
+    store: &Store,
+    namespace: &Namespace,
+    tail: &Weak<Tail>,
+    cache: &Mutex<EventCache>,
+) {
     let Some(wake) = tail.upgrade().map(|tail| tail.wake.clone()) else {
         return;
     };
     loop {
         {
             let Some(tail) = tail.upgrade() else { return };
-            if let Err(error) = publish(store, namespace, &tail, newest).await {
+            if let Err(error) = publish(store, namespace, &tail, cache).await {
                 log_retry(&error, &format!("the log cannot be read; trying again ({namespace})"));
-                tokio::time::sleep(BACKOFF).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }
         }
@@ -258,18 +267,18 @@ async fn publish(
     store: &Store,
     namespace: &Namespace,
     tail: &Tail,
-    newest: &Mutex<Newest>,
+    cache: &Mutex<EventCache>,
 ) -> Result<(), Error> {
     let published = *tail.published.borrow();
     let Some(mut published) = published else {
         let log = store.confirmed_log(namespace).await?;
         tail.published.send_replace(Some(log.end()));
         // Subscribers read earlier events from the table, and waiting calls ask the executor.
-        tail.waiting.tell_all();
+        tail.waiting.notify_all();
         return Ok(());
     };
     loop {
-        let page = match store.confirmed_events_after(namespace, published, PAGE).await {
+        let page = match store.confirmed_events_after(namespace, published, MAX_PAGE_SIZE).await {
             Ok(page) => page,
             Err(changed @ (Error::HistoryChanged | Error::CursorExpired)) => {
                 if changed == Error::HistoryChanged {
@@ -278,7 +287,7 @@ async fn publish(
                 // The tailer starts again at the end of the log. Subscribers check their own
                 // positions.
                 tail.published.send_replace(None);
-                let _ = tail.news.send(TailMessage::LookAgain);
+                let _ = tail.messages.send(TailMessage::Resync);
                 return Err(changed);
             }
             Err(error) => return Err(error),
@@ -289,12 +298,12 @@ async fn publish(
         tail.published.send_replace(Some(published));
         for logged in page {
             if let Some(event) = logged.approval_event() {
-                tail.waiting.tell(event);
+                tail.waiting.notify(event);
             }
             let logged = Arc::new(logged);
             // Without a subscriber, the event is not kept.
-            if tail.news.send(TailMessage::Event(Arc::downgrade(&logged))).is_ok() {
-                newest.lock().unwrap_or_else(PoisonError::into_inner).keep(logged);
+            if tail.messages.send(TailMessage::Event(Arc::downgrade(&logged))).is_ok() {
+                cache.lock().unwrap_or_else(PoisonError::into_inner).insert(logged);
             }
         }
     }

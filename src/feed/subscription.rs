@@ -10,17 +10,17 @@ use tokio::sync::broadcast::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{FIRST_PAGE, PAGE, Tail, TailMessage};
+use super::{FIRST_PAGE_SIZE, MAX_PAGE_SIZE, Tail, TailMessage};
 use crate::store::{
     Store,
     log::{Position, events::LoggedEvent},
 };
 
 /// The most bytes of contexts in a page, except that a page has at least one event.
-const PAGE_BYTES: usize = 1024 * 1024;
+const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
 /// The smallest read, after large events.
-const MIN_PAGE: i64 = 16;
+const MIN_PAGE_SIZE: i64 = 16;
 
 /// Delivers every event after a position once, in order.
 pub struct Subscription {
@@ -44,14 +44,14 @@ pub struct Subscription {
 enum NextEvents {
     /// From the table. For a fast subscriber with many events to come, the next page is read while
     /// this one is delivered.
-    Table(Option<Reading>),
+    Table(Option<ReadAhead>),
     /// From the tail, which the subscriber has listened to since before it reached the end of the
     /// table.
     Tail,
 }
 
 /// The next page, while it is being read. Dropping it stops the read.
-type Reading = AbortOnDropHandle<Result<Vec<LoggedEvent>, Error>>;
+type ReadAhead = AbortOnDropHandle<Result<Vec<LoggedEvent>, Error>>;
 
 impl Subscription {
     pub(super) fn new(
@@ -61,7 +61,7 @@ impl Subscription {
         after: Position,
     ) -> Self {
         // The subscriber listens to the tail from here on, and reads earlier events from the table.
-        let live = tail.news.subscribe();
+        let live = tail.messages.subscribe();
         Self {
             store,
             namespace,
@@ -70,7 +70,7 @@ impl Subscription {
             position: after,
             page: VecDeque::new(),
             page_bytes: 0,
-            page_size: FIRST_PAGE,
+            page_size: FIRST_PAGE_SIZE,
             next_events: NextEvents::Table(None),
         }
     }
@@ -81,7 +81,7 @@ impl Subscription {
     /// [`Error::HistoryChanged`] if the last delivered event is no longer in the log.
     pub async fn next(&mut self) -> Result<Arc<LoggedEvent>, Error> {
         loop {
-            if let Some(logged) = self.in_hand() {
+            if let Some(logged) = self.next_buffered() {
                 return Ok(logged);
             }
             if let NextEvents::Table(_) = self.next_events {
@@ -106,13 +106,13 @@ impl Subscription {
     }
 
     /// The next event, if it has been read already.
-    pub fn in_hand(&mut self) -> Option<Arc<LoggedEvent>> {
+    pub fn next_buffered(&mut self) -> Option<Arc<LoggedEvent>> {
         let logged = self.page.pop_front()?;
         Some(self.deliver(logged))
     }
 
     /// About how much memory the undelivered events use.
-    pub fn bytes_in_hand(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         match (self.page.is_empty(), &self.next_events) {
             // The next page is being read. It may be as large.
             (_, NextEvents::Table(Some(_))) => 2 * self.page_bytes,
@@ -123,7 +123,7 @@ impl Subscription {
 
     /// Drops the events that were read ahead. They are read again later.
     pub fn drop_read_ahead(&mut self) {
-        self.page_size = FIRST_PAGE;
+        self.page_size = FIRST_PAGE_SIZE;
         if let NextEvents::Table(_) = self.next_events {
             self.page = VecDeque::new();
             self.next_events = NextEvents::Table(None);
@@ -175,14 +175,14 @@ impl Subscription {
         let published = published.borrow().map_or(self.position.revision, |last| last.revision);
         page.retain(|logged| logged.revision <= published);
         let texts = page.iter().map(LoggedEvent::text_bytes);
-        let (kept, size) = fitting(texts, self.page_size);
+        let (kept, size) = page_limits(texts, self.page_size);
         page.truncate(kept);
         self.page_size = size;
         self.next_events = match page.last() {
             // The tail may have started again after events that this subscriber lacks.
             None if read_ahead => NextEvents::Table(None),
             None => NextEvents::Tail,
-            Some(last) if page.len() == PAGE as usize && size == PAGE => {
+            Some(last) if page.len() == MAX_PAGE_SIZE as usize && size == MAX_PAGE_SIZE => {
                 let next = self.read(Position { revision: last.revision, tag: last.tag });
                 NextEvents::Table(Some(AbortOnDropHandle::new(tokio::spawn(next))))
             }
@@ -193,7 +193,6 @@ impl Subscription {
         Ok(())
     }
 
-    /// Reads a page.
     fn read(
         &self,
         after: Position,
@@ -214,16 +213,16 @@ impl Subscription {
 
 /// How many events of a page to keep, and how many to read next, so that their contexts fit into a
 /// subscriber's memory.
-fn fitting(contexts: impl Iterator<Item = usize>, size: i64) -> (usize, i64) {
+fn page_limits(contexts: impl Iterator<Item = usize>, size: i64) -> (usize, i64) {
     let (mut bytes, mut kept) = (0, 0);
     for context in contexts {
         bytes += context;
-        if bytes > PAGE_BYTES && kept > 0 {
-            return (kept, (size / 2).max(MIN_PAGE));
+        if bytes > MAX_PAGE_BYTES && kept > 0 {
+            return (kept, (size / 2).max(MIN_PAGE_SIZE));
         }
         kept += 1;
     }
-    (kept, if 4 * bytes > PAGE_BYTES { size } else { PAGE.min(size * 2) })
+    (kept, if 4 * bytes > MAX_PAGE_BYTES { size } else { MAX_PAGE_SIZE.min(size * 2) })
 }
 
 impl std::fmt::Debug for Subscription {
@@ -241,15 +240,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_as_long_as_its_events_are_small() {
+    fn page_size_adapts_to_event_size() {
         let of =
-            |count: usize, bytes: usize, size| fitting([bytes].repeat(count).into_iter(), size);
+            |count: usize, bytes: usize, size| page_limits([bytes].repeat(count).into_iter(), size);
         assert_eq!(of(32, 2, 32), (32, 64), "twice as many next");
         assert_eq!(of(128, 2, 128), (128, 128));
         assert_eq!(of(0, 0, 32), (0, 64));
         assert_eq!(of(32, 32 * 1024, 32), (32, 32), "as many as there may be");
         assert_eq!(of(128, 64 * 1024, 128), (16, 64), "the rest is read again, fewer at once");
         assert_eq!(of(20, 64 * 1024, 20), (16, 16));
-        assert_eq!(of(2, 2 * PAGE_BYTES, 16), (1, 16), "one there is, however large");
+        assert_eq!(of(2, 2 * MAX_PAGE_BYTES, 16), (1, 16), "one there is, however large");
     }
 }

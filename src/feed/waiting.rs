@@ -16,7 +16,7 @@ use super::Tail;
 /// them. Other events wake only the calls of the same requester. If a call asked again without
 /// need, it could miss the withdrawal of its own request, and request again.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(super) struct Waiters {
     by_request: Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Withdrawn>>>>,
 }
 
@@ -25,11 +25,11 @@ type Withdrawn = VecDeque<Uuid>;
 
 /// How many withdrawn and revoked approvals are remembered. Each wakes every waiting call, which
 /// then checks its own.
-const WITHDRAWN: usize = 64;
+const MAX_WITHDRAWN_IDS: usize = 64;
 
 /// The effect of an event on a call that has joined a pending approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum WakeReason {
     Nothing,
     /// The operation was denied, also to other requesters: ask the gate again.
     Denied,
@@ -39,23 +39,23 @@ enum Change {
     Withdrawn,
 }
 
-impl Waiting {
+impl Waiters {
     /// Wakes the calls that an event concerns.
-    pub(super) fn tell(&self, event: &Event) {
+    pub(super) fn notify(&self, event: &Event) {
         let change = change(event.approval.state());
-        if change == Change::Nothing {
+        if change == WakeReason::Nothing {
             return;
         }
         let operation = &event.approval.request.operation;
         let by_request = self.by_request.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(waiting) = by_request.get(&operation.request_hash) else { return };
-        if change == Change::Denied {
+        if change == WakeReason::Denied {
             waiting.values().for_each(|waiting| waiting.send_modify(|_| ()));
         } else if let Some(waiting) = waiting.get(&operation.key()) {
             waiting.send_modify(|withdrawn| {
-                if change == Change::Withdrawn {
+                if change == WakeReason::Withdrawn {
                     withdrawn.push_back(event.approval.id());
-                    if withdrawn.len() > WITHDRAWN {
+                    if withdrawn.len() > MAX_WITHDRAWN_IDS {
                         withdrawn.pop_front();
                     }
                 }
@@ -64,7 +64,7 @@ impl Waiting {
     }
 
     /// Wakes every call, because an event may have been missed.
-    pub(super) fn tell_all(&self) {
+    pub(super) fn notify_all(&self) {
         let by_request = self.by_request.lock().unwrap_or_else(PoisonError::into_inner);
         by_request
             .values()
@@ -74,12 +74,12 @@ impl Waiting {
 }
 
 /// The effect of a new state on waiting calls.
-fn change(state: State) -> Change {
+fn change(state: State) -> WakeReason {
     match state {
-        State::Denied => Change::Denied,
-        State::Approved | State::Expired => Change::AskAgain,
-        State::Withdrawn | State::Revoked => Change::Withdrawn,
-        State::Pending | State::Consumed => Change::Nothing,
+        State::Denied => WakeReason::Denied,
+        State::Approved | State::Expired => WakeReason::AskAgain,
+        State::Withdrawn | State::Revoked => WakeReason::Withdrawn,
+        State::Pending | State::Consumed => WakeReason::Nothing,
     }
 }
 
@@ -156,11 +156,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_left_of_those_that_have_gone() {
+    fn dropped_waiters_are_unregistered() {
         let tail = Arc::new(Tail {
-            news: broadcast::channel(1).0,
+            messages: broadcast::channel(1).0,
             published: watch::channel(None).0,
-            waiting: Waiting::default(),
+            waiting: Waiters::default(),
             wake: Arc::default(),
         });
         let known = |tail: &Tail| tail.waiting.by_request.lock().expect("unharmed").len();

@@ -12,13 +12,13 @@ use axum::{
 use crate::proto::links::NAMESPACE;
 
 /// Largest form: a reason, and the approvals of a summary page.
-pub(super) const FORM_BYTES: usize = 64 * 1024;
+pub(super) const MAX_FORM_BYTES: usize = 64 * 1024;
 
 /// The fields, in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fields(Vec<(String, String)>);
+pub(super) struct FormFields(Vec<(String, String)>);
 
-impl Fields {
+impl FormFields {
     /// Reads the form that browsers send (`application/x-www-form-urlencoded`).
     pub(super) fn parse(text: &[u8]) -> Self {
         Self(form_urlencoded::parse(text).into_owned().collect())
@@ -49,7 +49,7 @@ impl Fields {
 }
 
 /// The query of a page.
-impl<S: Send + Sync> FromRequestParts<S> for Fields {
+impl<S: Send + Sync> FromRequestParts<S> for FormFields {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
@@ -58,15 +58,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Fields {
 }
 
 /// The fields of a posted form.
-pub(super) struct Form(pub(super) Fields);
+pub(super) struct PostedForm(pub(super) FormFields);
 
-impl<S: Send + Sync> FromRequest<S> for Form {
+impl<S: Send + Sync> FromRequest<S> for PostedForm {
     type Rejection = Response;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
         use axum::{body::Bytes, response::IntoResponse};
         match Bytes::from_request(request, state).await {
-            Ok(body) => Ok(Self(Fields::parse(&body))),
+            Ok(body) => Ok(Self(FormFields::parse(&body))),
             Err(rejection) => Err(rejection.into_response()),
         }
     }
@@ -78,13 +78,13 @@ mod tests {
     use crate::proto::links::link;
 
     #[test]
-    fn links_name_a_namespace_if_they_must() {
+    fn links_include_only_non_default_namespaces() {
         let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).expect("a name"));
         assert_eq!(link("/", &usual, &[]), "/");
         assert_eq!(link("/", &acme, &[]), "/?namespace=acme");
         let query = link("/history", &acme, &[("state", "DENIED"), ("workspace", "a b&c")]);
         assert_eq!(query, "/history?namespace=acme&state=DENIED&workspace=a+b%26c");
-        let fields = Fields::parse(query.split_once('?').expect("a query").1.as_bytes());
+        let fields = FormFields::parse(query.split_once('?').expect("a query").1.as_bytes());
         assert_eq!((fields.get("workspace"), fields.namespace()), ("a b&c", Ok(acme)));
     }
 }

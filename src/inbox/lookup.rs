@@ -9,23 +9,23 @@ use uuid::Uuid;
 
 use super::{
     Inbox,
-    auth::session::Visitor,
+    auth::session::CurrentUser,
     pages::stop,
     view::{
         buttons::Buttons,
-        card::{Card, Details, summary},
+        card::{Card, OperationDetails, summary},
         text,
     },
 };
 use crate::{
     auth::{Caller, Scope, permissions::Rpc},
     proto::links::link,
-    rpc::read::Search,
+    rpc::read::ApprovalQuery,
     store::approvals::listing::Page,
 };
 
 /// Most other organisations that a page names.
-const ELSEWHERE: usize = 20;
+const MAX_OTHER_NAMESPACES: usize = 20;
 
 /// The part of a path whose names a person may know: the workspace itself, and what is above it in
 /// their scope.
@@ -57,7 +57,7 @@ fn stop_link(
     if scope != Scope::All {
         fields.push(("workspace", operation.workspace_id.as_str()));
     }
-    let link = link(stop::CHECK, namespace, &fields);
+    let link = link(stop::CONFIRM_PATH, namespace, &fields);
     scope.covers(path).then(|| (text::sentence(&text::name(who)), link))
 }
 
@@ -65,19 +65,23 @@ impl Inbox {
     /// A page of approvals, newest first.
     pub(super) async fn find(
         &self,
-        visitor: &Visitor,
-        search: Search,
+        user: &CurrentUser,
+        search: ApprovalQuery,
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let caller = visitor.caller.calling(Rpc::ListApprovals);
-        self.service.find(&caller, &visitor.namespace, search, before, size).await
+        let caller = user.caller.calling(Rpc::ListApprovals);
+        self.service.find(&caller, &user.namespace, search, before, size).await
     }
 
     /// An approval in full, and what the person can do with it.
-    pub(super) async fn read(&self, visitor: &Visitor, id: Uuid) -> Result<(Card, Details), Error> {
-        let namespace = &visitor.namespace;
-        let caller = visitor.deciding_on(&[id]);
+    pub(super) async fn read(
+        &self,
+        user: &CurrentUser,
+        id: Uuid,
+    ) -> Result<(Card, OperationDetails), Error> {
+        let namespace = &user.namespace;
+        let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
         let operation = &approval.request.operation;
         let workspace = operation.workspace_id.clone();
@@ -85,40 +89,47 @@ impl Inbox {
         let path = store.path(namespace, &workspace).await?;
         let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
         let sees_all = matches!(scope, Some(Scope::All));
-        let seen = visible_part(&path, scope);
+        let visible_workspaces = visible_part(&path, scope);
         let escalated_to = approval.status.escalated_to.as_ref();
         let verdicts = approval.status.verdicts.iter();
         let mut named = verdicts.flat_map(|verdict| &verdict.path).chain(escalated_to);
-        let has_receipt =
-            store.has_leaves() && (sees_all || named.all(|workspace| seen.contains(workspace)));
-        let mut place = store.display_names(namespace, seen).await?;
-        place.reverse();
-        let earlier = self.last_approved_before(visitor, &approval).await?;
-        let now = visitor.now;
+        let has_receipt = store.has_leaves()
+            && (sees_all || named.all(|workspace| visible_workspaces.contains(workspace)));
+        let mut breadcrumbs = store.display_names(namespace, visible_workspaces).await?;
+        breadcrumbs.reverse();
+        let earlier = self.last_approved_before(user, &approval).await?;
+        let now = user.now;
         let buttons = Buttons::of(&caller, &approval, &path, now);
         let card = Card::new(&approval, buttons, &caller.policy, now);
         let earlier = earlier.as_ref();
-        let mut details = Details::new(&approval, earlier, place, has_receipt, &caller.policy, now);
-        details.seen = (!sees_all).then(|| seen.to_vec());
+        let mut details = OperationDetails::new(
+            &approval,
+            earlier,
+            breadcrumbs,
+            has_receipt,
+            &caller.policy,
+            now,
+        );
+        details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         details.stop = stop_link(&caller, &approval, &path);
         Ok((card, details))
     }
 
     /// The title and the state of an approval, if `on_behalf_of` is exactly the person's name. A
     /// mention is not enough: it can mean several people.
-    pub(super) async fn state_for_its_user(
+    pub(super) async fn state_for_beneficiary(
         &self,
-        visitor: &Visitor,
+        user: &CurrentUser,
         id: Uuid,
     ) -> Result<Option<(String, String)>, Error> {
-        let Visitor { caller, namespace, .. } = visitor;
+        let CurrentUser { caller, namespace, .. } = user;
         let store = self.service.store.for_reader(&caller.principal);
         let approval = store.approval(namespace, id).await?;
         let is_for_them = |approval: &Approval| {
             let name = approval.request.operation.on_behalf_of.as_ref();
             name.is_some_and(|name| caller.policy.people().is_name_of(name, &caller.actor()))
         };
-        let now = visitor.now;
+        let now = user.now;
         Ok(approval.filter(is_for_them).map(|approval| {
             let summary = summary(&approval, &caller.policy, now);
             let title = caller.policy.title_alone(&approval.request.operation);
@@ -129,17 +140,17 @@ impl Inbox {
     /// The newest earlier request for the same workspace and action that was approved.
     async fn last_approved_before(
         &self,
-        visitor: &Visitor,
+        user: &CurrentUser,
         approval: &Approval,
     ) -> Result<Option<Approval>, Error> {
         let operation = &approval.request.operation;
-        let search = Search {
+        let search = ApprovalQuery {
             workspaces: vec![operation.workspace_id.clone()],
             states: vec![State::Approved, State::Consumed],
             actions: vec![operation.action.clone()],
-            ..Search::default()
+            ..ApprovalQuery::default()
         };
-        match self.find(visitor, search, Some(approval.id()), 1).await {
+        match self.find(user, search, Some(approval.id()), 1).await {
             Ok(found) => Ok(found.approvals.into_iter().next()),
             // A requester sees this approval alone.
             Err(Error::RoleMissing) => Ok(None),
@@ -149,11 +160,11 @@ impl Inbox {
 
     /// Other namespaces in which something is pending and the person has a role, with links to
     /// their lists.
-    pub(super) async fn elsewhere(
+    pub(super) async fn other_namespaces(
         &self,
-        visitor: &Visitor,
+        user: &CurrentUser,
     ) -> Result<Vec<(String, String)>, Error> {
-        let caller = visitor.caller.calling(Rpc::ListApprovals);
+        let caller = user.caller.calling(Rpc::ListApprovals);
         if !caller.is_in_many_namespaces() {
             return Ok(Vec::new());
         }
@@ -161,9 +172,9 @@ impl Inbox {
         let pending = store.namespaces_with_pending().await?;
         let others = pending
             .into_iter()
-            .filter(|other| *other != visitor.namespace && caller.scope(other).is_some());
+            .filter(|other| *other != user.namespace && caller.scope(other).is_some());
         Ok(others
-            .take(ELSEWHERE)
+            .take(MAX_OTHER_NAMESPACES)
             .map(|other| (other.to_string(), link("/", &other, &[])))
             .collect())
     }

@@ -7,19 +7,19 @@ use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
-use crate::{auth::http_client, config::is_safe};
+use crate::{auth::http_client, config::is_secure_url};
 
 /// Longest time for one attempt.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The pause after the first failure. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// The delay after the first failure. It doubles with each further one.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The longest pause, so that an endpoint that is back soon gets its messages.
-const LONGEST_PAUSE: Duration = Duration::from_mins(5);
+/// The longest delay, so that an endpoint that is back soon gets its messages.
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 
-/// The longest pause that a receiver can ask for.
-const LONGEST_REQUEST: Duration = Duration::from_hours(1);
+/// The longest delay that a receiver can ask for.
+const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 
 /// Why a receiver has not taken a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,18 +28,17 @@ pub enum SendError {
     Gone,
     /// It does not take this message (400, 413). Holds the reason, without secrets.
     Refused(String),
-    /// It may take the message later, but not before the pause that it asked for.
-    Later {
+    /// It may take the message later, but not before the delay that it asked for.
+    Retryable {
         /// The reason, without secrets.
         why: String,
-        /// The pause.
-        pause: Option<Duration>,
+        delay: Option<Duration>,
     },
 }
 
 impl SendError {
-    pub(super) fn later(why: impl fmt::Display) -> Self {
-        Self::Later { why: why.to_string(), pause: None }
+    pub(super) fn retryable(why: impl fmt::Display) -> Self {
+        Self::Retryable { why: why.to_string(), delay: None }
     }
 }
 
@@ -47,23 +46,23 @@ impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gone => f.write_str("the receiver wants no more messages (410 Gone)"),
-            Self::Refused(why) | Self::Later { why, .. } => f.write_str(why),
+            Self::Refused(why) | Self::Retryable { why, .. } => f.write_str(why),
         }
     }
 }
 
 /// The URL of a receiver. It is a secret: whoever knows it can write there.
-pub(super) struct Address {
+pub(super) struct ReceiverUrl {
     client: Client,
     pub(super) url: Url,
 }
 
-impl Address {
+impl ReceiverUrl {
     /// Reads a URL: `https`, or `http` on this machine.
     pub(super) fn parse(text: &str) -> Result<Self> {
         // The errors do not repeat the URL.
         let url = Url::parse(text).context("holds no URL")?;
-        if !is_safe(&url) {
+        if !is_secure_url(&url) {
             bail!("must hold an https URL: anybody on the way could read the messages");
         }
         Ok(Self { client: http_client::new(&url).context("no TLS")?, url })
@@ -73,13 +72,13 @@ impl Address {
     pub(super) fn post(&self, json: Vec<u8>) -> RequestBuilder {
         self.client
             .post(self.url.clone())
-            .timeout(TIMEOUT)
+            .timeout(SEND_TIMEOUT)
             .header(header::CONTENT_TYPE, "application/json")
             .body(json)
     }
 }
 
-impl fmt::Debug for Address {
+impl fmt::Debug for ReceiverUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Address")
     }
@@ -89,7 +88,7 @@ impl fmt::Debug for Address {
 /// and no other.
 pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
     let response = request.send().await;
-    let response = response.map_err(|error| SendError::later(describe(error.without_url())))?;
+    let response = response.map_err(|error| SendError::retryable(describe(error.without_url())))?;
     let status = response.status();
     // The body is left out: it can repeat the URL.
     let why = format!("the receiver answered {status}");
@@ -101,9 +100,9 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
         }
         _ => {}
     }
-    let pause = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
-    let pause = pause.and_then(|value| retry_after(value, Timestamp::now()));
-    Err(SendError::Later { why, pause })
+    let delay = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let delay = delay.and_then(|value| retry_after(value, Timestamp::now()));
+    Err(SendError::Retryable { why, delay })
 }
 
 /// An error with its causes, which say more than "error sending request".
@@ -122,30 +121,30 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
 
 /// The backoff across consecutive failures.
 #[derive(Debug)]
-pub(super) struct Retries(ExponentialBackoff);
+pub(super) struct Backoff(ExponentialBackoff);
 
-impl Default for Retries {
+impl Default for Backoff {
     fn default() -> Self {
         // The limits are halved because jitter adds up to 100% after they are applied.
         let builder = ExponentialBuilder::new()
-            .with_min_delay(FIRST_PAUSE / 2)
-            .with_max_delay(LONGEST_PAUSE / 2)
+            .with_min_delay(MIN_RETRY_DELAY / 2)
+            .with_max_delay(MAX_RETRY_DELAY / 2)
             .with_jitter()
             .without_max_times();
         Self(builder.build())
     }
 }
 
-impl Retries {
-    /// The pause after another failure. It is random, so that endpoints that fail together do not
+impl Backoff {
+    /// The delay after another failure. It is random, so that endpoints that fail together do not
     /// return together.
-    pub(super) fn pause(&mut self, failure: &SendError) -> Duration {
-        let usual = self.0.next().unwrap_or(LONGEST_PAUSE);
+    pub(super) fn next_delay(&mut self, failure: &SendError) -> Duration {
+        let usual = self.0.next().unwrap_or(MAX_RETRY_DELAY);
         let asked = match failure {
             // Until another server takes over, or somebody asks for a replay.
             SendError::Gone => return Duration::MAX,
             SendError::Refused(_) => Duration::ZERO,
-            SendError::Later { pause, .. } => pause.unwrap_or_default().min(LONGEST_REQUEST),
+            SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_AFTER),
         };
         usual.max(asked)
     }
@@ -156,36 +155,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_is_safe_to_send_to_and_never_printed() {
+    fn receiver_url_must_be_secure_and_is_never_printed() {
         for good in ["https://hooks.example.com/s3cret", "http://127.0.0.1:80/s3cret"] {
-            let address = Address::parse(good).expect(good);
+            let address = ReceiverUrl::parse(good).expect(good);
             assert!(!format!("{address:?}").contains("s3cret"));
         }
         for bad in ["http://hooks.example.com/s3cret", "ftp://127.0.0.1/s3cret", "s3cret", ""] {
-            let why = format!("{:#}", Address::parse(bad).expect_err(bad));
+            let why = format!("{:#}", ReceiverUrl::parse(bad).expect_err(bad));
             assert!(!why.contains("s3cret"), "{why}");
         }
     }
 
     #[test]
-    fn pauses_grow_and_the_receiver_can_ask_for_longer_ones() {
-        let mut retries = Retries::default();
-        let later = SendError::later("no");
-        let pauses: Vec<Duration> = (0..40).map(|_| retries.pause(&later)).collect();
-        assert!(pauses[0] <= FIRST_PAUSE && pauses[0] >= FIRST_PAUSE / 2);
-        assert!(pauses[5] >= 16 * FIRST_PAUSE && pauses[5] <= 32 * FIRST_PAUSE);
-        assert!(pauses[39] >= LONGEST_PAUSE / 2 && pauses[39] <= LONGEST_PAUSE);
+    fn backoff_grows_and_respects_retry_after() {
+        let mut backoff = Backoff::default();
+        let retryable = SendError::retryable("no");
+        let delays: Vec<Duration> = (0..40).map(|_| backoff.next_delay(&retryable)).collect();
+        assert!(delays[0] <= MIN_RETRY_DELAY && delays[0] >= MIN_RETRY_DELAY / 2);
+        assert!(delays[5] >= 16 * MIN_RETRY_DELAY && delays[5] <= 32 * MIN_RETRY_DELAY);
+        assert!(delays[39] >= MAX_RETRY_DELAY / 2 && delays[39] <= MAX_RETRY_DELAY);
 
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().expect("a time");
-        let asked = |value| retry_after(value, now).map(|pause| pause.as_secs());
+        let asked = |value| retry_after(value, now).map(|delay| delay.as_secs());
         assert_eq!(asked("120"), Some(120));
         assert_eq!(asked("Thu, 01 Jan 2026 00:01:00 GMT"), Some(60));
         assert_eq!(asked("Wed, 31 Dec 2025 00:00:00 GMT"), None, "it is over");
         assert_eq!(asked("soon"), None);
-        let asks =
-            SendError::Later { why: String::new(), pause: asked("120").map(Duration::from_secs) };
-        assert_eq!(Retries::default().pause(&asks), Duration::from_secs(120));
-        let for_ever = SendError::Later { why: String::new(), pause: Some(Duration::MAX) };
-        assert_eq!(Retries::default().pause(&for_ever), LONGEST_REQUEST);
+        let asks = SendError::Retryable {
+            why: String::new(),
+            delay: asked("120").map(Duration::from_secs),
+        };
+        assert_eq!(Backoff::default().next_delay(&asks), Duration::from_secs(120));
+        let for_ever = SendError::Retryable { why: String::new(), delay: Some(Duration::MAX) };
+        assert_eq!(Backoff::default().next_delay(&for_ever), MAX_RETRY_AFTER);
     }
 }

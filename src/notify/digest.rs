@@ -16,10 +16,10 @@ use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use super::{
-    delivery::{Retries, SendError},
+    delivery::{Backoff, SendError},
     endpoint::Channel,
     message::{Message, Notice},
-    worker::{Delivery, POLL},
+    worker::{EndpointWorker, POLL_INTERVAL},
 };
 use crate::store::{
     endpoints::EndpointLease,
@@ -27,40 +27,40 @@ use crate::store::{
 };
 
 /// How long the first news waits for more.
-const GATHER: Duration = Duration::from_secs(2);
+const BATCH_WINDOW: Duration = Duration::from_secs(2);
 
 /// The shortest time between two messages. Phones that ring more often are muted.
-const QUIET: Duration = Duration::from_secs(30);
+const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Most approvals in one message. The others are in the next one.
-const MOST: usize = 1_000;
+const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 
 /// The news since the last message.
 #[derive(Default)]
 struct Digest {
     /// How far each log was read.
-    reached: HashMap<Namespace, Position>,
+    positions: HashMap<Namespace, Position>,
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
     /// Stops and their ends, with their times. They do not wait for more news.
     urgent: VecDeque<(Timestamp, Message)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
-    /// Pending requests of which this server has told a chat.
-    told: HashSet<Uuid>,
+    /// Pending requests that this server has announced in a chat.
+    announced: HashSet<Uuid>,
 }
 
-impl Delivery {
+impl EndpointWorker {
     /// Sends the news of all logs. Returns when the lease is lost, or the server is told to stop.
     pub(super) async fn send_digests(
         &self,
         lease: &EndpointLease,
         channel: &Channel,
     ) -> Result<(), Error> {
-        let (decided, decisions) = mpsc::channel(MOST);
+        let (decided, decisions) = mpsc::channel(MAX_NOTICES_PER_MESSAGE);
         // Side by side, so that no request waits for the message about a decision.
         tokio::select! {
-            done = self.send_news(lease, channel, &decided) => done,
+            done = self.run_digest_loop(lease, channel, &decided) => done,
             () = self.send_decisions(channel, decisions) => Ok(()),
         }
     }
@@ -68,71 +68,73 @@ impl Delivery {
     /// Tells a chat which of its requests were decided. Each message gets one attempt.
     async fn send_decisions(&self, chat: &Channel, mut decisions: mpsc::Receiver<Notice>) {
         let mut notices = Vec::new();
-        while decisions.recv_many(&mut notices, MOST).await > 0 {
+        while decisions.recv_many(&mut notices, MAX_NOTICES_PER_MESSAGE).await > 0 {
             let message = Message::about(mem::take(&mut notices), None);
-            let _ = self.tell(&mut Retries::default(), chat, &message).await;
+            let _ = self.send_message(&mut Backoff::default(), chat, &message).await;
             // More messages would use up the chat's rate limit, and requests need it.
-            self.pause(QUIET).await;
+            self.sleep_unless_draining(MIN_MESSAGE_INTERVAL).await;
         }
     }
 
-    async fn send_news(
+    async fn run_digest_loop(
         &self,
         lease: &EndpointLease,
         channel: &Channel,
         decided: &mpsc::Sender<Notice>,
     ) -> Result<(), Error> {
-        let (mut digest, mut retries) = (Digest::default(), Retries::default());
+        let (mut digest, mut backoff) = (Digest::default(), Backoff::default());
         let mut last_message: Option<Instant> = None;
         while !self.draining.is_cancelled() {
-            self.read_on(lease, &mut digest, decided).await?;
+            self.read_new_events(lease, &mut digest, decided).await?;
             if let Some((_, message)) = digest.urgent.front() {
-                match self.tell(&mut retries, channel, message).await {
+                match self.send_message(&mut backoff, channel, message).await {
                     Ok(()) => drop(digest.urgent.pop_front()),
-                    Err(pause) => self.pause(pause).await,
+                    Err(delay) => self.sleep_unless_draining(delay).await,
                 }
                 continue;
             }
             match digest.since {
                 // More news would not be read, and a stop may be among them.
                 Some((_, since))
-                    if digest.notices.len() < MOST && Instant::now() < due(since, last_message) =>
+                    if digest.notices.len() < MAX_NOTICES_PER_MESSAGE
+                        && Instant::now() < due(since, last_message) =>
                 {
-                    self.pause(POLL).await;
+                    self.sleep_unless_draining(POLL_INTERVAL).await;
                     continue;
                 }
                 Some(_) => {
                     let notices = digest.notices.values().cloned().collect();
                     let message = Message::about(notices, self.public_url.as_ref());
-                    if let Err(pause) = self.tell(&mut retries, channel, &message).await {
+                    if let Err(delay) = self.send_message(&mut backoff, channel, &message).await {
                         // What is decided meanwhile is left out of the next attempt.
-                        self.pause(pause).await;
+                        self.sleep_unless_draining(delay).await;
                         continue;
                     }
                     last_message = Some(Instant::now());
                     if channel.is_chat() {
-                        let waiting = digest.notices.iter().filter(|(_, notice)| notice.waits());
-                        digest.told.extend(waiting.map(|(id, _)| id));
+                        let waiting =
+                            digest.notices.iter().filter(|(_, notice)| notice.is_pending());
+                        digest.announced.extend(waiting.map(|(id, _)| id));
                     }
                 }
                 None => {}
             }
-            let reached: Vec<(Namespace, Position)> = digest.reached.drain().collect();
-            if !reached.is_empty() && !self.store.move_cursors(lease, &reached).await? {
+            let positions: Vec<(Namespace, Position)> = digest.positions.drain().collect();
+            if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
                 return Ok(());
             }
-            digest = Digest { told: digest.told, ..Digest::default() };
+            digest = Digest { announced: digest.announced, ..Digest::default() };
             self.metrics.waiting_since.set(0);
-            self.pause(POLL).await;
+            self.sleep_unless_draining(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Makes one attempt to send a message. If the receiver refuses it, a requester's words may be
     /// at fault. People then get the fixed words and the link, so that the next message can follow.
-    async fn tell(
+    async fn send_message(
         &self,
-        retries: &mut Retries,
+        backoff: &mut Backoff,
         channel: &Channel,
         message: &Message,
     ) -> Result<(), Duration> {
@@ -141,32 +143,34 @@ impl Delivery {
                 Err(SendError::Refused(why)) => why,
                 sent => return sent,
             };
-            channel.send(&message.without_words()).await?;
+            channel.send(&message.without_user_text()).await?;
             let endpoint = &self.endpoint.name;
             tracing::warn!(why, endpoint, "a message was refused, and sent without its words");
             Ok(())
         };
-        self.attempt(retries, sending).await
+        self.attempt(backoff, sending).await
     }
 
     /// Reads the logs to their ends, or until the message is full.
-    async fn read_on(
+    async fn read_new_events(
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
         decided: &mpsc::Sender<Notice>,
     ) -> Result<(), Error> {
         let endpoint = &self.endpoint;
-        for (namespace, cursor) in self.store.logs_with_news(lease, &endpoint.namespaces).await? {
-            let mut after = digest.reached.get(&namespace).copied().unwrap_or(cursor);
-            while digest.notices.len() < MOST && !self.draining.is_cancelled() {
+        for (namespace, cursor) in
+            self.store.logs_with_undelivered_events(lease, &endpoint.namespaces).await?
+        {
+            let mut after = digest.positions.get(&namespace).copied().unwrap_or(cursor);
+            while digest.notices.len() < MAX_NOTICES_PER_MESSAGE && !self.draining.is_cancelled() {
                 let (_, page) = self.read(&namespace, after).await?;
                 let Some(last) = page.last() else { break };
                 after = Position { revision: last.revision, tag: last.tag };
                 for logged in &page {
-                    self.take_up(digest, &namespace, logged, decided).await?;
+                    self.add_event(digest, &namespace, logged, decided).await?;
                 }
-                digest.reached.insert(namespace.clone(), after);
+                digest.positions.insert(namespace.clone(), after);
             }
         }
         if digest.notices.is_empty() {
@@ -179,7 +183,7 @@ impl Delivery {
         Ok(())
     }
 
-    async fn take_up(
+    async fn add_event(
         &self,
         digest: &mut Digest,
         namespace: &Namespace,
@@ -189,7 +193,7 @@ impl Delivery {
         let event = match &logged.entry {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
-                if self.endpoint.hears_of_stop(logged) {
+                if self.endpoint.subscribes_to_stop(logged) {
                     let message = Message::of_stop(event, namespace, self.public_url.as_ref());
                     digest.urgent.push_back((event.time, message));
                 }
@@ -200,26 +204,27 @@ impl Delivery {
         let approval = &event.approval;
         if approval.state() != State::Pending {
             let notice = digest.notices.get(&approval.id());
-            if notice.is_some_and(Notice::waits) {
+            if notice.is_some_and(Notice::is_pending) {
                 digest.notices.remove(&approval.id());
             }
         }
-        let was_told = approval.state() != State::Pending && digest.told.remove(&approval.id());
+        let was_announced =
+            approval.state() != State::Pending && digest.announced.remove(&approval.id());
         let policy = self.access.borrow().policy.clone();
         // An unsent message must have the warning.
         let is_outdated =
             event.kind == EventKind::Replaced && digest.notices.contains_key(&approval.id());
-        if !self.endpoint.hears_of(event, logged) && !is_outdated {
-            if was_told {
+        if !self.endpoint.subscribes_to(event, logged) && !is_outdated {
+            if was_announced {
                 // If too many wait, the chat does not hear of this one.
                 let _ = decided.try_send(Notice::of_decision(event, &policy));
             }
             return Ok(());
         }
-        let mut place =
+        let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
-        place.reverse();
-        let notice = Notice::new(event, &place, &policy, self.public_url.as_ref());
+        breadcrumbs.reverse();
+        let notice = Notice::new(event, &breadcrumbs, &policy, self.public_url.as_ref());
         digest.notices.insert(approval.id(), notice);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())
@@ -228,6 +233,6 @@ impl Delivery {
 
 /// When to send the news that has gathered since a time.
 fn due(since: Instant, last_message: Option<Instant>) -> Instant {
-    let gathered = since + GATHER;
-    last_message.map_or(gathered, |last| gathered.max(last + QUIET))
+    let gathered = since + BATCH_WINDOW;
+    last_message.map_or(gathered, |last| gathered.max(last + MIN_MESSAGE_INTERVAL))
 }

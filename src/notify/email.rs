@@ -17,20 +17,20 @@ use reqwest::Url;
 use tokio::time::timeout;
 
 use super::{
-    delivery::{SendError, TIMEOUT},
-    escape::escaped,
+    delivery::{SEND_TIMEOUT, SendError},
+    escape::escape_and_truncate,
     message::{Message, Style},
 };
 use crate::config::is_loopback;
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message again and again.
-const PATIENCE: Duration = Duration::from_mins(10);
+const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 
 const STYLE: Style = Style {
-    words: |text, most| escaped(text, most, |_| None),
+    escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |url| Some(url.to_owned()),
-    fits: |text| text.len() <= 20_000,
+    is_within_limit: |text| text.len() <= 20_000,
 };
 
 /// Addresses, and the server that takes their mail.
@@ -38,7 +38,7 @@ pub(super) struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
     from: Mailbox,
     to: Vec<Mailbox>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Mailer {
@@ -64,14 +64,14 @@ impl Mailer {
         };
         // Strict servers refuse the short name of a machine.
         let name = ClientId::Domain(from.email.domain().to_owned());
-        let server = server.hello_name(name).timeout(Some(TIMEOUT)).build();
-        Ok(Self { server, from, to, patience: PATIENCE })
+        let server = server.hello_name(name).timeout(Some(SEND_TIMEOUT)).build();
+        Ok(Self { server, from, to, timeout: SMTP_TIMEOUT })
     }
 
     /// Sends a message to all addresses. If the server refuses one for good, the others still get
     /// it.
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
-        let mail = self.mail(message, Timestamp::now()).map_err(SendError::later)?;
+        let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
         let refused = match self.deliver(mail.envelope(), &mail).await {
             Err(Some(error)) if error.is_permanent() && self.to.len() > 1 => error,
             delivered => return delivered.map_err(failure),
@@ -79,7 +79,7 @@ impl Mailer {
         let mut result = Err(failure(Some(refused)));
         for to in &self.to {
             let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
-            match self.deliver(&envelope.map_err(SendError::later)?, &mail).await {
+            match self.deliver(&envelope.map_err(SendError::retryable)?, &mail).await {
                 Ok(()) => result = Ok(()),
                 Err(Some(error)) if error.is_permanent() => {
                     tracing::warn!(to = %to.email, %error, "the mail server refuses a recipient");
@@ -99,7 +99,7 @@ impl Mailer {
         mail: &lettre::Message,
     ) -> Result<(), Option<smtp::Error>> {
         let text = mail.formatted();
-        let sent = timeout(self.patience, self.server.send_raw(envelope, &text)).await;
+        let sent = timeout(self.timeout, self.server.send_raw(envelope, &text)).await;
         sent.map_err(|_| None)?.map(drop).map_err(Some)
     }
 
@@ -134,9 +134,9 @@ impl Mailer {
 
 fn failure(error: Option<smtp::Error>) -> SendError {
     match error {
-        None => SendError::later("the mail server does not answer"),
+        None => SendError::retryable("the mail server does not answer"),
         Some(error) if error.is_permanent() => SendError::Refused(error.to_string()),
-        Some(error) => SendError::later(error),
+        Some(error) => SendError::retryable(error),
     }
 }
 
@@ -158,12 +158,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_server_delays_a_message_and_does_not_stop_the_next() {
+    async fn unresponsive_mail_server_times_out() {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("smtp://{}", silent.local_addr().expect("bound"));
         let person: Mailbox = "alice@example.com".parse().expect("an address");
         let mailer = Mailer::new(&url, person.clone(), vec![person], false).expect("a mailer");
-        let mailer = Mailer { patience: Duration::from_millis(50), ..mailer };
+        let mailer = Mailer { timeout: Duration::from_millis(50), ..mailer };
         let failure = mailer.send(&Message::test("mail")).await.expect_err("no answer");
         assert_eq!(failure.to_string(), "the mail server does not answer");
     }

@@ -1,4 +1,4 @@
-//! An endpoint of the configuration: which events it hears of, and its receiver.
+//! An endpoint of the configuration: which events it subscribes to, and its receiver.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use approval_core::{
 };
 
 use super::{
-    delivery::{Address, SendError},
+    delivery::{ReceiverUrl, SendError},
     email::Mailer,
     message::Message,
     ntfy::Topic,
@@ -30,7 +30,7 @@ use crate::{
 pub struct Endpoint {
     /// The name in the configuration.
     pub name: String,
-    /// The namespaces that it hears of.
+    /// The namespaces that it subscribes to.
     pub(super) namespaces: Selector<Namespace>,
     events: Selector<EventKind>,
     workspaces: Selector<WorkspaceId>,
@@ -40,8 +40,8 @@ pub struct Endpoint {
 /// Who receives the messages.
 #[derive(Debug)]
 pub(super) enum Receiver {
-    /// A program. It gets every event.
-    Program(Webhook),
+    /// Gets every event.
+    Webhook(Webhook),
     /// People. They get few messages.
     People(Channel),
 }
@@ -49,7 +49,7 @@ pub(super) enum Receiver {
 /// A way to people.
 #[derive(Debug)]
 pub(super) enum Channel {
-    Slack(Address),
+    Slack(ReceiverUrl),
     Ntfy(Topic),
     Email(Mailer),
 }
@@ -69,8 +69,8 @@ impl Endpoint {
 
     /// Whether the endpoint gets an event. An approval is escalated to one workspace, so only the
     /// people of endpoints that name this very workspace hear of it, and those for all workspaces.
-    pub(super) fn hears_of(&self, event: &Event, logged: &LoggedEvent) -> bool {
-        if !event.kind.is_news() && matches!(self.receiver, Receiver::People(_)) {
+    pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
+        if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
             return false;
         }
         let is_addressed = match (&self.workspaces, &self.receiver) {
@@ -86,8 +86,8 @@ impl Endpoint {
         is_addressed && self.events.selects(&event.kind)
     }
 
-    /// Whether people hear of a stop. Programs only get events of approvals.
-    pub(super) fn hears_of_stop(&self, logged: &LoggedEvent) -> bool {
+    /// Whether people are notified of a stop. Webhooks only get events of approvals.
+    pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
         match &self.workspaces {
             Selector::All(_) => true,
             Selector::Some(named) => {
@@ -100,7 +100,7 @@ impl Endpoint {
     /// Sends a test message.
     pub async fn test(&self) -> Result<(), SendError> {
         match &self.receiver {
-            Receiver::Program(webhook) => {
+            Receiver::Webhook(webhook) => {
                 // Without a type, so that no program acts on it.
                 let note = "a test of this endpoint".to_owned();
                 let event = ApprovalEvent { note, ..Default::default() };
@@ -128,13 +128,13 @@ impl Channel {
 
 fn receiver(config: &NotifyConfig) -> Result<Receiver> {
     let url = read(&config.url_file, "url_file")?;
-    let address = || Address::parse(url.trim());
+    let address = || ReceiverUrl::parse(url.trim());
     let receiver = match config.kind {
         EndpointKind::Webhook => {
             let keys = config.keys_file.as_deref().context("needs keys_file")?;
             let keys = read(keys, "keys_file")?;
             let address = address().context("url_file")?;
-            return Ok(Receiver::Program(Webhook::new(address, &keys).context("keys_file")?));
+            return Ok(Receiver::Webhook(Webhook::new(address, &keys).context("keys_file")?));
         }
         EndpointKind::Slack => address().map(Channel::Slack),
         EndpointKind::Ntfy => address().and_then(Topic::new).map(Channel::Ntfy),

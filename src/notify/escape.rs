@@ -6,18 +6,18 @@ use std::borrow::Cow;
 use approval_api::escape::{is_misleading, prose};
 
 /// What stands for the rest of a text that is too long.
-const REST: char = '…';
+const ELLIPSIS: char = '…';
 
 /// A text on one line, with all that is invisible spelt out. What mail readers and phones would
 /// turn into a link is broken, as in `evil[.]example`.
 pub(super) fn escape(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<&str>>().join(" ");
-    let mut seen = String::with_capacity(line.len());
+    let mut escaped = String::with_capacity(line.len());
     for c in line.chars() {
         // Names were escaped before, so backslashes stay.
-        if is_misleading(c) { seen.extend(c.escape_unicode()) } else { seen.push(c) }
+        if is_misleading(c) { escaped.extend(c.escape_unicode()) } else { escaped.push(c) }
     }
-    let words = seen.split(' ').map(|word| match is_link(word) {
+    let words = escaped.split(' ').map(|word| match is_link(word) {
         true => Cow::Owned(word.replace("://", "[:]//").replace(DOTS, "[.]")),
         false => Cow::Borrowed(word),
     });
@@ -25,20 +25,20 @@ pub(super) fn escape(text: &str) -> String {
 }
 
 /// Most lines of a text in a message. The page has all of them.
-const LINES: usize = 12;
+const MAX_LINES: usize = 12;
 
 /// A text with its lines and indentation. Otherwise as [`escape`].
 pub(super) fn escape_lines(text: &str) -> String {
     let text = prose(text.trim());
     let mut lines: Vec<String> = text
         .lines()
-        .take(LINES)
+        .take(MAX_LINES)
         .map(|line| {
             let words = line.trim_start_matches(' ');
             format!("{}{}", &line[..line.len() - words.len()], escape(words))
         })
         .collect();
-    lines.extend(text.lines().nth(LINES).map(|_| REST.to_string()));
+    lines.extend(text.lines().nth(MAX_LINES).map(|_| ELLIPSIS.to_string()));
     lines.join("\n")
 }
 
@@ -62,26 +62,26 @@ fn is_link(word: &str) -> bool {
     word.contains("://") || joined.iter().any(is_name) || joined.len() >= 3
 }
 
-/// A text with some characters escaped, and cut if it then has more than `most` bytes.
-pub(super) fn escaped(
+/// A text with some characters escaped, and cut if it then has more than `max_bytes` bytes.
+pub(super) fn escape_and_truncate(
     text: &str,
-    most: usize,
+    max_bytes: usize,
     escape: impl Fn(char) -> Option<&'static str>,
 ) -> String {
-    let mut fitted = String::new();
+    let mut output = String::new();
     for c in text.chars() {
-        let before = fitted.len();
+        let before = output.len();
         match escape(c) {
-            Some(instead) => fitted.push_str(instead),
-            None => fitted.push(c),
+            Some(instead) => output.push_str(instead),
+            None => output.push(c),
         }
-        if fitted.len() > most {
-            fitted.truncate(before);
-            fitted.push(REST);
+        if output.len() > max_bytes {
+            output.truncate(before);
+            output.push(ELLIPSIS);
             break;
         }
     }
-    fitted
+    output
 }
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_becomes_a_link_or_a_line() {
+    fn escape_breaks_links_and_removes_newlines() {
         for (text, shown) in [
             ("the test is over. Really.", "the test is over. Really."),
             ("e.g. v1.2 for 3.50... ok", "e.g. v1.2 for 3.50... ok"),
@@ -113,15 +113,15 @@ mod tests {
     #[test]
     fn a_reason_keeps_its_lines() {
         assert_eq!(escape_lines("why:\n  - evil.example\n"), "why:\n  - evil[.]example");
-        assert_eq!(escape_lines(&"a\n".repeat(20)).lines().count(), LINES + 1);
+        assert_eq!(escape_lines(&"a\n".repeat(20)).lines().count(), MAX_LINES + 1);
     }
 
     #[test]
     fn a_text_is_cut_where_its_escaped_form_would_be_too_long() {
         let and = |c| (c == '&').then_some("&amp;");
-        assert_eq!(escaped("a&b", 400, and), "a&amp;b");
-        let cut = escaped(&"&".repeat(1_000), 400, and);
-        assert!(cut.len() <= 400 + REST.len_utf8() && cut.ends_with("&amp;…"), "{cut}");
-        assert_eq!(escaped(&"é".repeat(400), 400, |_| None).chars().count(), 201);
+        assert_eq!(escape_and_truncate("a&b", 400, and), "a&amp;b");
+        let cut = escape_and_truncate(&"&".repeat(1_000), 400, and);
+        assert!(cut.len() <= 400 + ELLIPSIS.len_utf8() && cut.ends_with("&amp;…"), "{cut}");
+        assert_eq!(escape_and_truncate(&"é".repeat(400), 400, |_| None).chars().count(), 201);
     }
 }

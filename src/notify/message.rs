@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// A request that escalates later than this was not decided by those who were asked first.
-const SOON: SignedDuration = SignedDuration::from_mins(1);
+const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
 /// One message to a channel of people.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Message {
     /// The same without a requester's words.
     fixed_subject: String,
     /// Facts that are about no approval.
-    details: Details,
+    details: LabeledFields,
     /// One for each approval, the oldest first.
     pub(super) notices: Vec<Notice>,
     /// The page with all of them. `None`: there is no inbox page.
@@ -41,12 +41,12 @@ pub struct Message {
     pub(super) is_severe: bool,
 }
 
-/// The news of one approval. The texts are harmless, but not escaped for any kind of receiver.
+/// The news of one approval. The texts have passed [`escape`], but not the receiver's own escaping.
 #[derive(Clone, Debug)]
 pub(super) struct Notice {
     /// Such as "Approval wanted: Delete workspace w1".
     heading: String,
-    details: Details,
+    details: LabeledFields,
     /// Whether a wrong decision would do much harm, and is still to be made.
     is_severe: bool,
     /// Without its context.
@@ -56,36 +56,35 @@ pub(super) struct Notice {
     namespace: Namespace,
 }
 
-/// Facts with their labels.
-type Details = Vec<(&'static str, String)>;
+type LabeledFields = Vec<(&'static str, String)>;
 
 /// How a kind of receiver writes texts.
 pub(super) struct Style {
     /// Escapes a requester's words, and cuts them after so many bytes.
-    pub(super) words: fn(&str, usize) -> String,
+    pub(super) escape: fn(&str, usize) -> String,
     /// Writes a link. `None`: the text has no links.
     pub(super) link: fn(&str) -> Option<String>,
     /// Whether the receiver takes a text of this length.
-    pub(super) fits: fn(&str) -> bool,
+    pub(super) is_within_limit: fn(&str) -> bool,
 }
 
 /// Most bytes of one text in a message. If the message does not fit its receiver, its texts get
 /// shorter. The page has the whole texts.
-const CUTS: [usize; 4] = [400, 200, 100, 50];
+const TRUNCATION_LIMITS: [usize; 4] = [400, 200, 100, 50];
 
 impl Style {
     /// A line by itself, such as the subject.
     pub(super) fn line(&self, text: &str) -> String {
-        (self.words)(text, CUTS[0])
+        (self.escape)(text, TRUNCATION_LIMITS[0])
     }
 }
 
 impl Notice {
-    /// The news of an event. `place` has the names of the workspace and its ancestors, from the
-    /// root.
+    /// The news of an event. `breadcrumbs` has the names of the workspace and its ancestors, from
+    /// the root.
     pub(super) fn new(
         event: &Event,
-        place: &[String],
+        breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
     ) -> Self {
@@ -114,7 +113,7 @@ impl Notice {
             ("Warning", notices(true)),
             ("Note", notices(false)),
             ("Requested by", escape(&display::requester(&approval))),
-            ("Where", escape(&place.join(" / "))),
+            ("Where", escape(&breadcrumbs.join(" / "))),
             ("Organisation", escape(display::namespace(&approval))),
             ("By", escape(by.map_or("", Principal::as_str))),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
@@ -149,16 +148,16 @@ impl Notice {
     }
 
     /// Whether it asks for a decision.
-    pub(super) fn waits(&self) -> bool {
+    pub(super) fn is_pending(&self) -> bool {
         self.approval.state() == ApprovalState::Pending
     }
 
-    fn text(&self, with_heading: bool, now: Timestamp, style: &Style, cut: usize) -> String {
+    fn text(&self, with_heading: bool, now: Timestamp, style: &Style, max_bytes: usize) -> String {
         let mut lines = Vec::new();
         if with_heading {
-            lines.push((style.words)(&self.heading, cut));
+            lines.push((style.escape)(&self.heading, max_bytes));
         }
-        lines.extend(detail_lines(&self.details, style, cut));
+        lines.extend(detail_lines(&self.details, style, max_bytes));
         let state = capitalised(&display::state(&self.approval, now).note);
         lines.extend(Some(state).filter(|state| !state.is_empty()));
         lines.extend(self.link.as_deref().and_then(style.link));
@@ -166,16 +165,16 @@ impl Notice {
     }
 }
 
-fn detail_lines(details: &Details, style: &Style, cut: usize) -> Vec<String> {
+fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for (label, text) in details.iter().filter(|(_, text)| !text.is_empty()) {
         if !text.contains('\n') {
-            lines.push(format!("{label}: {}", (style.words)(text, cut)));
+            lines.push(format!("{label}: {}", (style.escape)(text, max_bytes)));
             continue;
         }
         // Each line has a mark, so that none looks like ours.
         lines.push(format!("{label}:"));
-        lines.extend(text.lines().map(|line| format!("> {}", (style.words)(line, cut))));
+        lines.extend(text.lines().map(|line| format!("> {}", (style.escape)(line, max_bytes))));
     }
     lines
 }
@@ -184,7 +183,7 @@ fn detail_lines(details: &Details, style: &Style, cut: usize) -> Vec<String> {
 fn heading(event: &Event) -> &'static str {
     let age = event.time.duration_since(event.approval.request.create_time);
     match event.kind {
-        EventKind::Escalated if age > SOON => "Still waiting for approval",
+        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => "Still waiting for approval",
         kind => kind.heading(),
     }
 }
@@ -201,7 +200,7 @@ impl Message {
     /// A message about some approvals, at least one. Those of high severity come first.
     pub(super) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
         notices.sort_by_key(|notice| !notice.is_severe);
-        let waiting = notices.iter().filter(|notice| notice.waits()).count();
+        let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
         let fixed_subject = match (waiting, notices.len()) {
             (0, 1) => "1 approval has changed".to_owned(),
             (0, all) => format!("{all} approvals have changed"),
@@ -226,7 +225,7 @@ impl Message {
     }
 
     /// The same without a requester's words, for a receiver that refuses them.
-    pub(super) fn without_words(&self) -> Self {
+    pub(super) fn without_user_text(&self) -> Self {
         Self {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
@@ -249,7 +248,7 @@ impl Message {
         }
     }
 
-    /// Somebody has stopped operations, or lets them go on.
+    /// Somebody has stopped operations, or resumed them.
     pub(super) fn of_stop(
         event: &StopEvent,
         namespace: &Namespace,
@@ -279,25 +278,26 @@ impl Message {
     /// The text below the subject. It has as many approvals as fit, then the number of the others
     /// and a link to all.
     pub(super) fn text(&self, now: Timestamp, style: &Style) -> String {
-        let mut texts = CUTS.iter().map(|cut| self.cut_text(now, style, *cut));
-        texts.find(|text| (style.fits)(text)).unwrap_or_default()
+        let mut texts =
+            TRUNCATION_LIMITS.iter().map(|max_bytes| self.truncated_text(now, style, *max_bytes));
+        texts.find(|text| (style.is_within_limit)(text)).unwrap_or_default()
     }
 
-    fn cut_text(&self, now: Timestamp, style: &Style, cut: usize) -> String {
+    fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
         let several = self.notices.len() > 1;
         let link = self.link.as_deref().and_then(style.link);
-        let mut lines = detail_lines(&self.details, style, cut);
+        let mut lines = detail_lines(&self.details, style, max_bytes);
         lines.extend(link.clone().filter(|_| self.notices.is_empty()));
         let mut text = lines.join("\n");
         for (shown, notice) in self.notices.iter().enumerate() {
-            let next = notice.text(several, now, style, cut);
+            let next = notice.text(several, now, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
                 let mut rest = format!("and {} more", self.notices.len() - shown);
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }
-                if !(style.fits)(&format!("{text}{next}\n\n{rest}")) {
+                if !(style.is_within_limit)(&format!("{text}{next}\n\n{rest}")) {
                     text.push_str(&rest);
                     break;
                 }

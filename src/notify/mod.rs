@@ -1,4 +1,4 @@
-//! Notifications: tells people and programs about events.
+//! Notifications: reports events to people and webhooks.
 //!
 //! Each endpoint has a cursor in the database for each log. One server at a time has the lease of
 //! an endpoint and delivers to it: one message after the other, and the next only when the receiver
@@ -7,13 +7,13 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`endpoint`] | what an endpoint hears of, and its receiver |
-//! | [`worker`] | the lease of an endpoint, attempts and pauses |
-//! | [`singly`] | every event, for programs |
+//! | [`endpoint`] | the events that an endpoint subscribes to, and its receiver |
+//! | [`worker`] | the lease of an endpoint, attempts and delays |
+//! | [`webhook_worker`] | sends every event to a webhook |
 //! | [`digest`] | few messages, for people |
 //! | [`message`], [`escape`] | the texts for people |
 //! | [`webhook`], [`slack`], [`ntfy`], [`email`] | the kinds of receivers |
-//! | [`sending`] | HTTP, and when to try again |
+//! | [`delivery`] | HTTP requests and retry backoff |
 
 use std::sync::Arc;
 
@@ -40,10 +40,10 @@ mod worker;
 
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
-use worker::{Delivery, EndpointMetrics};
+use worker::{EndpointMetrics, EndpointWorker};
 
 /// Delivers to all endpoints.
-pub(crate) struct Notifier(Vec<Delivery>);
+pub(crate) struct Notifier(Vec<EndpointWorker>);
 
 impl Notifier {
     /// `access` has the titles of approvals, and `public_url` the page that messages link to.
@@ -56,7 +56,7 @@ impl Notifier {
     ) -> Self {
         // Endpoints that are far behind must not delay other readers.
         let store = store.with_own_share();
-        let deliveries = endpoints.into_iter().map(|endpoint| Delivery {
+        let workers = endpoints.into_iter().map(|endpoint| EndpointWorker {
             metrics: EndpointMetrics::new(&endpoint.name),
             outage: Outage::of(format!("the endpoint {}", endpoint.name).into()),
             endpoint,
@@ -65,12 +65,12 @@ impl Notifier {
             public_url: public_url.cloned(),
             draining: draining.clone(),
         });
-        Self(deliveries.collect())
+        Self(workers.collect())
     }
 
     /// Delivers until the server is told to stop. Then it finishes the messages in progress.
     pub(crate) async fn run(self) {
-        let Self(deliveries) = self;
-        join_all(deliveries.iter().map(|one| restart_on_panic("notifying", || one.run()))).await;
+        let Self(workers) = self;
+        join_all(workers.iter().map(|one| restart_on_panic("notifying", || one.run()))).await;
     }
 }

@@ -5,35 +5,35 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    delivery::{self, Address, SendError},
-    escape::escaped,
+    delivery::{self, ReceiverUrl, SendError},
+    escape::escape_and_truncate,
     message::{Message, Style},
 };
 
 /// ntfy takes shorter messages than this. It turns longer ones into a file, or refuses them.
-const BYTES: usize = 4_096;
+const MAX_MESSAGE_BYTES: usize = 4_096;
 
 /// The highest priority. Phones ring for longer.
-const PRIORITY: u8 = 5;
+const MAX_PRIORITY: u8 = 5;
 
 /// The link is in a button.
 const STYLE: Style = Style {
-    words: |text, most| escaped(text, most, |_| None),
+    escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
     link: |_| None,
-    fits: |text| text.len() < BYTES,
+    is_within_limit: |text| text.len() < MAX_MESSAGE_BYTES,
 };
 
 /// A topic, which phones subscribe to.
 #[derive(Debug)]
 pub(super) struct Topic {
-    server: Address,
+    server: ReceiverUrl,
     name: String,
 }
 
 impl Topic {
     /// Takes the topic from the end of the URL. Messages go to the server itself: with a body in
     /// JSON, no text gets into a header.
-    pub(super) fn new(mut address: Address) -> Result<Self> {
+    pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must hold the URL of a topic")?;
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -44,7 +44,6 @@ impl Topic {
         Ok(Self { server: address, name: name.to_owned() })
     }
 
-    /// Publishes a message.
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let body = self.body(message, Timestamp::now());
         delivery::send(self.server.post(body.to_string().into())).await
@@ -58,7 +57,7 @@ impl Topic {
             text => json!({"topic": self.name, "title": subject, "message": text}),
         };
         if message.is_severe {
-            body["priority"] = json!(PRIORITY);
+            body["priority"] = json!(MAX_PRIORITY);
         }
         if let Some(link) = &message.link {
             body["click"] = json!(link);

@@ -4,20 +4,20 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    delivery::{self, Address, SendError},
-    escape::escaped,
+    delivery::{self, ReceiverUrl, SendError},
+    escape::escape_and_truncate,
     message::{Message, Style},
 };
 
 /// Most characters in the text of a section.
-const SECTION: usize = 3_000;
+const MAX_SECTION_CHARS: usize = 3_000;
 
 /// Words are shown as code, in which neither Slack nor Mattermost finds mentions, links or formats.
 const STYLE: Style = Style {
-    words: |text, most| format!("`{}`", escaped(text, most, escape)),
+    escape: |text, max_bytes| format!("`{}`", escape_and_truncate(text, max_bytes, escape)),
     link: |url| Some(format!("<{url}|Open>")),
     // With room for the subject.
-    fits: |text| text.len() <= SECTION - 500,
+    is_within_limit: |text| text.len() <= MAX_SECTION_CHARS - 500,
 };
 
 /// The three characters that Slack reserves, and the one that ends the code.
@@ -31,8 +31,7 @@ fn escape(c: char) -> Option<&'static str> {
     }
 }
 
-/// Sends a message to a channel.
-pub(super) async fn send(channel: &Address, message: &Message) -> Result<(), SendError> {
+pub(super) async fn send(channel: &ReceiverUrl, message: &Message) -> Result<(), SendError> {
     delivery::send(channel.post(body(message, Timestamp::now()).to_string().into())).await
 }
 

@@ -6,11 +6,10 @@ use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 
-use super::delivery::{self, Address, SendError};
+use super::delivery::{self, ReceiverUrl, SendError};
 use crate::proto;
 
-/// The beginning of a key.
-const PREFIX: &str = "whsec_";
+const KEY_PREFIX: &str = "whsec_";
 
 /// The sizes of keys that the standard allows, in bytes.
 const KEY_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
@@ -18,13 +17,13 @@ const KEY_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 /// A program that receives events.
 #[derive(Debug)]
 pub(super) struct Webhook {
-    address: Address,
+    address: ReceiverUrl,
     keys: Vec<hmac::Key>,
 }
 
 impl Webhook {
     /// Reads the keys, one on each line. During a rotation there are several, and all of them sign.
-    pub(super) fn new(address: Address, keys: &str) -> Result<Self> {
+    pub(super) fn new(address: ReceiverUrl, keys: &str) -> Result<Self> {
         let lines = keys.lines().map(str::trim).filter(|line| !line.is_empty());
         let keys = lines.map(key).collect::<Result<Vec<hmac::Key>>>()?;
         if keys.is_empty() {
@@ -35,7 +34,7 @@ impl Webhook {
 
     /// Sends an event. The receiver can tell by the id whether it has the event already.
     pub(super) async fn send(&self, id: &str, event: &ApprovalEvent) -> Result<(), SendError> {
-        let json = proto::line(event).map_err(SendError::later)?.into_bytes();
+        let json = proto::line(event).map_err(SendError::retryable)?.into_bytes();
         let time = Timestamp::now().as_second();
         let signatures = self.sign(id, time, &json);
         let request = self.address.post(json);
@@ -55,7 +54,7 @@ impl Webhook {
 
 /// Reads a key. The errors do not repeat it.
 fn key(line: &str) -> Result<hmac::Key> {
-    let encoded = line.strip_prefix(PREFIX).context("must hold keys that begin with whsec_")?;
+    let encoded = line.strip_prefix(KEY_PREFIX).context("must hold keys that begin with whsec_")?;
     let Ok(bytes) = STANDARD.decode(encoded) else { bail!("has a key that is not base64") };
     if !KEY_BYTES.contains(&bytes.len()) {
         bail!("has a key of {} bytes; it must have 24 to 64", bytes.len());
@@ -68,11 +67,11 @@ mod tests {
     use super::*;
 
     fn webhook(keys: &str) -> Result<Webhook> {
-        Webhook::new(Address::parse("http://127.0.0.1/")?, keys)
+        Webhook::new(ReceiverUrl::parse("http://127.0.0.1/")?, keys)
     }
 
     #[test]
-    fn the_signature_is_that_of_the_standard() {
+    fn signature_matches_the_standard_webhooks_example() {
         // The example of the specification's reference implementations.
         let signed = webhook("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("a key").sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
@@ -83,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_checked_and_not_repeated() {
+    fn invalid_keys_are_rejected_without_being_printed() {
         let good = format!("whsec_{}", STANDARD.encode([7; 32]));
         assert!(webhook(&format!("{good}\n\n{good}\n")).is_ok(), "two, during a rotation");
         for bad in ["", "c2VjcmV0", "whsec_s3cret", "whsec_czNjcmV0"] {

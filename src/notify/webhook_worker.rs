@@ -7,9 +7,9 @@ use approval_core::{approval::Event, error::Error};
 use tokio::time::Instant;
 
 use super::{
-    delivery::Retries,
+    delivery::Backoff,
     webhook::Webhook,
-    worker::{Delivery, POLL},
+    worker::{EndpointWorker, POLL_INTERVAL},
 };
 use crate::{
     proto::convert,
@@ -21,21 +21,21 @@ use crate::{
 
 /// How often the cursor is saved while events are sent. After a crash, so many are sent again, with
 /// the same ids.
-const SAVE: Duration = Duration::from_millis(250);
+const CURSOR_SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
-impl Delivery {
+impl EndpointWorker {
     /// Sends the events of all logs. Returns when the lease is lost, or the server is told to stop.
-    pub(super) async fn send_singly(
+    pub(super) async fn send_events(
         &self,
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
         let endpoint = &self.endpoint;
         while !self.draining.is_cancelled() {
-            let news = self.store.logs_with_news(lease, &endpoint.namespaces).await?;
+            let news = self.store.logs_with_undelivered_events(lease, &endpoint.namespaces).await?;
             if news.is_empty() {
                 self.metrics.waiting_since.set(0);
-                self.pause(POLL).await;
+                self.sleep_unless_draining(POLL_INTERVAL).await;
             }
             for (namespace, cursor) in news {
                 if !self.send_page(lease, webhook, &namespace, cursor).await? {
@@ -58,13 +58,13 @@ impl Delivery {
         let mut saved = Instant::now();
         for logged in page {
             if let Some(event) = logged.approval_event()
-                && self.endpoint.hears_of(event, &logged)
+                && self.endpoint.subscribes_to(event, &logged)
                 && !self.send_event(webhook, event, &logged).await?
             {
                 break;
             }
             reached = Position { revision: logged.revision, tag: logged.tag };
-            if saved.elapsed() >= SAVE {
+            if saved.elapsed() >= CURSOR_SAVE_INTERVAL {
                 if !self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await? {
                     return Ok(false);
                 }
@@ -88,11 +88,11 @@ impl Delivery {
         let id = format!("event-{}-{}-{:016x}", approval.id(), approval.status.version, logged.tag);
         let policy = self.access.borrow().policy.clone();
         let event = convert::event(logged.revision, event, &policy)?;
-        let mut retries = Retries::default();
+        let mut backoff = Backoff::default();
         while !self.draining.is_cancelled() {
-            match self.attempt(&mut retries, webhook.send(&id, &event)).await {
+            match self.attempt(&mut backoff, webhook.send(&id, &event)).await {
                 Ok(()) => return Ok(true),
-                Err(pause) => self.pause(pause).await,
+                Err(delay) => self.sleep_unless_draining(delay).await,
             }
         }
         Ok(false)

@@ -13,7 +13,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    delivery::{Retries, SendError},
+    delivery::{Backoff, SendError},
     endpoint::{Endpoint, Receiver},
 };
 use crate::{
@@ -28,13 +28,12 @@ use crate::{
 };
 
 /// Between two looks at the logs, or at the lease of another server.
-pub(super) const POLL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Most events in one read. Each can have the largest context.
-const PAGE: i64 = 64;
+const PAGE_SIZE: i64 = 64;
 
-/// The work for one endpoint.
-pub(super) struct Delivery {
+pub(super) struct EndpointWorker {
     pub(super) endpoint: Endpoint,
     pub(super) store: Store,
     pub(super) access: watch::Receiver<Arc<Access>>,
@@ -44,7 +43,6 @@ pub(super) struct Delivery {
     pub(super) draining: CancellationToken,
 }
 
-/// The metrics of one endpoint.
 pub(super) struct EndpointMetrics {
     delivered: IntCounter,
     failed: IntCounter,
@@ -65,20 +63,20 @@ impl EndpointMetrics {
     }
 }
 
-impl Delivery {
+impl EndpointWorker {
     /// Delivers whenever no other server does, until this one is told to stop.
     pub(super) async fn run(&self) {
         while !self.draining.is_cancelled() {
-            if let Err(error) = self.take_turn().await {
+            if let Err(error) = self.run_with_lease().await {
                 log_retry(&error, &format!("cannot notify {} yet", self.endpoint.name));
             }
             self.metrics.waiting_since.set(0);
-            self.pause(POLL).await;
+            self.sleep_unless_draining(POLL_INTERVAL).await;
         }
     }
 
     /// Delivers for as long as this server has the lease.
-    async fn take_turn(&self) -> Result<(), Error> {
+    async fn run_with_lease(&self) -> Result<(), Error> {
         let (store, endpoint) = (&self.store, &self.endpoint);
         let Some(lease) = store.take_endpoint(&endpoint.name, false).await? else {
             return Ok(());
@@ -88,13 +86,13 @@ impl Delivery {
                 return Ok(());
             }
             match &endpoint.receiver {
-                Receiver::Program(webhook) => self.send_singly(&lease, webhook).await,
+                Receiver::Webhook(webhook) => self.send_events(&lease, webhook).await,
                 Receiver::People(channel) => self.send_digests(&lease, channel).await,
             }
         };
         let done = tokio::select! {
             done = deliver => done,
-            () = self.keep(&lease) => {
+            () = self.renew_lease(&lease) => {
                 tracing::info!(endpoint = endpoint.name, "another server notifies this endpoint");
                 return Ok(());
             }
@@ -104,7 +102,7 @@ impl Delivery {
     }
 
     /// Extends the lease. Returns when it is lost, or when this server can no longer know.
-    async fn keep(&self, lease: &EndpointLease) {
+    async fn renew_lease(&self, lease: &EndpointLease) {
         let mut end = Instant::now() + LEASE;
         loop {
             sleep(LEASE / 4).await;
@@ -124,7 +122,7 @@ impl Delivery {
         namespace: &Namespace,
         after: Position,
     ) -> Result<(Position, Vec<LoggedEvent>), Error> {
-        let page = self.store.confirmed_events_after(namespace, after, PAGE).await;
+        let page = self.store.confirmed_events_after(namespace, after, PAGE_SIZE).await;
         let Err(error @ (Error::CursorExpired | Error::HistoryChanged)) = page else {
             return Ok((after, page?));
         };
@@ -135,33 +133,33 @@ impl Delivery {
             "the events after the endpoint's cursor are gone; going on from the beginning of the log"
         );
         self.metrics.lost_cursors.inc();
-        let page = self.store.confirmed_events_after(namespace, beginning, PAGE).await?;
+        let page = self.store.confirmed_events_after(namespace, beginning, PAGE_SIZE).await?;
         Ok((beginning, page))
     }
 
-    /// Makes one attempt to send. After a failure, returns the pause before the next one.
+    /// Makes one attempt to send. After a failure, returns the delay before the next one.
     pub(super) async fn attempt(
         &self,
-        retries: &mut Retries,
+        backoff: &mut Backoff,
         sending: impl Future<Output = Result<(), SendError>>,
     ) -> Result<(), Duration> {
         let Err(failure) = sending.await else {
-            *retries = Retries::default();
+            *backoff = Backoff::default();
             self.metrics.delivered.inc();
             self.outage.works();
             return Ok(());
         };
         self.metrics.failed.inc();
-        let pause = retries.pause(&failure);
+        let delay = backoff.next_delay(&failure);
         match failure {
             SendError::Gone | SendError::Refused(_) => self.outage.refuses(&failure),
-            SendError::Later { .. } => self.outage.fails(&failure),
+            SendError::Retryable { .. } => self.outage.fails(&failure),
         }
-        Err(pause)
+        Err(delay)
     }
 
     /// Waits, but not longer than this server runs.
-    pub(super) async fn pause(&self, time: Duration) {
+    pub(super) async fn sleep_unless_draining(&self, time: Duration) {
         self.draining.run_until_cancelled(sleep(time)).await;
     }
 }

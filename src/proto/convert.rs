@@ -1,4 +1,4 @@
-//! Converts domain values to messages of the contract.
+//! Converts domain values to protobuf messages.
 
 use approval_api::{
     names::{Action, Principal},
@@ -134,7 +134,6 @@ pub fn permission(
     })
 }
 
-/// Converts an event.
 pub fn event(revision: i64, event: &Event, policy: &Policy) -> Result<proto::ApprovalEvent, Error> {
     Ok(proto::ApprovalEvent {
         revision,
@@ -147,7 +146,6 @@ pub fn event(revision: i64, event: &Event, policy: &Policy) -> Result<proto::App
     })
 }
 
-/// Converts an event about a workspace.
 pub fn workspace_event(revision: i64, event: &WorkspaceEvent) -> proto::WorkspaceEvent {
     proto::WorkspaceEvent {
         revision,
@@ -159,7 +157,6 @@ pub fn workspace_event(revision: i64, event: &WorkspaceEvent) -> proto::Workspac
     }
 }
 
-/// Converts a stop.
 pub fn stop(stop: &Stop) -> proto::Stop {
     let workspace = (!stop.is_everywhere()).then_some(&stop.workspace_id);
     proto::Stop {
@@ -173,7 +170,6 @@ pub fn stop(stop: &Stop) -> proto::Stop {
     }
 }
 
-/// Converts an event about a stop.
 pub fn stop_event(revision: i64, event: &StopEvent) -> proto::StopEvent {
     let workspace = (!is_everywhere(&event.workspace_id)).then_some(&event.workspace_id);
     let stop = proto::Stop {
@@ -207,7 +203,7 @@ pub fn allowed_event(revision: i64, event: &AllowedEvent) -> proto::AllowedEvent
     }
 }
 
-/// Converts the reason why an operation did not fit its budget.
+/// Converts the reason why an operation exceeded its budget.
 pub fn excess(excess: &Excess) -> proto::BudgetExcess {
     let limit = match excess.limit {
         Limit::Sum => proto::BudgetLimit::Sum,
@@ -227,7 +223,6 @@ pub fn excess(excess: &Excess) -> proto::BudgetExcess {
     }
 }
 
-/// Converts the policy.
 pub fn policy(policy: &Policy) -> proto::GetPolicyResponse {
     let unlisted_actions = match policy.unlisted_actions() {
         UnlistedActions::Allow => proto::UnlistedActions::Allow,
@@ -241,7 +236,6 @@ pub fn policy(policy: &Policy) -> proto::GetPolicyResponse {
     }
 }
 
-/// Converts a workspace.
 pub fn workspace(workspace: &Workspace) -> proto::Workspace {
     proto::Workspace {
         namespace: workspace.namespace.to_string(),
@@ -251,7 +245,6 @@ pub fn workspace(workspace: &Workspace) -> proto::Workspace {
     }
 }
 
-/// Converts the type of an event.
 pub fn event_type(kind: EventKind) -> proto::EventType {
     match kind {
         EventKind::Requested => proto::EventType::Requested,
@@ -358,7 +351,6 @@ fn name(name: Option<&impl ToString>) -> String {
     name.map(ToString::to_string).unwrap_or_default()
 }
 
-/// Converts a time.
 pub fn timestamp(time: Timestamp) -> ProtoTimestamp {
     ProtoTimestamp { seconds: time.as_second(), nanos: time.subsec_nanosecond() }
 }

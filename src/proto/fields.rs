@@ -13,28 +13,28 @@ use prost_types::Duration as ProtoDuration;
 use uuid::Uuid;
 
 /// Longest wait for a decision.
-const WAIT: std::time::Duration = std::time::Duration::from_secs(60);
+const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// The most mistakes that an error names in one list. The error must fit into HTTP headers and
-/// leave room for mistakes in other fields.
-const BLAMED: usize = 20;
+/// The most violations that an error names in one list. The error must fit into HTTP headers and
+/// leave room for violations in other fields.
+const MAX_VIOLATIONS_PER_LIST: usize = 20;
 
 /// Values in a list of enums at most.
-const ENUM_VALUES: usize = 100;
+const MAX_ENUM_VALUES: usize = 100;
 
-/// Collects the mistakes in a request.
+/// Collects the violations in a request.
 #[derive(Debug, Default)]
 pub struct FieldParser {
     violations: Vec<Violation>,
 }
 
 impl FieldParser {
-    /// The value, or a violation on record.
+    /// Returns the value, or records a violation.
     pub fn check<T>(&mut self, field: &str, parsed: Result<T, String>) -> Option<T> {
         parsed.map_err(|description| self.refuse(field, description)).ok()
     }
 
-    /// As `check`, where an empty text means that the field is unset.
+    /// As `check`, where an empty string means that the field is unset.
     pub fn optional<T>(
         &mut self,
         field: &str,
@@ -47,13 +47,13 @@ impl FieldParser {
         self.check(field, parse(text)).map(Some)
     }
 
-    /// Puts a violation on record.
+    /// Records a violation.
     pub fn refuse(&mut self, field: &str, description: impl Into<String>) {
         self.violations
             .push(Violation { field: field.to_owned(), description: description.into() });
     }
 
-    /// All that is wrong.
+    /// One error with all recorded violations.
     pub fn into_error(self) -> Error {
         Error::Invalid(self.violations)
     }
@@ -69,7 +69,6 @@ impl FieldParser {
             .map(|name| name.unwrap_or_else(Namespace::default_namespace))
     }
 
-    /// The id of an approval.
     pub fn approval_id(&mut self, text: &str) -> Option<Uuid> {
         self.check("approval_id", Uuid::try_parse(text).map_err(|_| "must be a UUID".to_owned()))
     }
@@ -84,12 +83,10 @@ impl FieldParser {
         Some(text)
     }
 
-    /// The operation's parameters.
     pub fn context(&mut self, context: Option<proto::Struct>) -> Option<Context> {
         self.check("context", proto::context::context(&context.unwrap_or_default()))
     }
 
-    /// An approver's verdict.
     pub fn decision(&mut self, decision: i32) -> Option<Decision> {
         let decision = match proto::Decision::try_from(decision) {
             Ok(proto::Decision::Approve) => Ok(Decision::Approve),
@@ -101,7 +98,6 @@ impl FieldParser {
         self.check("decision", decision)
     }
 
-    /// Reads the result of an operation.
     pub fn result(&mut self, result: i32) -> Option<OperationResult> {
         let result = match proto::Result::try_from(result) {
             Ok(proto::Result::Succeeded) => Ok(OperationResult::Succeeded),
@@ -127,9 +123,8 @@ impl FieldParser {
         })
     }
 
-    /// States to list.
     pub fn states(&mut self, states: &[i32]) -> Option<Vec<State>> {
-        self.few("states", states)?;
+        self.check_enum_count("states", states)?;
         let parsed: Result<Vec<State>, String> = states
             .iter()
             .map(|state| match proto::ApprovalState::try_from(*state) {
@@ -148,14 +143,14 @@ impl FieldParser {
         self.check("states", parsed)
     }
 
-    /// Refuses a list of enums that is longer than any sense in it.
-    pub fn few(&mut self, field: &str, values: &[i32]) -> Option<()> {
-        let few = values.len() <= ENUM_VALUES;
-        let why = || format!("must not hold more than {ENUM_VALUES} values");
-        self.check(field, few.then_some(()).ok_or_else(why))
+    /// Refuses a list of enums with more than `MAX_ENUM_VALUES` values.
+    pub fn check_enum_count(&mut self, field: &str, values: &[i32]) -> Option<()> {
+        let is_short = values.len() <= MAX_ENUM_VALUES;
+        let why = || format!("must not hold more than {MAX_ENUM_VALUES} values");
+        self.check(field, is_short.then_some(()).ok_or_else(why))
     }
 
-    /// Names in a list; at most 1,000. Of those that are wrong the first few are told.
+    /// Names in a list; at most 1,000. Only the first few invalid ones are reported.
     pub fn names<T>(
         &mut self,
         field: &str,
@@ -165,41 +160,41 @@ impl FieldParser {
         self.names_up_to(1_000, field, texts, parse)
     }
 
-    /// As `names`, of so many at most.
+    /// As `names`, with at most `limit` names.
     pub fn names_up_to<T>(
         &mut self,
-        most: usize,
+        limit: usize,
         field: &str,
         texts: &[String],
         parse: impl Fn(&str) -> Result<T, String>,
     ) -> Option<Vec<T>> {
-        if texts.len() > most {
-            let most = if most == 1_000 { "1,000".to_owned() } else { most.to_string() };
-            self.refuse(field, format!("must not hold more than {most} names"));
+        if texts.len() > limit {
+            let limit = if limit == 1_000 { "1,000".to_owned() } else { limit.to_string() };
+            self.refuse(field, format!("must not hold more than {limit} names"));
             return None;
         }
-        let (mut names, mut wrong) = (Vec::new(), 0);
+        let (mut names, mut invalid) = (Vec::new(), 0);
         for (index, text) in texts.iter().enumerate() {
             match parse(text) {
                 Ok(name) => names.push(name),
-                Err(_) if wrong == BLAMED => break,
+                Err(_) if invalid == MAX_VIOLATIONS_PER_LIST => break,
                 Err(why) => {
-                    wrong += 1;
+                    invalid += 1;
                     self.refuse(&format!("{field}[{index}]"), why);
                 }
             }
         }
-        (wrong == 0).then_some(names)
+        (invalid == 0).then_some(names)
     }
 
-    /// How long to wait for a decision.
+    /// How long to wait for a decision: 0 to 60 s, and zero if unset.
     pub fn wait(&mut self, wait: Option<ProtoDuration>) -> Option<std::time::Duration> {
         let Some(wait) = wait else {
             return Some(std::time::Duration::ZERO);
         };
         let parsed = std::time::Duration::try_from(wait)
             .ok()
-            .filter(|wait| *wait <= WAIT)
+            .filter(|wait| *wait <= MAX_WAIT)
             .ok_or_else(|| "must be between 0 and 60 s".to_owned());
         self.check("wait", parsed)
     }
@@ -214,7 +209,7 @@ impl FieldParser {
         self.optional("page_token", token, parse)
     }
 
-    /// How many to put on a page.
+    /// The page size: 50 if unset, and capped at 500.
     pub fn page_size(&mut self, size: i32) -> Option<usize> {
         match usize::try_from(size) {
             Ok(0) => Some(50),

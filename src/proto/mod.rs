@@ -1,4 +1,4 @@
-//! The services of the contract, as generated from `proto/approvals/v1/approvals.proto`.
+//! The gRPC services, as generated from `proto/approvals/v1/approvals.proto`.
 //! [`approval_api::proto`] has their messages.
 
 use std::{
@@ -27,17 +27,15 @@ pub mod fields;
 pub mod grpc_status;
 pub(crate) mod links;
 
-/// The contract's descriptors, for reflection and for JSON.
+/// The API's descriptors, for reflection and for JSON.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));
 
-/// The contract, in which contexts are bytes. As trees of values, they could take hundreds of times
-/// their memory, and requesters choose them.
-static PLAIN: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
+/// The API descriptors, in which contexts are bytes. As trees of values, they could take hundreds
+/// of times their memory, and requesters choose them.
+static OPAQUE_CONTEXT_POOL: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
     let mut set = FileDescriptorSet::decode(DESCRIPTORS).ok()?;
-    let contract = set.file.iter_mut().filter(|file| file.package() == "approvals.v1");
-    for DescriptorProto { field, oneof_decl, .. } in
-        contract.flat_map(|file| &mut file.message_type)
-    {
+    let files = set.file.iter_mut().filter(|file| file.package() == "approvals.v1");
+    for DescriptorProto { field, oneof_decl, .. } in files.flat_map(|file| &mut file.message_type) {
         for context in
             field.iter_mut().filter(|field| field.type_name() == ".google.protobuf.Struct")
         {
@@ -53,9 +51,9 @@ static PLAIN: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
     DescriptorPool::from_file_descriptor_set(set).ok()
 });
 
-/// The calls of the contract, by path.
+/// The API calls, by path.
 static METHODS: LazyLock<HashMap<String, MethodDescriptor>> = LazyLock::new(|| {
-    let services = PLAIN.iter().flat_map(DescriptorPool::services);
+    let services = OPAQUE_CONTEXT_POOL.iter().flat_map(DescriptorPool::services);
     let services = services.filter(|service| service.package_name() == "approvals.v1");
     let methods = services.flat_map(|service| service.methods().collect::<Vec<_>>());
     let path = |method: &MethodDescriptor| {
@@ -72,7 +70,7 @@ pub fn method(path: &str) -> Option<&'static MethodDescriptor> {
 /// Reads the request of a call from its JSON form. Returns it encoded. The error names the mistake.
 pub fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
     let mut value = json::parse(json).map_err(|why| format!("is not valid JSON: {why}"))?;
-    if let Some(name) = named_twice(&value, &request) {
+    if let Some(name) = duplicate_field(&value, &request) {
         return Err(format!("has the field {name:?} twice, in two spellings"));
     }
     for (name, member) in value.as_object_mut().into_iter().flatten() {
@@ -91,8 +89,8 @@ pub fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, Str
     Ok(message.map_err(|why| why.to_string())?.encode_to_vec())
 }
 
-/// A field that stands twice: as `workspaceId` and as `workspace_id`.
-fn named_twice(value: &Value, message: &MessageDescriptor) -> Option<String> {
+/// A field that occurs twice: as `workspaceId` and as `workspace_id`.
+fn duplicate_field(value: &Value, message: &MessageDescriptor) -> Option<String> {
     let mut seen = HashSet::new();
     value.as_object()?.iter().find_map(|(name, value)| {
         let field = message.get_field_by_json_name(name);
@@ -101,7 +99,7 @@ fn named_twice(value: &Value, message: &MessageDescriptor) -> Option<String> {
             return Some(name.clone());
         }
         match field.kind() {
-            Kind::Message(inner) => named_twice(value, &inner),
+            Kind::Message(inner) => duplicate_field(value, &inner),
             _ => None,
         }
     })
@@ -111,7 +109,7 @@ fn named_twice(value: &Value, message: &MessageDescriptor) -> Option<String> {
 pub fn to_json(encoded: &[u8], message: MessageDescriptor) -> io::Result<String> {
     let message = DynamicMessage::decode(message, encoded).map_err(io::Error::other)?;
     let json = serde_json::to_string(&message)?;
-    // Within a text, these quotes would be escaped.
+    // Within a string, these quotes would be escaped.
     let mut parts = json.split(r#""context":""#);
     let mut whole = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -123,9 +121,10 @@ pub fn to_json(encoded: &[u8], message: MessageDescriptor) -> io::Result<String>
     Ok(whole)
 }
 
-/// A message of the contract in its JSON form, on one line.
+/// An API message in its JSON form, on one line.
 pub fn line<M: Message + Name>(message: &M) -> io::Result<String> {
-    let descriptor = PLAIN.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
+    let descriptor =
+        OPAQUE_CONTEXT_POOL.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
     let descriptor = descriptor.ok_or_else(|| io::Error::other("not in the contract"))?;
     to_json(&message.encode_to_vec(), descriptor)
 }
@@ -152,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn json_has_one_meaning() {
+    fn json_round_trips_and_ambiguous_json_is_refused() {
         let written =
             r#"{"workspaceId":"w","reason":"\"context\":\"","context":{"aB":3,"a_b":[2.5,"x"]}}"#;
         let bytes = read(written).expect("a request");

@@ -1,7 +1,7 @@
 //! `/check`: nginx, Caddy and Traefik ask with a plain HTTP request that has the client's headers.
 //!
-//! The request becomes a `Check`, and the response becomes 200 or 403. These proxies take every 2xx
-//! for a yes, and nginx turns most other statuses into 500.
+//! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies take
+//! every 2xx for a yes, and nginx turns most other statuses into 500.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -12,8 +12,8 @@ use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 use tower::{Service, service_fn};
 
 use super::{
-    AuthorizationService, Check,
-    response::{Answer, Format},
+    AuthorizationService, ProxyCheck,
+    response::{Rejection, ResponseFormat},
     text,
 };
 use crate::{
@@ -24,30 +24,30 @@ use crate::{
         envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
         grpc_status::to_status,
     },
-    transport::{auth_layer::AuthLayer, listener::Peer, metrics::Measured},
+    transport::{auth_layer::AuthLayer, listener::Peer, metrics::MetricsService},
 };
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.
-const NO_BODY: &str = "x-no-body";
+const NO_BODY_HEADER: &str = "x-no-body";
 
 /// A copy of a refusal's body. nginx reads only the headers.
-const BODY: &str = "x-approval-body";
+const BODY_HEADER: &str = "x-approval-body";
 
 /// Serves `/check`, and leaves all other paths to `calls`. The layers of gRPC must not see a check:
 /// its `grpc-timeout`, `Origin` and `Content-Type` are the client's.
 pub(crate) fn before<S>(
     mut calls: S,
-    guard: AuthLayer,
+    auth: AuthLayer,
     service: Arc<AuthorizationService>,
 ) -> impl Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
     S: Clone + Send,
 {
-    let guard = Arc::new(guard);
-    let checks = service_fn(move |request| serve(guard.clone(), service.clone(), request));
+    let auth = Arc::new(auth);
+    let checks = service_fn(move |request| serve(auth.clone(), service.clone(), request));
     // Shared, so that other calls do not pay for a copy of it.
-    let checks = Arc::new(Measured::new(checks, &[DESCRIPTORS]));
+    let checks = Arc::new(MetricsService::new(checks, &[DESCRIPTORS]));
     service_fn(move |mut request: Request<Body>| {
         if request.uri().path() != "/check" {
             // The router is always ready.
@@ -55,12 +55,12 @@ where
         }
         // This also drops the client's query, which Caddy adds.
         *request.uri_mut() = Uri::from_static(Rpc::Check.path());
-        Either::Right(Measured::clone(&checks).call(request))
+        Either::Right(MetricsService::clone(&checks).call(request))
     })
 }
 
 async fn serve(
-    guard: Arc<AuthLayer>,
+    auth: Arc<AuthLayer>,
     service: Arc<AuthorizationService>,
     mut request: Request<Body>,
 ) -> Result<Response<Body>, Infallible> {
@@ -72,11 +72,15 @@ async fn serve(
         let check = read(headers, body, service.proxy.request_id.as_deref())?;
         service.decide(authenticated, check).await.map(write)
     };
-    Ok(guard.serve_http(request, decide, failure).await)
+    Ok(auth.serve_http(request, decide, failure).await)
 }
 
 /// The client's request. `request_id`: the header with the proxy's id for it.
-fn read(mut headers: HeaderMap, body: Bytes, request_id: Option<&str>) -> Result<Check, Error> {
+fn read(
+    mut headers: HeaderMap,
+    body: Bytes,
+    request_id: Option<&str>,
+) -> Result<ProxyCheck, Error> {
     let mut required = |name| {
         take(&mut headers, name)?
             .ok_or_else(|| Error::invalid(name, "is missing: the proxy must set this header"))
@@ -85,7 +89,7 @@ fn read(mut headers: HeaderMap, body: Bytes, request_id: Option<&str>) -> Result
     let host = required("x-forwarded-host")?;
     let path = required("x-forwarded-uri")?;
     let request_id = request_id.map(|name| take(&mut headers, name)).transpose()?.flatten();
-    let sent = match take(&mut headers, NO_BODY)?.as_deref() {
+    let sent = match take(&mut headers, NO_BODY_HEADER)?.as_deref() {
         _ if !body.is_empty() => BodySent::Body,
         Some("1") => BodySent::NoBody,
         Some(_) | None => BodySent::HeadersOnly,
@@ -106,10 +110,10 @@ fn read(mut headers: HeaderMap, body: Bytes, request_id: Option<&str>) -> Result
     let request = Some(envoy::Request { http: Some(http) });
     let attributes = AttributeContext { request, ..Default::default() };
     let metadata = MetadataMap::from_headers(headers);
-    Ok(Check { attributes, metadata, deadline: None, sent, request_id })
+    Ok(ProxyCheck { attributes, metadata, deadline: None, sent, request_id })
 }
 
-/// Removes a header of the proxy. If it stands twice, one of them may be the client's.
+/// Removes a header of the proxy. If it occurs twice, one of them may be the client's.
 fn take(headers: &mut HeaderMap, name: &str) -> Result<Option<String>, Error> {
     if headers.get_all(name).iter().count() > 1 {
         let why = format!("have {name} twice: the proxy must replace the client's");
@@ -126,7 +130,8 @@ fn write(response: CheckResponse) -> Response<Body> {
         None => (StatusCode::FORBIDDEN, Vec::new(), String::new()),
     };
     // JSON escapes all other characters that a header cannot hold.
-    let copy = (!body.is_empty()).then(|| (BODY.to_owned(), body.replace('\x7f', "\\u007f")));
+    let copy =
+        (!body.is_empty()).then(|| (BODY_HEADER.to_owned(), body.replace('\x7f', "\\u007f")));
     let headers = headers.into_iter().filter_map(|one| one.header).map(|one| (one.key, one.value));
     let headers = headers.chain(copy).filter_map(|(name, value)| {
         Some((HeaderName::try_from(name).ok()?, value.try_into().ok()?))
@@ -142,7 +147,8 @@ fn write(response: CheckResponse) -> Response<Body> {
 /// The response where `Check` would end with an error. Metrics count it with that error's code.
 fn failure(error: Error) -> Response<Body> {
     let code = to_status(error.clone()).code();
-    let mut response = write(Answer::from(error).response(&Format::Http(PendingStatus::default())));
+    let mut response =
+        write(Rejection::from(error).response(&ResponseFormat::Http(PendingStatus::default())));
     response.extensions_mut().insert(code);
     response
 }

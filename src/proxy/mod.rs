@@ -1,7 +1,7 @@
 //! `envoy.service.auth.v3.Authorization`: decides about the requests of a proxy, by the routes and
 //! tools of the policy. [`forward_auth`] offers the same over plain HTTP.
 //!
-//! A gated request takes the same way as `RequireApproval`. Every other end than an approval
+//! A gated request takes the same way as `RequireApproval`. Every outcome other than an approval
 //! refuses the request.
 
 use std::{
@@ -27,12 +27,12 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
     other_headers::other_headers,
-    response::{Answer, Format},
+    response::{Rejection, ResponseFormat},
     user::{names, user},
 };
 use crate::{
     auth::Caller,
-    background::stops::Subject,
+    background::stops::StopSubject,
     config::{PendingStatus, ProxyConfig, UserSource},
     proto::{
         envoy::{
@@ -53,9 +53,8 @@ mod response;
 mod user;
 
 /// The header with which clients make repeated requests recognisable.
-const IDEMPOTENCY_KEY: &str = "idempotency-key";
+const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 
-/// The settings for proxies.
 #[derive(Clone, Debug)]
 pub struct Proxy {
     /// Where the name of the user comes from.
@@ -80,7 +79,6 @@ impl Default for Proxy {
     }
 }
 
-/// The service.
 pub(crate) struct AuthorizationService {
     approvals: Arc<ApprovalService>,
     proxy: Proxy,
@@ -88,7 +86,7 @@ pub(crate) struct AuthorizationService {
 }
 
 /// A proxy's description of a request.
-struct Check {
+struct ProxyCheck {
     attributes: AttributeContext,
     metadata: MetadataMap,
     deadline: Option<Duration>,
@@ -102,11 +100,11 @@ enum Step {
     Respond(CheckResponse),
     /// Ask the gate for an approval.
     Ask {
-        asked: Box<ParsedRequire>,
+        call: Box<ParsedRequire>,
         idempotent: bool,
         /// Whether the key is the proxy's id of the request, and not the sender's.
         has_proxy_key: bool,
-        format: Format,
+        format: ResponseFormat,
         removed: Vec<String>,
     },
 }
@@ -132,7 +130,7 @@ impl authorization_server::Authorization for AuthorizationService {
         let (metadata, _, request) = call.into_parts();
         let attributes = request.attributes.unwrap_or_default();
         let check =
-            Check { attributes, metadata, deadline, sent: BodySent::Body, request_id: None };
+            ProxyCheck { attributes, metadata, deadline, sent: BodySent::Body, request_id: None };
         Ok(Response::new(self.decide(authenticated, check).await.map_err(to_status)?))
     }
 }
@@ -145,7 +143,7 @@ impl AuthorizationService {
     async fn decide(
         &self,
         authenticated: AuthenticatedCall,
-        check: Check,
+        check: ProxyCheck,
     ) -> Result<CheckResponse, Error> {
         let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
         self.approvals.store.use_aliases(&caller.actor());
@@ -155,10 +153,10 @@ impl AuthorizationService {
         drop(check);
         let response = match step {
             Step::Respond(response) => response,
-            Step::Ask { asked, idempotent, has_proxy_key, format, removed } => {
-                let (namespace, held) = (asked.namespace.clone(), asked.operation.clone());
+            Step::Ask { call, idempotent, has_proxy_key, format, removed } => {
+                let (namespace, held) = (call.namespace.clone(), call.operation.clone());
                 // Boxed, so that other requests need no memory for it.
-                match Box::pin(self.approvals.answer(deadline, &slot, caller, *asked)).await {
+                match Box::pin(self.approvals.run_gate(deadline, &slot, caller, *call)).await {
                     Ok(answer) => {
                         let others = match answer.outcome() {
                             Outcome::Pending => self.other_headers(&namespace, &held).await,
@@ -168,9 +166,9 @@ impl AuthorizationService {
                     }
                     // The proxy checks one request twice, so the backend has not received it yet.
                     Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
-                        Answer::from(Error::Stopped { by, reason }).response(&format)
+                        Rejection::from(Error::Stopped { by, reason }).response(&format)
                     }
-                    Err(error) => Answer::from(error).response(&format),
+                    Err(error) => Rejection::from(error).response(&format),
                 }
             }
         };
@@ -190,11 +188,11 @@ impl AuthorizationService {
 
     fn first_step(
         &self,
-        check: &Check,
+        check: &ProxyCheck,
         caller: &Caller,
         stops: Result<Arc<[Stop]>, Error>,
     ) -> Result<Step, Error> {
-        let Check { attributes, metadata, sent, request_id, .. } = check;
+        let ProxyCheck { attributes, metadata, sent, request_id, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
         let http = http.ok_or_else(|| Error::invalid("attributes.request.http", "is missing"))?;
         let headers = headers(http);
@@ -205,35 +203,37 @@ impl AuthorizationService {
         let consumes = client.as_ref().and_then(|client| client.shown);
         let consumes = consumes.map_or(Consumes::Any, Consumes::Only);
         let format = match client {
-            Some(client) => Format::JsonRpc(client),
+            Some(client) => ResponseFormat::JsonRpc(client),
             None if request.is_grpc() => {
-                Format::Grpc(request.header("content-type").unwrap_or_default().to_owned())
+                ResponseFormat::Grpc(request.header("content-type").unwrap_or_default().to_owned())
             }
-            None => Format::Http(self.proxy.pending_status),
+            None => ResponseFormat::Http(self.proxy.pending_status),
         };
         let removed = || response::removed(&request);
         Ok(match gating {
             Treatment::Ungated => {
                 caller.check_again()?;
                 match self.is_stopped(&request, attributes, caller, &stops?) {
-                    true => Step::Respond(Answer::stopped().response(&format)),
+                    true => Step::Respond(Rejection::stopped().response(&format)),
                     false => Step::Respond(response::allow(None, removed())),
                 }
             }
-            Treatment::Refused(refusal) => Step::Respond(Answer::from(refusal).response(&format)),
+            Treatment::Refused(refusal) => {
+                Step::Respond(Rejection::from(refusal).response(&format))
+            }
             Treatment::Gated(gated) => {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
-                match self.asked(*gated, &request, attributes, caller) {
-                    Ok(mut asked) => {
+                match self.gate_call(*gated, &request, attributes, caller) {
+                    Ok(mut call) => {
                         // An approval stores one key. The client's also protects its own retries.
-                        if let (None, Some(id)) = (&asked.key, request_id) {
+                        if let (None, Some(id)) = (&call.key, request_id) {
                             // No key of a client has a space.
-                            asked.key = Some(gate_key("", &format!("request {id}"))?);
+                            call.key = Some(gate_key("", &format!("request {id}"))?);
                             has_proxy_key = true;
                         }
-                        let asked = Box::new(ParsedRequire { consumes, ..asked });
-                        Step::Ask { asked, idempotent, has_proxy_key, format, removed: removed() }
+                        let call = Box::new(ParsedRequire { consumes, ..call });
+                        Step::Ask { call, idempotent, has_proxy_key, format, removed: removed() }
                     }
                     Err(refused) => Step::Respond(refused.response(&format)),
                 }
@@ -291,25 +291,25 @@ impl AuthorizationService {
         };
         let is_stopped = |on_behalf_of: Option<OnBehalfOf>| {
             let (requester, people) = (caller.actor(), caller.policy.people());
-            let subject = Subject { requester, on_behalf_of: on_behalf_of.as_ref(), people };
+            let subject = StopSubject { requester, on_behalf_of: on_behalf_of.as_ref(), people };
             stops.iter().any(|stop| subject.is_stopped_by(stop))
         };
         is_stopped(names.pop()) || names.into_iter().any(|name| is_stopped(Some(name)))
     }
 
     /// The call to the gate for a request.
-    fn asked(
+    fn gate_call(
         &self,
         gated: GatedRequest,
         request: &HttpRequest<'_>,
         attributes: &AttributeContext,
         caller: &Caller,
-    ) -> Result<ParsedRequire, Answer> {
+    ) -> Result<ParsedRequire, Rejection> {
         let on_behalf_of = user(&self.proxy.on_behalf_of, request, attributes);
-        let on_behalf_of = on_behalf_of.map_err(Answer::nobody)?;
+        let on_behalf_of = on_behalf_of.map_err(Rejection::unknown_user)?;
         // Users choose their keys independently.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
-        let key = request.header(IDEMPOTENCY_KEY).map(|key| idempotency_key(user, key));
+        let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(user, key));
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
         let GatedRequest { namespace, reason, .. } = gated;
@@ -320,7 +320,7 @@ impl AuthorizationService {
 
 /// The key for the gate. The backend must see the same key, so one that it may read differently is
 /// refused: Envoy joins two headers with a comma, and replaces bytes that are not UTF-8 with `!`.
-fn idempotency_key(user: &str, key: &str) -> Result<IdempotencyKey, Answer> {
+fn idempotency_key(user: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
     // The quotes are those of a structured header (RFC 9651).
     let text = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);

@@ -1,10 +1,10 @@
 //! Finds out whether a held request differs from an open approval in its headers only. Its sender
-//! could otherwise not tell why an approval does not fit.
+//! could otherwise not tell why an approval does not match.
 
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Operation, State},
-    policy::routes::REQUEST,
+    policy::routes::REQUEST_FIELD,
 };
 use serde_json::{Map, Value};
 
@@ -14,7 +14,7 @@ use crate::store::{
 };
 
 /// Most approvals to compare with.
-const APPROVALS: usize = 20;
+const MAX_COMPARED_APPROVALS: usize = 20;
 
 /// The headers in which the newest such approval differs.
 pub(super) async fn other_headers(
@@ -30,7 +30,7 @@ pub(super) async fn other_headers(
     };
     let store = store.for_reader(&held.requested_by);
     // Without an answer, the request is still held.
-    let Ok(page) = store.approvals(namespace, &filter, None, APPROVALS).await else {
+    let Ok(page) = store.approvals(namespace, &filter, None, MAX_COMPARED_APPROVALS).await else {
         return Vec::new();
     };
     let (headers, rest) = parts(held);
@@ -53,7 +53,7 @@ pub(super) async fn other_headers(
 /// The headers in a context, and the rest of it.
 fn parts(operation: &Operation) -> (Map<String, Value>, Value) {
     let mut context: Value = serde_json::from_str(operation.context.as_str()).unwrap_or_default();
-    let request = context.get_mut(REQUEST).and_then(Value::as_object_mut);
+    let request = context.get_mut(REQUEST_FIELD).and_then(Value::as_object_mut);
     match request.and_then(|request| request.remove("headers")) {
         Some(Value::Object(headers)) => (headers, context),
         _ => (Map::new(), context),

@@ -6,7 +6,7 @@ use std::{collections::HashMap, time::Duration};
 use approval_api::proto::{self, Outcome, RequireApprovalResponse};
 use approval_core::{
     error::Error,
-    policy::routes::{ClientRequest, HttpRequest, PAGE, Refusal},
+    policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, HttpRequest, Refusal},
 };
 use serde_json::{Map, Value, json};
 use tonic::Code;
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The header that tells the backend which approval was used. Senders cannot set it.
-const APPROVAL_ID: &str = "x-approval-id";
+const APPROVAL_ID_HEADER: &str = "x-approval-id";
 
 /// Headers with which some senders can make Envoy send a request twice. It asks about the request
 /// only once.
@@ -40,15 +40,15 @@ const RETRY_HEADERS: [&str; 6] = [
 
 /// When to ask again about a pending approval, in seconds. People need longer, and asking costs a
 /// read of the database.
-const PENDING_RETRY: u64 = 10;
+const PENDING_RETRY_SECONDS: u64 = 10;
 
-/// When to try again after a failure that passes, in seconds.
-const FAILURE_RETRY: u64 = 1;
+/// When to try again after a transient failure, in seconds.
+const FAILURE_RETRY_SECONDS: u64 = 1;
 
-const REPEATED: &str = "a request with this Idempotency-Key has passed before";
+const REPEATED_MESSAGE: &str = "a request with this Idempotency-Key has passed before";
 
 /// How a sender understands a response.
-pub(super) enum Format {
+pub(super) enum ResponseFormat {
     /// A status and JSON. A pending request has this status.
     Http(PendingStatus),
     /// A gRPC status with details, and this type.
@@ -59,7 +59,7 @@ pub(super) enum Format {
 
 /// Why a request does not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum RejectionKind {
     Pending,
     Denied,
     Refused,
@@ -70,9 +70,9 @@ enum End {
     Unavailable,
 }
 
-impl End {
-    /// The HTTP status, the word for programs, and the gRPC code.
-    fn in_words(self) -> (i32, &'static str, Code) {
+impl RejectionKind {
+    /// The HTTP status, the machine-readable label, and the gRPC code.
+    fn codes(self) -> (i32, &'static str, Code) {
         match self {
             Self::Pending => (202, "pending_approval", Code::FailedPrecondition),
             Self::Denied => (403, "denied", Code::PermissionDenied),
@@ -88,7 +88,7 @@ impl End {
 
 /// The approval that a response is about.
 #[derive(Debug, PartialEq)]
-struct About {
+struct ApprovalSummary {
     id: String,
     action: String,
     title: String,
@@ -98,10 +98,10 @@ struct About {
 
 /// A response to the sender of a request that does not pass.
 #[derive(Debug, PartialEq)]
-pub(super) struct Answer {
-    end: End,
+pub(super) struct Rejection {
+    kind: RejectionKind,
     reason: String,
-    approval: Option<Box<About>>,
+    approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
     obstacle: String,
     /// The headers that alone distinguish a pending request from another open approval.
@@ -113,7 +113,7 @@ pub(super) struct Answer {
 /// take one for ours.
 pub(super) fn removed(request: &HttpRequest<'_>) -> Vec<String> {
     let names = request.headers.iter().map(|(name, _)| *name);
-    let removed = names.filter(|name| RETRY_HEADERS.contains(name) || *name == APPROVAL_ID);
+    let removed = names.filter(|name| RETRY_HEADERS.contains(name) || *name == APPROVAL_ID_HEADER);
     removed.map(str::to_owned).collect()
 }
 
@@ -121,10 +121,10 @@ pub(super) fn removed(request: &HttpRequest<'_>) -> Vec<String> {
 pub(super) fn allow(approval_id: Option<&str>, mut removed: Vec<String>) -> CheckResponse {
     if approval_id.is_some() {
         // Ours replaces it. Envoy removes headers after it has set others.
-        removed.retain(|name| name != APPROVAL_ID);
+        removed.retain(|name| name != APPROVAL_ID_HEADER);
     }
     let changes = OkHttpResponse {
-        headers: approval_id.map(|id| header(APPROVAL_ID, id)).into_iter().collect(),
+        headers: approval_id.map(|id| header(APPROVAL_ID_HEADER, id)).into_iter().collect(),
         headers_to_remove: removed,
     };
     CheckResponse {
@@ -134,13 +134,13 @@ pub(super) fn allow(approval_id: Option<&str>, mut removed: Vec<String>) -> Chec
 }
 
 /// The response for the gate's answer. `idempotent`: the backend recognises repeated requests
-/// itself. `other_headers`: see [`Answer`].
+/// itself. `other_headers`: see [`Rejection`].
 pub(super) fn of(
     answer: &RequireApprovalResponse,
     idempotent: bool,
     removed: Vec<String>,
     other_headers: Vec<String>,
-    format: &Format,
+    format: &ResponseFormat,
 ) -> CheckResponse {
     let outcome = answer.outcome();
     let Some(approval) = &answer.approval else {
@@ -148,16 +148,17 @@ pub(super) fn of(
         if outcome == Outcome::NotRequired {
             // A budget has counted this key once.
             if answer.replayed && !idempotent {
-                return Answer::plain(End::Repeated, REPEATED).response(format);
+                return Rejection::plain(RejectionKind::Repeated, REPEATED_MESSAGE)
+                    .response(format);
             }
             return allow(None, removed);
         }
-        return Answer::unavailable("the authority gave no valid answer").response(format);
+        return Rejection::unavailable("the authority gave no valid answer").response(format);
     };
-    let about = |end, reason: &str, retry_after| Answer {
-        end,
+    let about = |kind, reason: &str, retry_after| Rejection {
+        kind,
         reason: reason.to_owned(),
-        approval: Some(Box::new(About {
+        approval: Some(Box::new(ApprovalSummary {
             id: approval.id.clone(),
             action: approval.action.clone(),
             title: approval.title.clone(),
@@ -171,53 +172,63 @@ pub(super) fn of(
         Outcome::Approved if !answer.replayed || idempotent => {
             return allow(Some(&approval.id), removed);
         }
-        Outcome::Approved => about(End::Repeated, REPEATED, None),
-        Outcome::Pending => about(End::Pending, &approval.reason, Some(PENDING_RETRY)),
+        Outcome::Approved => about(RejectionKind::Repeated, REPEATED_MESSAGE, None),
+        Outcome::Pending => {
+            about(RejectionKind::Pending, &approval.reason, Some(PENDING_RETRY_SECONDS))
+        }
         Outcome::Denied => {
             let denial =
                 approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
             let reason = denial.map_or("", |denial| denial.reason.as_str());
             // Rounded up, because a client that returns too early is refused again.
             let seconds = answer.retry_after.map(|wait| wait.seconds + i64::from(wait.nanos > 0));
-            about(End::Denied, reason, seconds.and_then(|seconds| seconds.try_into().ok()))
+            about(
+                RejectionKind::Denied,
+                reason,
+                seconds.and_then(|seconds| seconds.try_into().ok()),
+            )
         }
         Outcome::NotRequired | Outcome::Unspecified => {
-            Answer::unavailable("the authority gave no valid answer")
+            Rejection::unavailable("the authority gave no valid answer")
         }
     };
     answer.response(format)
 }
 
-impl Answer {
-    fn plain(end: End, reason: impl ToString) -> Self {
+impl Rejection {
+    fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         let (reason, obstacle) = (reason.to_string(), String::new());
         let other_headers = Vec::new();
-        Self { end, reason, approval: None, obstacle, other_headers, retry_after: None }
+        Self { kind, reason, approval: None, obstacle, other_headers, retry_after: None }
     }
 
     fn unavailable(reason: impl ToString) -> Self {
-        Self { retry_after: Some(FAILURE_RETRY), ..Self::plain(End::Unavailable, reason) }
+        Self {
+            retry_after: Some(FAILURE_RETRY_SECONDS),
+            ..Self::plain(RejectionKind::Unavailable, reason)
+        }
     }
 
     /// For an ungated request while everything is stopped. Its sender need not know more.
     pub(super) fn stopped() -> Self {
-        Self::plain(End::Refused, "stopped")
+        Self::plain(RejectionKind::Refused, "stopped")
     }
 
     /// For a request whose user is not known.
-    pub(super) fn nobody(why: String) -> Self {
-        Self::plain(End::Refused, why)
+    pub(super) fn unknown_user(why: String) -> Self {
+        Self::plain(RejectionKind::Refused, why)
     }
 
     /// Refuses a request.
-    pub(super) fn response(self, format: &Format) -> CheckResponse {
-        let (code, word, _) = self.end.in_words();
+    pub(super) fn response(self, format: &ResponseFormat) -> CheckResponse {
+        let (code, label, _) = self.kind.codes();
         let json = header("content-type", "application/json");
         let (code, mut headers, body) = match format {
-            Format::Http(pending) => {
-                let code = if self.end == End::Pending { pending.0.into() } else { code };
-                let mut body = json!({ "status": word, "reason": self.reason });
-                if let Some(About { id, action, .. }) = self.approval.as_deref() {
+            ResponseFormat::Http(pending) => {
+                let code =
+                    if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
+                let mut body = json!({ "status": label, "reason": self.reason });
+                if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
                 }
@@ -229,10 +240,12 @@ impl Answer {
                 }
                 (code, vec![json], body.to_string())
             }
-            Format::Grpc(content_type) => (200, self.grpc_headers(content_type), String::new()),
-            Format::JsonRpc(client) => {
-                let result = self.request_to_show(client).unwrap_or_else(|| {
-                    let content = json!([{ "type": "text", "text": self.sentence() }]);
+            ResponseFormat::Grpc(content_type) => {
+                (200, self.grpc_headers(content_type), String::new())
+            }
+            ResponseFormat::JsonRpc(client) => {
+                let result = self.elicitation(client).unwrap_or_else(|| {
+                    let content = json!([{ "type": "text", "text": self.message() }]);
                     // Clients of the specification of 2026-07-28 refuse a result without its type.
                     json!({ "resultType": "complete", "content": content, "isError": true })
                 });
@@ -240,8 +253,8 @@ impl Answer {
                 (200, vec![json], body.to_string())
             }
         };
-        headers.push(header("x-approval-status", word));
-        headers.extend(self.approval.map(|about| header(APPROVAL_ID, &about.id)));
+        headers.push(header("x-approval-status", label));
+        headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
         let response = DeniedHttpResponse { status: Some(HttpStatus { code }), headers, body };
         CheckResponse {
@@ -252,8 +265,8 @@ impl Answer {
 
     /// Asks the client to show the page of a pending approval and to repeat the call. Only once:
     /// people take longer than clients repeat calls.
-    fn request_to_show(&self, client: &ClientRequest) -> Option<Value> {
-        let About { id, title, url, .. } = self.approval.as_deref()?;
+    fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
+        let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
         let can_be_given = !url.is_empty() && self.obstacle.is_empty();
         if !can_be_given || !client.shows_pages || client.shown.is_some() {
             return None;
@@ -261,23 +274,23 @@ impl Answer {
         let message = format!("An approver must decide: {title}. This page shows the state.");
         let params = json!({ "mode": "url", "message": message, "url": url });
         let request = json!({ "method": "elicitation/create", "params": params });
-        let requests = Map::from_iter([(format!("{PAGE}{id}"), request)]);
+        let requests = Map::from_iter([(format!("{ELICITATION_KEY_PREFIX}{id}"), request)]);
         Some(json!({ "resultType": "input_required", "inputRequests": requests }))
     }
 
     /// A gRPC response that consists of its headers.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
-        let (_, word, code) = self.end.in_words();
+        let (_, label, code) = self.kind.codes();
         let about = self.approval.iter();
         let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
         let about: HashMap<String, String> =
             about.map(|(key, value)| (key.to_owned(), value.clone())).collect();
         let mut details = ErrorDetails::new();
-        details.set_error_info(word.to_ascii_uppercase(), DOMAIN, about);
+        details.set_error_info(label.to_ascii_uppercase(), DOMAIN, about);
         if let Some(seconds) = self.retry_after {
             details.set_retry_info(Some(Duration::from_secs(seconds)));
         }
-        let status = tonic::Status::with_error_details(code, self.sentence(), details);
+        let status = tonic::Status::with_error_details(code, self.message(), details);
         let response = status.into_http::<()>();
         // Clients of gRPC-Web expect their own type.
         let headers = response.headers().iter().filter(|(name, _)| *name != "content-type");
@@ -286,8 +299,8 @@ impl Answer {
         headers.chain([header("content-type", content_type)]).collect()
     }
 
-    /// The answer for a model.
-    fn sentence(&self) -> String {
+    /// The message for a model.
+    fn message(&self) -> String {
         let Self { reason, .. } = self;
         let id = self.approval.as_ref().map_or("", |about| &about.id);
         let wait = match self.retry_after {
@@ -298,58 +311,59 @@ impl Answer {
             names if names.is_empty() => names,
             names => format!(" It differs from an open approval only in these headers: {names}."),
         };
-        match self.end {
-            End::Pending if !self.obstacle.is_empty() => format!(
+        match self.kind {
+            RejectionKind::Pending if !self.obstacle.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be given: {}. Nothing was executed.",
                 self.obstacle
             ),
-            End::Pending => format!(
+            RejectionKind::Pending => format!(
                 "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \
                  approved it.{others}"
             ),
-            End::Denied => {
+            RejectionKind::Denied => {
                 format!("A person denied this call: {reason}. Nothing was executed.{wait}")
             }
-            End::Refused
-            | End::Repeated
-            | End::Invalid
-            | End::Incomplete
-            | End::TooMany
-            | End::Unavailable => format!("Nothing was executed: {reason}.{wait}"),
+            RejectionKind::Refused
+            | RejectionKind::Repeated
+            | RejectionKind::Invalid
+            | RejectionKind::Incomplete
+            | RejectionKind::TooMany
+            | RejectionKind::Unavailable => format!("Nothing was executed: {reason}.{wait}"),
         }
     }
 }
 
-impl From<Refusal> for Answer {
+impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Invalid(why) => Self::plain(End::Invalid, why),
-            Refusal::Incomplete(why) => Self::plain(End::Incomplete, why),
-            Refusal::Unlisted(why) => Self::plain(End::Refused, why),
+            Refusal::Invalid(why) => Self::plain(RejectionKind::Invalid, why),
+            Refusal::Incomplete(why) => Self::plain(RejectionKind::Incomplete, why),
+            Refusal::Unlisted(why) => Self::plain(RejectionKind::Refused, why),
         }
     }
 }
 
-impl From<Error> for Answer {
+impl From<Error> for Rejection {
     fn from(error: Error) -> Self {
         let why = grpc_status::message(&error);
         match error {
-            Error::Invalid(_) => Self::plain(End::Invalid, why),
+            Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
             Error::RoleMissing | Error::ActionUnknown | Error::Stopped { .. } => {
-                Self::plain(End::Refused, why)
+                Self::plain(RejectionKind::Refused, why)
             }
             // Its sender must not conclude that the first request never ran.
-            Error::StoppedAfterUse { .. } => Self::plain(End::Repeated, REPEATED),
+            Error::StoppedAfterUse { .. } => Self::plain(RejectionKind::Repeated, REPEATED_MESSAGE),
             // The last three concern a call that is repeated after its approval's page was shown.
             Error::IdempotencyKeyReused
             | Error::IdempotencyKeySpent
             | Error::NotApproved(_)
             | Error::ApprovalNotFound
-            | Error::OtherOperation => Self::plain(End::Repeated, why),
-            Error::TooManyPending { .. } => {
-                Self { retry_after: Some(PENDING_RETRY), ..Self::plain(End::TooMany, why) }
-            }
-            // Every error refuses the request. The arms above only choose better words.
+            | Error::OtherOperation => Self::plain(RejectionKind::Repeated, why),
+            Error::TooManyPending { .. } => Self {
+                retry_after: Some(PENDING_RETRY_SECONDS),
+                ..Self::plain(RejectionKind::TooMany, why)
+            },
+            // Every error refuses the request. The arms above only choose a better message.
             _ => Self::unavailable(why),
         }
     }
@@ -390,22 +404,23 @@ mod tests {
     #[test]
     fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
         let denied = |format| {
-            let response = Answer::plain(End::Pending, "x").response(&format).http_response;
+            let response =
+                Rejection::plain(RejectionKind::Pending, "x").response(&format).http_response;
             let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is held") };
             let headers = denied.headers.into_iter().filter_map(|header| header.header);
             let types = headers.filter(|header| header.key == "content-type");
             let types: Vec<String> = types.map(|header| header.value).collect();
             (denied.status.map(|status| status.code), types.join(","))
         };
-        let http = denied(Format::Http(PendingStatus(403)));
+        let http = denied(ResponseFormat::Http(PendingStatus(403)));
         assert_eq!(http, (Some(403), "application/json".to_owned()));
         let web = "application/grpc-web+proto".to_owned();
-        assert_eq!(denied(Format::Grpc(web.clone())), (Some(200), web));
+        assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
     }
 
     #[test]
-    fn senders_are_not_told_of_faults() {
-        let answer = Answer::from(Error::internal("password=hunter2 at 10.0.0.7"));
+    fn internal_errors_are_not_revealed_to_senders() {
+        let answer = Rejection::from(Error::internal("password=hunter2 at 10.0.0.7"));
         assert!(!answer.reason.contains("hunter2"), "{answer:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! The user who sent a request, as the proxy names them.
 
 use approval_api::names::OnBehalfOf;
-use approval_core::policy::routes::{HttpRequest, is_twin};
+use approval_core::policy::routes::{HttpRequest, is_cgi_alias};
 use prost::Message;
 use prost_types::{Struct, value::Kind};
 
@@ -31,7 +31,8 @@ pub(super) fn user(
             Err(_) => return Err(format!("two JWTs differ in their claim {claim}")),
         },
         UserSource::Header(name) => {
-            if let Some((twin, _)) = request.headers.iter().find(|(one, _)| is_twin(one, name)) {
+            if let Some((twin, _)) = request.headers.iter().find(|(one, _)| is_cgi_alias(one, name))
+            {
                 return Err(format!("some backends take the header {twin} for {name}"));
             }
             let value = request.header(name);
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_of_the_users_header_is_refused() {
+    fn lookalike_of_the_user_header_is_refused() {
         let headers = &[("x-user", "sam"), ("x_user", "kim")];
         let request = HttpRequest { headers, ..HttpRequest::default() };
         let source = UserSource::Header("x-user".to_owned());
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_proxy_names_the_user_in_one_of_three_places() {
+    fn user_is_read_from_jwt_header_or_certificate() {
         let payload = |sub| Value { kind: Some(Kind::StructValue(object(&[("sub", text(sub))]))) };
         let one = attributes(&[("payload", payload("sam")), ("status", text("ok"))]);
         assert_eq!(name("jwt:sub", &one).as_deref(), Ok("sam"));

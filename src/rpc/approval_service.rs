@@ -1,4 +1,4 @@
-//! The gRPC service of the contract. It passes each call to the file of its handler.
+//! The gRPC `ApprovalService`. It passes each call to the file of its handler.
 
 use std::{pin::Pin, sync::Arc};
 

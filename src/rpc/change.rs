@@ -50,7 +50,7 @@ impl ApprovalService {
         request: proto::RevokeApprovalRequest,
     ) -> Result<proto::RevokeApprovalResponse, Error> {
         let (namespace, id, reason) =
-            with_reason(&request.namespace, &request.approval_id, &request.reason)?;
+            parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
         let command = Command::Revoke { approver: caller.principal.clone(), reason };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::RevokeApprovalResponse { approval: Some(approval) })
@@ -62,7 +62,7 @@ impl ApprovalService {
         request: proto::LiftDenialRequest,
     ) -> Result<proto::LiftDenialResponse, Error> {
         let (namespace, id, reason) =
-            with_reason(&request.namespace, &request.approval_id, &request.reason)?;
+            parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
         let command = Command::LiftDenial { approver: caller.actor(), reason };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
@@ -89,8 +89,8 @@ impl ApprovalService {
     }
 
     /// Applies a command if the caller may give it. The rights are checked on the locked approval.
-    /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is called
-    /// again with the caller as the new policy sees them.
+    /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is
+    /// called again with the caller as the new policy sees them.
     pub(super) async fn command(
         &self,
         caller: Caller,
@@ -142,7 +142,11 @@ impl ApprovalService {
 }
 
 /// Reads the fields of a request that takes a decision back. It must say why.
-fn with_reason(namespace: &str, id: &str, reason: &str) -> Result<(Namespace, Uuid, Text), Error> {
+fn parse_with_reason(
+    namespace: &str,
+    id: &str,
+    reason: &str,
+) -> Result<(Namespace, Uuid, Text), Error> {
     let mut fields = FieldParser::default();
     let namespace = fields.namespace(namespace);
     let id = fields.approval_id(id);
@@ -157,7 +161,7 @@ fn with_reason(namespace: &str, id: &str, reason: &str) -> Result<(Namespace, Uu
 /// approval, as with most approvers.
 fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<ScopeCheck> {
     let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
-    if caller.holds_for_all(namespace) && !must_confirm {
+    if caller.is_allowed_for_all(namespace) && !must_confirm {
         return None;
     }
     let (caller, namespace) = (caller.clone(), namespace.clone());

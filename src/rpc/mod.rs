@@ -1,4 +1,4 @@
-//! The calls of the contract. Each is in a file of its own, or shares one with its like.
+//! The handlers of the gRPC API. Related methods share a file.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,11 +34,10 @@ pub struct ApprovalService {
     /// The policy and credentials in force.
     pub access: tokio::sync::watch::Receiver<Arc<Access>>,
     /// Longest time for a client to read a message of a stream.
-    pub unread: Duration,
+    pub write_timeout: Duration,
     /// Cancelled when the server shuts down.
     pub draining: CancellationToken,
     /// The address of the inbox page, if there is one.
     pub inbox: Option<PublicUrl>,
-    /// The stops.
     pub stops: Stops,
 }

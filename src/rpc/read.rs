@@ -26,11 +26,11 @@ use crate::{
 };
 
 /// Most actions in a filter. Each is looked up in up to a thousand workspaces.
-const ACTIONS: usize = 50;
+const MAX_FILTER_ACTIONS: usize = 50;
 
 /// Largest page of a list, in bytes. Requesters choose the size of an approval, and every unread
 /// page takes memory.
-const PAGE_BYTES: usize = 1024 * 1024;
+const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
 /// `GetPolicy` needs no database, and so no deadline.
 pub(super) fn get_policy(
@@ -64,11 +64,11 @@ impl ApprovalService {
         &self,
         caller: &Caller,
         namespace: &Namespace,
-        search: Search,
+        search: ApprovalQuery,
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let Search { workspaces, include_descendants, states, actions, person } = search;
+        let ApprovalQuery { workspaces, include_descendants, states, actions, person } = search;
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
@@ -89,7 +89,7 @@ impl ApprovalService {
             fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
         let states = fields.states(&request.states);
         let parse = |name: &str| Action::parse(name);
-        let actions = fields.names_up_to(ACTIONS, "actions", &request.actions, parse);
+        let actions = fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
         let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
         let size = fields.page_size(request.page_size);
         let before = fields.page_token(&request.page_token, |id| Uuid::try_parse(id).ok());
@@ -106,14 +106,14 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         let include_descendants = request.include_descendants;
-        let search = Search { workspaces, include_descendants, states, actions, person };
+        let search = ApprovalQuery { workspaces, include_descendants, states, actions, person };
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let (mut approvals, mut bytes) = (Vec::new(), 0);
         let (mut last, mut rest) = (None, found.rest);
         for approval in found.approvals {
             let message = convert::approval(&approval, &caller.policy)?;
             bytes += message.encoded_len();
-            if last.is_some() && bytes > PAGE_BYTES {
+            if last.is_some() && bytes > MAX_PAGE_BYTES {
                 rest = last;
                 break;
             }
@@ -131,14 +131,11 @@ impl ApprovalService {
 
 /// The search of a caller. Empty lists select all.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Search {
-    /// The workspaces.
+pub(crate) struct ApprovalQuery {
     pub(crate) workspaces: Vec<WorkspaceId>,
     /// Whether all below them count too.
     pub(crate) include_descendants: bool,
-    /// The states.
     pub(crate) states: Vec<State>,
-    /// The actions.
     pub(crate) actions: Vec<Action>,
     /// A part of the name of somebody who requested or decided it.
     pub(crate) person: Option<OnBehalfOf>,
@@ -149,22 +146,22 @@ async fn select(
     store: &Store,
     namespace: &Namespace,
     scope: &Scope,
-    asked: &[WorkspaceId],
+    requested: &[WorkspaceId],
     include_descendants: bool,
 ) -> Result<Selection, Error> {
     let roots = match scope {
-        Scope::Subtrees(roots) if !asked.is_empty() => roots,
+        Scope::Subtrees(roots) if !requested.is_empty() => roots,
         Scope::Subtrees(_) => return Ok(selection(scope)),
-        Scope::All => return Ok(Selection::of(asked, include_descendants)),
+        Scope::All => return Ok(Selection::of(requested, include_descendants)),
     };
-    let paths = store.paths(namespace, &[asked, roots].concat()).await?;
+    let paths = store.paths(namespace, &[requested, roots].concat()).await?;
     let below = |some: &[WorkspaceId], others: &[WorkspaceId]| -> Vec<WorkspaceId> {
         some.iter().filter(|id| is_below(&paths, id, others)).cloned().collect()
     };
-    let visible = below(asked, roots);
+    let visible = below(requested, roots);
     // Two subtrees are separate, or one contains the other.
     Ok(match include_descendants {
         false => Selection::These(visible),
-        true => Selection::Below([visible, below(roots, asked)].concat()),
+        true => Selection::Below([visible, below(roots, requested)].concat()),
     })
 }

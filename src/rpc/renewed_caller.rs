@@ -15,7 +15,7 @@ use super::ApprovalService;
 use crate::auth::{Access, Caller, ReadScope};
 
 /// Between two checks.
-const INTERVAL: Duration = Duration::from_secs(60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ApprovalService {
     /// The caller by the policy and credentials in force.
@@ -49,7 +49,7 @@ pub(crate) struct RenewedCaller {
 }
 
 impl RenewedCaller {
-    /// The rights of an admitted caller in a namespace.
+    /// The rights of an authenticated caller in a namespace.
     pub(crate) fn new(
         access: &watch::Receiver<Arc<Access>>,
         caller: Caller,
@@ -87,7 +87,7 @@ impl RenewedCaller {
     }
 
     /// Waits until the rights should be checked again. Safe to cancel.
-    pub(crate) async fn look_again(&mut self) {
+    pub(crate) async fn recheck_due(&mut self) {
         let reloaded = async {
             if self.access.changed().await.is_err() {
                 // Policy and tokens are never read again.
@@ -101,10 +101,10 @@ impl RenewedCaller {
     }
 
     fn schedule(&mut self) {
-        let left = self.caller.expires.map_or(INTERVAL, |expires| {
-            let left = expires.duration_since(Timestamp::now());
-            Duration::try_from(left).unwrap_or(Duration::ZERO)
+        let remaining = self.caller.expires.map_or(RECHECK_INTERVAL, |expires| {
+            let remaining = expires.duration_since(Timestamp::now());
+            Duration::try_from(remaining).unwrap_or(Duration::ZERO)
         });
-        self.due = Instant::now() + left.min(INTERVAL);
+        self.due = Instant::now() + remaining.min(RECHECK_INTERVAL);
     }
 }

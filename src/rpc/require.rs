@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::Request;
 use uuid::Uuid;
 
-use super::{ApprovalService, wait::Waiting};
+use super::{ApprovalService, wait::WaitingCall};
 use crate::{
     auth::Caller,
-    background::stops::Subject,
+    background::stops::StopSubject,
     proto::{convert, fields::FieldParser},
     rpc::scope::is_in_scope,
     store::Store,
@@ -38,7 +38,7 @@ use crate::{
 
 /// Copies of its context that a waiting call holds: in its request, and in the approval that it
 /// waits for.
-const CONTEXTS: usize = 2;
+const CONTEXT_COPIES: usize = 2;
 
 /// `RequireApproval`: consumes an approval, or requests one.
 pub(super) async fn require_approval(
@@ -86,7 +86,7 @@ async fn serve(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
-    let response = service.answer(deadline, &slot, caller, call).await?;
+    let response = service.run_gate(deadline, &slot, caller, call).await?;
     slot.complete();
     Ok(response)
 }
@@ -152,7 +152,7 @@ impl ParsedRequire {
 
 impl ApprovalService {
     /// Answers a call to the gate within the client's deadline.
-    pub(crate) async fn answer(
+    pub(crate) async fn run_gate(
         self: &Arc<Self>,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
@@ -160,7 +160,7 @@ impl ApprovalService {
         call: ParsedRequire,
     ) -> Result<proto::RequireApprovalResponse, Error> {
         let wait = deadline::wait(deadline, call.wait);
-        let contexts = slot.reserve(CONTEXTS * call.operation.context.as_str().len())?;
+        let contexts = slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
@@ -177,18 +177,18 @@ impl ApprovalService {
     async fn require(
         &self,
         caller: Caller,
-        asked: &ParsedRequire,
+        parsed: &ParsedRequire,
         until: Option<Instant>,
         disconnected: &CancellationToken,
     ) -> Result<proto::RequireApprovalResponse, Error> {
         let stored = self.store.use_aliases(&caller.actor());
-        let terms = match requirement(&caller, &self.store, asked).await? {
+        let terms = match requirement(&caller, &self.store, parsed).await? {
             Requirement::Approval(terms) => terms,
             Requirement::Nothing => {
-                return self.not_required(&caller, asked, &METRICS.gate_not_required).await;
+                return self.not_required(&caller, parsed, &METRICS.gate_not_required).await;
             }
             Requirement::Exempt => {
-                return self.not_required(&caller, asked, &METRICS.gate_exempt).await;
+                return self.not_required(&caller, parsed, &METRICS.gate_exempt).await;
             }
         };
         if let Some(stored) = stored {
@@ -198,11 +198,11 @@ impl ApprovalService {
         let permission = match until {
             None => {
                 self.executor
-                    .require(asked.call(&caller, terms), caller.commit_rights(), disconnected)
+                    .require(parsed.call(&caller, terms), caller.commit_rights(), disconnected)
                     .await?
             }
             // Boxed, so that calls without a wait need no memory for it.
-            Some(until) => Box::pin(self.wait(&caller, asked, until, disconnected)).await?,
+            Some(until) => Box::pin(self.wait(&caller, parsed, until, disconnected)).await?,
         };
         match &permission {
             Permission::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
@@ -218,14 +218,14 @@ impl ApprovalService {
     async fn wait(
         &self,
         caller: &Caller,
-        asked: &ParsedRequire,
+        parsed: &ParsedRequire,
         until: Instant,
         disconnected: &CancellationToken,
     ) -> Result<Permission, Error> {
         let once = |caller: Caller| async move {
-            match requirement(&caller, &self.store, asked).await? {
+            match requirement(&caller, &self.store, parsed).await? {
                 Requirement::Approval(terms) => {
-                    let call = asked.call(&caller, terms);
+                    let call = parsed.call(&caller, terms);
                     self.executor
                         .require(call, caller.commit_rights(), disconnected)
                         .await
@@ -238,8 +238,8 @@ impl ApprovalService {
         let released = async {
             self.draining.run_until_cancelled(disconnected.cancelled()).await;
         };
-        let ParsedRequire { namespace, operation, consumes, .. } = asked;
-        Waiting { namespace, operation, consumes: *consumes, until }
+        let ParsedRequire { namespace, operation, consumes, .. } = parsed;
+        WaitingCall { namespace, operation, consumes: *consumes, until }
             .ask(&self.feed, ask, released)
             .await
     }
@@ -248,11 +248,11 @@ impl ApprovalService {
     async fn not_required(
         &self,
         caller: &Caller,
-        asked: &ParsedRequire,
+        parsed: &ParsedRequire,
         count: &IntCounter,
     ) -> Result<proto::RequireApprovalResponse, Error> {
-        let ParsedRequire { namespace, operation, .. } = asked;
-        let subject = Subject {
+        let ParsedRequire { namespace, operation, .. } = parsed;
+        let subject = StopSubject {
             requester: caller.actor(),
             on_behalf_of: operation.on_behalf_of.as_ref(),
             people: caller.policy.people(),
@@ -274,9 +274,9 @@ impl ApprovalService {
 pub(crate) async fn requirement(
     caller: &Caller,
     store: &Store,
-    asked: &ParsedRequire,
+    parsed: &ParsedRequire,
 ) -> Result<Requirement, Error> {
-    let ParsedRequire { namespace, operation, reason, consumes, .. } = asked;
+    let ParsedRequire { namespace, operation, reason, consumes, .. } = parsed;
     let Operation { workspace_id, action, .. } = operation;
     let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
     if !is_in_scope(&scope, store, namespace, workspace_id).await? {

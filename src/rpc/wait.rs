@@ -15,13 +15,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::feed::Feed;
 
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
-const TAIL_PATIENCE: Duration = Duration::from_secs(1);
+const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call that waits.
-pub struct Waiting<'a> {
-    /// The namespace.
+pub struct WaitingCall<'a> {
     pub namespace: &'a Namespace,
-    /// The operation.
     pub operation: &'a Operation,
     /// The approval that it may consume.
     pub consumes: Consumes,
@@ -29,22 +27,22 @@ pub struct Waiting<'a> {
     pub until: Instant,
 }
 
-impl Waiting<'_> {
+impl WaitingCall<'_> {
     /// Asks the gate, and asks again after each change while the approval is pending. Ends with a
     /// decision, at `until`, or when `released` is ready.
     ///
     /// `ask` returns `None` if the policy requires no approval. That is no answer for a call whose
     /// request approvers have seen.
-    pub async fn ask<Answer: Future<Output = Result<Option<Permission>, Error>>>(
+    pub async fn ask<F: Future<Output = Result<Option<Permission>, Error>>>(
         self,
         feed: &Feed,
-        ask: impl Fn() -> Answer,
+        ask: impl Fn() -> F,
         released: impl Future<Output = ()>,
     ) -> Result<Permission, Error> {
         // Before the first call, so that no decision is missed.
         let mut waiter = feed.wait_for(self.namespace, self.operation);
         // Without the database, the call below fails at once.
-        let _ = timeout(TAIL_PATIENCE, waiter.ready()).await;
+        let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
         tokio::pin!(released);
         let mut permission = ask().await?.ok_or(Error::RightsChanged)?;
         while let Permission::Pending(joined) = &permission {

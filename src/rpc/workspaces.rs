@@ -12,12 +12,10 @@ use crate::{
 };
 
 /// Longest display name, in characters.
-const DISPLAY_NAME: usize = 200;
+const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
-/// The service.
 #[derive(Clone)]
 pub struct WorkspaceService {
-    /// Where the trees are.
     pub store: Store,
 }
 
@@ -123,9 +121,12 @@ fn parse(workspace: Option<proto::Workspace>) -> Result<Workspace, Error> {
     let parent_id =
         fields.optional("workspace.parent_id", &workspace.parent_id, |id| WorkspaceId::parse(id));
     let name = workspace.display_name;
-    let fits = name.chars().count() <= DISPLAY_NAME && !name.chars().any(char::is_control);
-    let why = format!("must be at most {DISPLAY_NAME} characters, none of them control characters");
-    let display_name = fields.check("workspace.display_name", fits.then_some(name).ok_or(why));
+    let is_valid =
+        name.chars().count() <= MAX_DISPLAY_NAME_CHARS && !name.chars().any(char::is_control);
+    let why = format!(
+        "must be at most {MAX_DISPLAY_NAME_CHARS} characters, none of them control characters"
+    );
+    let display_name = fields.check("workspace.display_name", is_valid.then_some(name).ok_or(why));
     let (Some(namespace), Some(id), Some(parent_id), Some(display_name)) =
         (namespace, id, parent_id, display_name)
     else {

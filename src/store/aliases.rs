@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::{Store, StoreError, client::rows::Columns};
 
 /// Most callers that are remembered. After that, their aliases are stored again.
-const CALLERS: usize = 1 << 16;
+const MAX_CACHED_CALLERS: usize = 1 << 16;
 
 const INSERT: &str = "-- use_aliases()
 INSERT INTO approval_authority.used_aliases (name, principal)
@@ -27,7 +27,7 @@ impl Store {
         if stored.contains(caller) {
             return None;
         }
-        if stored.len() >= CALLERS {
+        if stored.len() >= MAX_CACHED_CALLERS {
             stored.clear();
         }
         stored.insert(caller.clone());

@@ -2,7 +2,7 @@
 //! log.
 //!
 //! A server takes a lease before it delivers, and extends it while it works. If the server dies,
-//! the lease ends and another server goes on after the last saved cursor. A row works behind every
+//! the lease ends and another server resumes after the last saved cursor. A row works behind every
 //! pooler, which a lock of a session does not.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ use super::{
 pub const LEASE: Duration = Duration::from_secs(10);
 
 /// In the place of a namespace: the endpoint is for all of them.
-const ALL: &str = "*";
+const ALL_NAMESPACES: &str = "*";
 
 const HAS_SERVER: &str = "-- endpoint_has_server(): so that those who wait only read
 SELECT e.name FROM approval_authority.endpoints AS e
@@ -50,7 +50,7 @@ SELECT h.name, n.namespace, n.revision, n.tag
 FROM held AS h CROSS JOIN unnest($3::text[], $4::bigint[], $5::bigint[]) AS n (namespace, revision, tag)
 ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, tag = excluded.tag";
 
-const NEWS: &str = "-- logs_with_news(): that end elsewhere than an endpoint's cursor
+const UNDELIVERED_LOGS: &str = "-- logs_with_news(): that end elsewhere than an endpoint's cursor
 SELECT l.namespace, coalesce(c.revision, 0), coalesce(c.tag, 0) FROM approval_authority.endpoints AS h
 CROSS JOIN approval_authority.logs AS l
 LEFT JOIN approval_authority.endpoint_cursors AS c ON c.endpoint = h.name AND c.namespace = l.namespace
@@ -67,20 +67,20 @@ pub struct EndpointLease {
 }
 
 impl Store {
-    /// Takes an endpoint, if no other server has it. `always` takes it away from one.
+    /// Takes an endpoint, if no other server has it. `force` takes it away from one.
     pub async fn take_endpoint(
         &self,
         name: &str,
-        always: bool,
+        force: bool,
     ) -> Result<Option<EndpointLease>, StoreError> {
         let connection = self.reading_connection().await?;
-        if !always && !connection.rows(HAS_SERVER, &[&name]).await?.is_empty() {
+        if !force && !connection.rows(HAS_SERVER, &[&name]).await?.is_empty() {
             return Ok(None);
         }
         drop(connection);
         let lease = EndpointLease { endpoint: name.to_owned(), id: Uuid::new_v4() };
         let taken =
-            self.write(TAKE, &[&name, &lease.id, &interval_milliseconds(LEASE), &always]).await?;
+            self.write(TAKE, &[&name, &lease.id, &interval_milliseconds(LEASE), &force]).await?;
         Ok((taken > 0).then_some(lease))
     }
 
@@ -108,8 +108,8 @@ impl Store {
         let known: Vec<&str> =
             rows.iter().map(|row| Columns::of(row).next()).collect::<Result<_, _>>()?;
         let (wanted, mark) = match namespaces {
-            Selector::All(_) if known.contains(&ALL) => return Ok(true),
-            Selector::All(_) => (self.namespaces().await?, Some(ALL)),
+            Selector::All(_) if known.contains(&ALL_NAMESPACES) => return Ok(true),
+            Selector::All(_) => (self.namespaces().await?, Some(ALL_NAMESPACES)),
             Selector::Some(namespaces) => (namespaces.clone(), None),
         };
         let mut begin = Vec::new();
@@ -150,7 +150,7 @@ impl Store {
 
     /// The logs with events that an endpoint has not got yet, and its cursor in each. None if
     /// another server has taken the endpoint.
-    pub async fn logs_with_news(
+    pub async fn logs_with_undelivered_events(
         &self,
         lease: &EndpointLease,
         namespaces: &Selector<Namespace>,
@@ -160,7 +160,7 @@ impl Store {
             Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),
         };
         let parameters: [&(dyn ToSql + Sync); 3] = [&lease.endpoint, &lease.id, &namespaces];
-        let rows = self.reading_connection().await?.rows(NEWS, &parameters).await?;
+        let rows = self.reading_connection().await?.rows(UNDELIVERED_LOGS, &parameters).await?;
         rows.iter()
             .map(|row| {
                 let mut columns = Columns::of(row);

@@ -8,17 +8,16 @@ use tokio_postgres::error::SqlState;
 use crate::telemetry::outage::Outage;
 
 /// The log of failures to reach the database.
-pub static REACHING: Outage =
-    Outage::with_calm(Cow::Borrowed("the database"), Duration::from_secs(2));
+pub static CONNECTION_OUTAGE: Outage =
+    Outage::with_recovery_time(Cow::Borrowed("the database"), Duration::from_secs(2));
 
 /// The log of changes for which the database has no space.
-pub static WRITING: Outage =
-    Outage::with_calm(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
+pub static WRITE_OUTAGE: Outage =
+    Outage::with_recovery_time(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
 
 /// Begins the reason of a failure if the database refuses the user or the password.
-const REFUSED: &str = "the login is refused";
+const LOGIN_REFUSED: &str = "the login is refused";
 
-/// The reason why the store failed.
 #[derive(Debug)]
 pub enum StoreError {
     /// The database cannot be reached, or cannot work now. Nothing was changed. Try again.
@@ -43,31 +42,31 @@ impl StoreError {
     pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
         let why = describe(&error);
         let is_refused = error.code().is_some_and(|code| code.code().starts_with("28"));
-        Self::Unavailable(if is_refused { format!("{REFUSED}: {why}") } else { why })
+        Self::Unavailable(if is_refused { format!("{LOGIN_REFUSED}: {why}") } else { why })
     }
 
     /// Logs a failure of work that will be done again.
     pub fn log(&self, work: &str) {
         match self {
-            Self::Unavailable(why) if why.contains(REFUSED) => REACHING.refuses(why),
-            Self::Unavailable(why) => REACHING.fails(why),
-            Self::Full(why) => WRITING.refuses(why),
+            Self::Unavailable(why) if why.contains(LOGIN_REFUSED) => CONNECTION_OUTAGE.refuses(why),
+            Self::Unavailable(why) => CONNECTION_OUTAGE.fails(why),
+            Self::Full(why) => WRITE_OUTAGE.refuses(why),
             failure => tracing::warn!(%failure, "{work}"),
         }
     }
 
     /// Adds the host, and the failures of the hosts before it.
     pub(super) fn of_host(self, host: &str, before: Option<&Self>) -> Self {
-        let words = |why: &str| match before.and_then(Self::why) {
+        let with_host = |why: &str| match before.and_then(Self::why) {
             Some(before) => format!("{before}; {host}: {why}"),
             None => format!("{host}: {why}"),
         };
         match self {
-            Self::Unavailable(why) => Self::Unavailable(words(&why)),
-            Self::Full(why) => Self::Full(words(&why)),
-            Self::Internal(why) => Self::Internal(words(&why)),
-            Self::Denied(why) => Self::Denied(words(&why)),
-            Self::Busy(why) => Self::Busy(words(&why)),
+            Self::Unavailable(why) => Self::Unavailable(with_host(&why)),
+            Self::Full(why) => Self::Full(with_host(&why)),
+            Self::Internal(why) => Self::Internal(with_host(&why)),
+            Self::Denied(why) => Self::Denied(with_host(&why)),
+            Self::Busy(why) => Self::Busy(with_host(&why)),
             Self::Unknown | Self::NoLog => self,
         }
     }

@@ -32,19 +32,20 @@ pub mod workspaces;
 use client::connection::Connector;
 pub use client::connection::{Connection, Lease};
 use client::url::Url;
-pub use error::{REACHING, StoreError, WRITING};
+pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
 
 /// Keeps the database's client quiet at `debug`: it would log the parameters of statements.
-pub const QUIET: &str = "tokio_postgres=warn";
+pub const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
 
-/// Connections for lookups before a decision. The feed's tails and the keeper share as many.
-const FOR_LOOKUPS: usize = 2;
+/// Connections for lookups before a decision. The feed's tails and the background jobs share as
+/// many.
+const LOOKUP_CONNECTIONS: usize = 2;
 
-/// Connections that lists and streams leave free, so that a crowd of readers delays no decision.
-const NOT_FOR_READERS: usize = 2 * FOR_LOOKUPS;
+/// Connections that lists and streams leave free, so that many readers cannot delay a decision.
+const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
 
 /// Most connections for the lists and streams of one principal.
-const FOR_A_READER: usize = 2;
+const MAX_CONNECTIONS_PER_READER: usize = 2;
 
 /// The address of the database.
 #[derive(Clone)]
@@ -76,9 +77,9 @@ pub struct Store {
     readers: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     for_background: Arc<Semaphore>,
-    /// The places of one principal. `None` for other work.
+    /// The connection permits of one principal. `None` for other work.
     share: Option<Arc<Semaphore>>,
-    /// The places by principal, while it reads.
+    /// The connection permits by principal, while it reads.
     shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
     announcer: log::wakeup::Announcer,
     /// The callers whose aliases are stored.
@@ -91,10 +92,10 @@ pub struct Store {
     halted: Arc<OnceLock<String>>,
 }
 
-/// Waits for a place among the users of the pool with the same purpose.
-async fn turn(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
-    let place = places.clone().acquire_owned().await;
-    place.map_err(|closed| StoreError::Unavailable(closed.to_string()))
+/// Waits for a permit among the users of the pool with the same purpose.
+async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
+    let permit = permits.clone().acquire_owned().await;
+    permit.map_err(|closed| StoreError::Unavailable(closed.to_string()))
 }
 
 impl Store {
@@ -109,15 +110,15 @@ impl Store {
         let listener = listener.unwrap_or_else(|| connector.clone());
         let pool = Pool::builder(connector.clone())
             .max_size(config.pool_size)
-            .wait_timeout(Some(client::connection::CONNECT_PATIENCE))
-            .create_timeout(Some(client::connection::CONNECT_PATIENCE * 2))
-            .recycle_timeout(Some(client::connection::CONNECT_PATIENCE))
+            .wait_timeout(Some(client::connection::CONNECT_TIMEOUT))
+            .create_timeout(Some(client::connection::CONNECT_TIMEOUT * 2))
+            .recycle_timeout(Some(client::connection::CONNECT_TIMEOUT))
             .runtime(Runtime::Tokio1)
             .build()
             .map_err(Error::internal)?;
-        let readers = config.pool_size.saturating_sub(NOT_FOR_READERS).max(1);
-        let [readers, lookups, for_background] =
-            [readers, FOR_LOOKUPS, FOR_LOOKUPS].map(|places| Arc::new(Semaphore::new(places)));
+        let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);
+        let [readers, lookups, for_background] = [readers, LOOKUP_CONNECTIONS, LOOKUP_CONNECTIONS]
+            .map(|permits| Arc::new(Semaphore::new(permits)));
         let announcer = log::wakeup::Announcer::default();
         Ok(Self {
             pool,
@@ -152,13 +153,12 @@ impl Store {
         let _ = self.halted.set(why);
     }
 
-    /// A connection of the pool.
     async fn connection(&self) -> Result<Lease, StoreError> {
-        self.lend([None, None]).await
+        self.checkout([None, None]).await
     }
 
-    /// The same database for the feed's tails and the keeper, which must not wait behind a crowd of
-    /// readers.
+    /// The same database for the feed's tails and the background jobs, which must not wait behind
+    /// many readers.
     pub fn for_background(&self) -> Self {
         Self { readers: self.for_background.clone(), ..self.clone() }
     }
@@ -169,7 +169,7 @@ impl Store {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
         shares.retain(|_, share| share.strong_count() > 0);
         let share = shares.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Semaphore::new(FOR_A_READER));
+            let share = Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER));
             shares.insert(principal.clone(), Arc::downgrade(&share));
             share
         });
@@ -179,28 +179,31 @@ impl Store {
     /// The same database, for readers who are not known yet. All of them together use as few
     /// connections as one principal.
     pub fn with_own_share(&self) -> Self {
-        Self { share: Some(Arc::new(Semaphore::new(FOR_A_READER))), ..self.clone() }
+        Self { share: Some(Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER))), ..self.clone() }
     }
 
     /// A connection for a lookup by key.
     async fn lookup_connection(&self) -> Result<Lease, StoreError> {
-        let place = turn(&self.lookups).await?;
-        self.lend([Some(place), None]).await
+        let permit = acquire_permit(&self.lookups).await?;
+        self.checkout([Some(permit), None]).await
     }
 
     /// A connection for a list or a stream. Readers wait here for their turn.
     async fn reading_connection(&self) -> Result<Lease, StoreError> {
         let own = match &self.share {
-            Some(share) => Some(turn(share).await?),
+            Some(share) => Some(acquire_permit(share).await?),
             None => None,
         };
-        let place = turn(&self.readers).await?;
-        self.lend([Some(place), own]).await
+        let permit = acquire_permit(&self.readers).await?;
+        self.checkout([Some(permit), own]).await
     }
 
-    async fn lend(&self, places: [Option<OwnedSemaphorePermit>; 2]) -> Result<Lease, StoreError> {
+    async fn checkout(
+        &self,
+        permits: [Option<OwnedSemaphorePermit>; 2],
+    ) -> Result<Lease, StoreError> {
         match self.pool.get().await {
-            Ok(connection) => Ok(Lease::new(connection, places)),
+            Ok(connection) => Ok(Lease::new(connection, permits)),
             Err(PoolError::Backend(failure)) => Err(failure),
             Err(error) => Err(StoreError::Unavailable(error.to_string())),
         }

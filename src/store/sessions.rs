@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Longest time between two requests of a session.
-pub const IDLE: Duration = Duration::from_mins(30);
+pub const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Longest life of a session.
 pub const LIFETIME: Duration = Duration::from_hours(8);
@@ -23,7 +23,6 @@ pub type KeyHash = [u8; 32];
 /// A person who is signed in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// The principal.
     pub principal: Principal,
     /// Its groups at the login.
     pub groups: Vec<Principal>,
@@ -70,7 +69,7 @@ impl Store {
         is_use: bool,
     ) -> Result<Option<(Session, Timestamp)>, StoreError> {
         let lease = self.reading_connection().await?;
-        let [idle, lifetime] = [IDLE, LIFETIME].map(interval_milliseconds);
+        let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         let rows = lease.rows(FIND, &[&key.as_slice(), &idle, &lifetime]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         let mut columns = Columns::of(row);
@@ -98,7 +97,7 @@ impl Store {
     /// Begins a session, and deletes those that have expired.
     pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
         let tx = self.begin_as_reader().await?;
-        let [idle, lifetime] = [IDLE, LIFETIME].map(interval_milliseconds);
+        let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         tx.with_timeout(tx.execute(DELETE_EXPIRED, &[&idle, &lifetime])).await?;
         let Session { principal, groups, alias, may_approve, login_time, login_for, .. } = session;
         let alias = alias.as_ref().map(Alias::as_str);

@@ -22,7 +22,7 @@ use super::{
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
 /// sort all approvals of the namespace.
-const PAGES: usize = 20;
+const MAX_SCANNED_PAGES: usize = 20;
 
 macro_rules! stop {
     () => {
@@ -139,9 +139,9 @@ impl Store {
         let (namespace, workspace) = (stop.namespace.as_str(), stop.workspace_id.as_str());
         let requester = stop.requester.as_ref().map(OnBehalfOf::as_str);
         let (reason, stopped_by) = (stop.reason.as_str(), stop.stopped_by.as_str());
-        let what: [&(dyn ToSql + Sync); 5] =
+        let identity: [&(dyn ToSql + Sync); 5] =
             [&namespace, &workspace, &requester, &reason, &stopped_by];
-        if let Some(row) = tx.rows(SAME, &what).await?.first() {
+        if let Some(row) = tx.rows(SAME, &identity).await?.first() {
             let same = self::stop(&mut Columns::of(row))?;
             log.tx.commit().await?;
             return Ok(same);
@@ -153,7 +153,7 @@ impl Store {
         };
         let time = newest.map_or(time, |newest| newest.max(time));
         let rest: [&(dyn ToSql + Sync); 3] = [&stop.id, &aliases, &time];
-        tx.with_timeout(tx.execute(INSERT, &[&what[..], &rest[..]].concat())).await?;
+        tx.with_timeout(tx.execute(INSERT, &[&identity[..], &rest[..]].concat())).await?;
         log.commit(Entry::Stop(StopEvent { time, ..stop.event() })).await?;
         Ok(Stop { stop_time: time, ..stop })
     }
@@ -172,7 +172,7 @@ impl Store {
     }
 
     /// Records that all approvals that are older than a stop have ended.
-    pub async fn stop_is_swept(&self, stop: &Stop) -> Result<(), StoreError> {
+    pub async fn mark_stop_swept(&self, stop: &Stop) -> Result<(), StoreError> {
         let lease = self.connection().await?;
         lease.rows(SWEPT, &[&stop.namespace.as_str(), &stop.id]).await?;
         Ok(())
@@ -194,10 +194,10 @@ impl Store {
     pub async fn has_asked(
         &self,
         namespace: &Namespace,
-        is_meant: impl Fn(&Actor, Option<&OnBehalfOf>) -> bool,
+        matches: impl Fn(&Actor, Option<&OnBehalfOf>) -> bool,
     ) -> Result<bool, StoreError> {
         let mut before = Uuid::max();
-        for _ in 0..PAGES {
+        for _ in 0..MAX_SCANNED_PAGES {
             let lease = self.reading_connection().await?;
             let rows = lease.rows(REQUESTERS, &[&namespace.as_str(), &before]).await?;
             if rows.is_empty() {
@@ -209,7 +209,7 @@ impl Store {
                 let principal = columns.name(Principal::parse)?;
                 let requester = Actor { principal, alias: columns.optional_name(Alias::parse)? };
                 let name = Some(columns.next()?).filter(|name: &&str| !name.is_empty());
-                if is_meant(&requester, name.map(OnBehalfOf::stored).as_ref()) {
+                if matches(&requester, name.map(OnBehalfOf::stored).as_ref()) {
                     return Ok(true);
                 }
             }
@@ -225,7 +225,7 @@ impl Store {
         matches: impl Fn(&Actor, Option<&OnBehalfOf>, Option<&str>) -> bool,
     ) -> Result<bool, StoreError> {
         let mut before = i64::MAX;
-        for _ in 0..PAGES {
+        for _ in 0..MAX_SCANNED_PAGES {
             let lease = self.reading_connection().await?;
             let rows = lease.rows(BUDGET_USERS, &[&namespace.as_str(), &before]).await?;
             if rows.is_empty() {
@@ -256,7 +256,7 @@ impl Store {
     }
 }
 
-/// The stops that bear on some calls, after the place of the call.
+/// The stops that bear on some calls, each after the ordinal of its call.
 pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
     let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
     let workspaces: Vec<&str> =
@@ -266,7 +266,7 @@ pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>,
 
 /// Adds the stops that began after the requests of attempts that are repeated. They have ended
 /// these attempts, although the stops may be over.
-pub(super) async fn add_those_of_attempts(
+pub(super) async fn add_stops_of_retries(
     on: &Lease,
     calls: &[&Require],
     inputs: &mut [RequireInputs],
@@ -301,7 +301,6 @@ pub(super) async fn of_subtrees(
     Ok(stops.into_iter().filter(|stop| !stop.is_everywhere()).collect())
 }
 
-/// Reads the columns of a stop.
 pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {
     Ok(Stop {
         id: columns.next()?,

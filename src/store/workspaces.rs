@@ -11,7 +11,7 @@ use tokio_postgres::types::ToSql;
 
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, at_most},
+    client::rows::{Columns, sql_limit},
     log::append::LockedLog,
     stops,
 };
@@ -19,9 +19,7 @@ use super::{
 /// A node of the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Workspace {
-    /// The organisation.
     pub namespace: Namespace,
-    /// The workspace.
     pub id: WorkspaceId,
     /// Its parent; none for a root.
     pub parent_id: Option<WorkspaceId>,
@@ -139,24 +137,24 @@ impl Store {
         &self,
         workspace: &Workspace,
         actor: &Principal,
-        open: impl Fn(&[WorkspaceId]) -> bool,
+        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
     ) -> Result<(), Error> {
         let tree = self.lock_log(&workspace.namespace).await?;
-        let changed = tree.put(workspace, actor, open).await?;
+        let changed = tree.put(workspace, actor, is_permitted).await?;
         tree.end(changed).await
     }
 
-    /// Removes a workspace that is `open` for a change, as in
+    /// Removes a workspace if `is_permitted` accepts its path, as in
     /// [`put_workspace`](Self::put_workspace); its children become roots.
     pub async fn delete_workspace(
         &self,
         namespace: &Namespace,
         id: &WorkspaceId,
         actor: &Principal,
-        open: impl Fn(&[WorkspaceId]) -> bool,
+        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
     ) -> Result<(), Error> {
         let tree = self.lock_log(namespace).await?;
-        let changed = tree.delete(id, actor, open).await?;
+        let changed = tree.delete(id, actor, is_permitted).await?;
         tree.end(changed).await
     }
 
@@ -169,7 +167,7 @@ impl Store {
         roots: Option<&[WorkspaceId]>,
         limit: usize,
     ) -> Result<Vec<Workspace>, StoreError> {
-        let (namespace, limit) = (namespace.as_str(), at_most(limit));
+        let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
         let lease = self.reading_connection().await?;
         let rows = match roots.map(texts) {
             None => lease.rows(LIST, &[&namespace, &after, &limit]).await?,
@@ -244,15 +242,15 @@ impl LockedLog<'_> {
         &self,
         workspace: &Workspace,
         actor: &Principal,
-        open: impl Fn(&[WorkspaceId]) -> bool,
+        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
     ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
         let Workspace { id, parent_id, display_name, .. } = workspace;
-        if !open(&self.ancestors(id).await?) {
+        if !is_permitted(&self.ancestors(id).await?) {
             return Ok(Err(Error::RoleMissing));
         }
         if let Some(parent) = parent_id {
             let above = self.ancestors(parent).await?;
-            if !open(&above) {
+            if !is_permitted(&above) {
                 return Ok(Err(Error::RoleMissing));
             }
             if above.contains(id) {
@@ -282,9 +280,9 @@ impl LockedLog<'_> {
         &self,
         id: &WorkspaceId,
         actor: &Principal,
-        open: impl Fn(&[WorkspaceId]) -> bool,
+        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
     ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
-        if !open(&self.ancestors(id).await?) {
+        if !is_permitted(&self.ancestors(id).await?) {
             return Ok(Err(Error::RoleMissing));
         }
         let moved_from = self.parent_of(id).await?.flatten();
@@ -356,7 +354,7 @@ pub(super) async fn subtrees(
     limit: usize,
 ) -> Result<Vec<WorkspaceId>, StoreError> {
     let parameters: [&(dyn ToSql + Sync); 3] =
-        [&namespace.as_str(), &texts(roots), &at_most(limit)];
+        [&namespace.as_str(), &texts(roots), &sql_limit(limit)];
     let rows = on.rows(SUBTREES, &parameters).await?;
     rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
 }

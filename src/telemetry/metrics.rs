@@ -15,16 +15,15 @@ use prometheus::{
 };
 
 /// From a response out of memory to the longest wait for a decision.
-const CALL_SECONDS: [f64; 15] =
+const CALL_SECONDS_BUCKETS: [f64; 15] =
     [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
 /// From a person who is at the keyboard to an approval that is pending for longer than the default.
-const DECISION_SECONDS: [f64; 12] = [
+const DECISION_SECONDS_BUCKETS: [f64; 12] = [
     5.0, 15.0, 60.0, 300.0, 900.0, 1_800.0, 3_600.0, 14_400.0, 28_800.0, 86_400.0, 259_200.0,
     604_800.0,
 ];
 
-/// The metrics of this process.
 #[allow(clippy::expect_used)]
 pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     Metrics::register().expect("names, labels and buckets are constants that the tests register")
@@ -66,7 +65,7 @@ pub struct Metrics {
     pub notify_attempts: IntCounterVec,
     pub notify_waiting_since: IntGaugeVec,
     pub notify_lost_cursors: IntCounterVec,
-    /// Has no labels. It is on the page once it has been set, so only where heads are signed.
+    /// Has no labels. It is on the page once it has been set, so only where checkpoints are signed.
     pub unsigned: GaugeVec,
 }
 
@@ -117,11 +116,11 @@ impl Metrics {
             "approval_authority_decision_seconds",
             "From the request to the verdict that settled it",
             &["decision"],
-            DECISION_SECONDS.to_vec()
+            DECISION_SECONDS_BUCKETS.to_vec()
         )?;
         let last_run = register_int_gauge_vec!(
             "approval_authority_background_job_last_run_timestamp_seconds",
-            "When the keeper's last successful round ended, as Unix time",
+            "When each background job last completed, as Unix time",
             &["work"]
         )?;
         let failing = register_int_gauge_vec!(
@@ -154,7 +153,7 @@ impl Metrics {
                 "grpc_server_handling_seconds",
                 "From the headers of a call to the end of its answer",
                 &call[..3],
-                CALL_SECONDS.to_vec()
+                CALL_SECONDS_BUCKETS.to_vec()
             )?,
             refused_by_principal_limit,
             refused_by_server_limit,

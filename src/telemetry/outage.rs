@@ -19,8 +19,8 @@ use prometheus::IntGauge;
 
 use super::metrics::METRICS;
 
-/// Between two lines about one outage.
-const REMINDER: Duration = Duration::from_mins(1);
+/// The time between two log lines about one outage.
+const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Something outside this process that can fail.
 #[derive(Debug)]
@@ -28,14 +28,14 @@ pub struct Outage {
     /// Its name in the log, such as "the database".
     name: Cow<'static, str>,
     /// It works again after this time without a failure. While it fails, some attempts may succeed.
-    calm: Duration,
+    recovery_time: Duration,
     /// Whether there is a failure. Successes are frequent, and must not wait for each other.
     fails: AtomicBool,
-    failure: Mutex<Option<Failure>>,
+    failure: Mutex<Option<OngoingFailure>>,
 }
 
 #[derive(Debug)]
-struct Failure {
+struct OngoingFailure {
     since: Instant,
     last: Instant,
     logged: Instant,
@@ -44,14 +44,13 @@ struct Failure {
 }
 
 impl Outage {
-    /// Nothing has failed yet.
     pub const fn of(name: Cow<'static, str>) -> Self {
-        Self::with_calm(name, Duration::ZERO)
+        Self::with_recovery_time(name, Duration::ZERO)
     }
 
     /// For something that is used by many at once.
-    pub const fn with_calm(name: Cow<'static, str>, calm: Duration) -> Self {
-        Self { name, calm, fails: AtomicBool::new(false), failure: Mutex::new(None) }
+    pub const fn with_recovery_time(name: Cow<'static, str>, recovery_time: Duration) -> Self {
+        Self { name, recovery_time, fails: AtomicBool::new(false), failure: Mutex::new(None) }
     }
 
     /// It fails, and may soon work again.
@@ -70,7 +69,8 @@ impl Outage {
             return;
         }
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(over) = failure.take_if(|failure| failure.last.elapsed() >= self.calm) {
+        if let Some(over) = failure.take_if(|failure| failure.last.elapsed() >= self.recovery_time)
+        {
             self.fails.store(false, Ordering::Release);
             failing(&self.name).dec();
             let seconds = over.last.duration_since(over.since).as_secs();
@@ -81,7 +81,7 @@ impl Outage {
     fn log(&self, is_error: bool, why: &dyn Display) {
         let Some(age) = self.line_due(is_error, Instant::now()) else { return };
         let (name, seconds) = (&self.name, age.as_secs());
-        match (is_error, age < REMINDER) {
+        match (is_error, age < REMINDER_INTERVAL) {
             (false, true) => tracing::warn!(%why, "{name} fails"),
             (true, true) => tracing::error!(%why, "{name} fails"),
             (_, false) => tracing::error!(%why, seconds, "{name} still fails"),
@@ -96,11 +96,11 @@ impl Outage {
         if is_new {
             failing(&self.name).inc();
         }
-        let new = Failure { since: now, last: now, logged: now, is_error };
+        let new = OngoingFailure { since: now, last: now, logged: now, is_error };
         let known = failure.get_or_insert(new);
         known.last = now;
         let is_worse = is_error && !known.is_error;
-        if !is_new && !is_worse && now.duration_since(known.logged) < REMINDER {
+        if !is_new && !is_worse && now.duration_since(known.logged) < REMINDER_INTERVAL {
             return None;
         }
         (known.logged, known.is_error) = (now, is_error || known.is_error);
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_one_line_a_minute() {
+    fn outage_is_logged_once_a_minute() {
         let (outage, begin) = (Outage::of("a test".into()), Instant::now());
         let lines = |seconds: std::ops::Range<u64>, is_error| {
             let ages = seconds.filter_map(|second| {

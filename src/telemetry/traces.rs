@@ -20,7 +20,7 @@ static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 
 /// The gRPC codes that count as errors of a server in OpenTelemetry's conventions: `UNKNOWN`,
 /// `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
-const FAULTS: [i32; 6] = [2, 4, 12, 13, 14, 15];
+const SERVER_ERROR_CODES: [i32; 6] = [2, 4, 12, 13, 14, 15];
 
 /// `CANCELLED`, for a call whose caller disconnected.
 const CANCELLED: i32 = 1;
@@ -80,7 +80,7 @@ pub struct CallSpan {
 impl CallSpan {
     /// Starts a span, below the one that the headers name.
     pub fn begin(service: &str, method: &str, headers: &HeaderMap) -> Self {
-        let begun = TRACER.get().map(|tracer| {
+        let context = TRACER.get().map(|tracer| {
             let caller = TraceContextPropagator::new()
                 .extract_with_context(&Context::new(), &Headers(headers));
             let span = tracer
@@ -94,7 +94,7 @@ impl CallSpan {
                 .start_with_context(tracer, &caller);
             caller.with_span(span)
         });
-        Self { trace: Trace(begun), code: CANCELLED }
+        Self { trace: Trace(context), code: CANCELLED }
     }
 
     /// The call, for work that is done for it.
@@ -113,8 +113,8 @@ impl Drop for CallSpan {
         let Trace(Some(context)) = &self.trace else { return };
         let span = context.span();
         span.set_attribute(KeyValue::new("rpc.grpc.status_code", i64::from(self.code)));
-        if FAULTS.contains(&self.code) {
-            span.set_status(FAULT);
+        if SERVER_ERROR_CODES.contains(&self.code) {
+            span.set_status(ERROR_STATUS);
         }
         span.end();
     }
@@ -138,7 +138,7 @@ impl Extractor for Headers<'_> {
 }
 
 /// The log has the details of the error.
-const FAULT: Status = Status::Error { description: Cow::Borrowed("") };
+const ERROR_STATUS: Status = Status::Error { description: Cow::Borrowed("") };
 
 /// Runs a batch in a span of its own if one of its calls has a span. The batch's span is below the
 /// first of them, and linked with all. Each call's span gets an event when the batch starts, which
@@ -152,7 +152,7 @@ pub fn batch<'a, T, E>(
     let traced = work.with_context(context.clone());
     let ended = traced.inspect(move |done| {
         if done.is_err() {
-            context.span().set_status(FAULT);
+            context.span().set_status(ERROR_STATUS);
         }
         context.span().end();
     });

@@ -12,14 +12,14 @@ use axum::{
 };
 use tokio::{net::TcpListener, sync::watch};
 
-use super::http_server::{self, Limits};
+use super::http_server::{self, HttpLimits};
 use crate::telemetry::metrics::METRICS;
 
 /// Each request takes milliseconds, and has a connection of its own.
-const LIMITS: Limits = Limits {
+const LIMITS: HttpLimits = HttpLimits {
     connections: 64,
-    life: Duration::from_secs(10),
-    header: Duration::from_secs(5),
+    max_connection_age: Duration::from_secs(10),
+    header_timeout: Duration::from_secs(5),
     header_bytes: 8 * 1024,
     keep_alive: false,
 };
@@ -43,13 +43,11 @@ pub enum Phase {
 pub struct Readiness(watch::Sender<Phase>);
 
 impl Readiness {
-    /// Sets the state.
-    pub fn reach(&self, phase: Phase) {
+    pub fn set_phase(&self, phase: Phase) {
         self.0.send_replace(phase);
         METRICS.ready.set((phase == Phase::Serving).into());
     }
 
-    /// The state.
     pub fn phase(&self) -> Phase {
         *self.0.borrow()
     }

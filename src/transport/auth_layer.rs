@@ -28,7 +28,7 @@ use tonic::{
 };
 
 use super::{
-    connect::{Form, to_unknown},
+    connect::{Protocol, respond_unauthenticated},
     limits::{CallLimits, CallSlot},
     listener::Peer,
     timeout_header,
@@ -47,26 +47,23 @@ use crate::{
 pub(crate) struct AuthLayer {
     /// Read again for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
-    /// The limits for calls.
     pub(crate) call_limits: CallLimits,
 }
 
-/// An admitted call.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthenticatedCall {
-    /// The caller.
     pub(crate) caller: Caller,
     /// The call's slot within the limits.
     pub(crate) slot: Arc<CallSlot>,
 }
 
 impl AuthLayer {
-    /// Puts a service behind the guard.
+    /// Puts a service behind authentication.
     pub(crate) fn protect<S>(&self, service: S) -> AuthService<S> {
-        AuthService { guard: Arc::new(self.clone()), service }
+        AuthService { layer: Arc::new(self.clone()), service }
     }
 
-    /// Guards a request that is no call of gRPC. `refuse` makes the response for an error.
+    /// Authenticates and serves a non-gRPC request. `refuse` makes the response for an error.
     pub(crate) async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
         &self,
         request: http::Request<Body>,
@@ -79,18 +76,18 @@ impl AuthLayer {
             Err(error) => {
                 log_refused(&head, &error);
                 let request = http::Request::from_parts(head, body);
-                return to_unknown(refuse(error), request, &self.call_limits).await;
+                return respond_unauthenticated(refuse(error), request, &self.call_limits).await;
             }
         };
         let slot = authenticated.slot.clone();
         let response = async {
-            let body = bodies::arrived(body, &slot).await?;
+            let body = bodies::receive(body, &slot).await?;
             self.renew(&mut authenticated.caller)?;
             respond(authenticated, head.headers, body).await
         };
         let response = response.await.unwrap_or_else(refuse);
         slot.complete();
-        bodies::sent(response, slot)
+        bodies::hold_slot(response, slot)
     }
 
     /// Puts the caller under the policy and tokens in force. The request may have taken seconds to
@@ -99,35 +96,35 @@ impl AuthLayer {
         let now = Timestamp::now();
         if !caller.is_current(&self.access.borrow(), now) {
             let access = self.access.borrow().clone();
-            *caller = with_a_role(caller.renewed(&access, now)?)?;
+            *caller = require_role(caller.renewed(&access, now)?)?;
         }
         Ok(())
     }
 
-    /// Receives the request of an admitted call.
+    /// Receives the request of an authenticated call.
     async fn receive(
         &self,
         authenticated: &mut AuthenticatedCall,
         head: &http::request::Parts,
         body: Body,
-        form: Form,
+        protocol: Protocol,
     ) -> Result<Body, Error> {
         timeout_header::check(&head.headers)?;
         let slot = &authenticated.slot;
-        let body = form.request(bodies::arrived(body, slot).await?, slot)?;
+        let body = protocol.request(bodies::receive(body, slot).await?, slot)?;
         self.renew(&mut authenticated.caller)?;
         Ok(body)
     }
 
-    /// Admits a call or refuses it.
+    /// Checks the credential and the role, and takes a slot within the limits.
     async fn authenticate(&self, call: &http::request::Parts) -> Result<AuthenticatedCall, Error> {
         let peer = call.extensions.get::<Peer>().ok_or(Error::Unauthenticated)?;
-        let bearer = token(&call.headers)?;
-        let shown = Credentials { bearer, certificate: peer.certificate.as_ref() };
+        let bearer = bearer_token(&call.headers)?;
+        let credentials = Credentials { bearer, certificate: peer.certificate.as_ref() };
         let access = self.access.borrow().clone();
         let grants = grants_for(call.uri.path());
-        let caller = access.authenticate(shown, grants, Timestamp::now()).await?;
-        let caller = with_a_role(caller)?;
+        let caller = access.authenticate(credentials, grants, Timestamp::now()).await?;
+        let caller = require_role(caller)?;
         let slot = self.call_limits.take(&caller.principal, &peer.connection)?;
         Ok(AuthenticatedCall { caller, slot })
     }
@@ -135,9 +132,9 @@ impl AuthLayer {
 
 /// Logs a call without a valid credential, but at most one in a second: anybody can send them.
 fn log_refused(head: &http::request::Parts, error: &Error) {
-    static LAST: AtomicI64 = AtomicI64::new(0);
+    static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
     let now = Timestamp::now().as_second();
-    if *error == Error::Unauthenticated && LAST.swap(now, Ordering::Relaxed) != now {
+    if *error == Error::Unauthenticated && LAST_LOGGED_SECOND.swap(now, Ordering::Relaxed) != now {
         let has_token = head.headers.contains_key(http::header::AUTHORIZATION);
         let peer = head.extensions.get::<Peer>();
         let why = match peer.is_some_and(|peer| peer.certificate.is_some()) {
@@ -149,8 +146,8 @@ fn log_refused(head: &http::request::Parts, error: &Error) {
     }
 }
 
-fn with_a_role(caller: Caller) -> Result<Caller, Error> {
-    if caller.holds_any() {
+fn require_role(caller: Caller) -> Result<Caller, Error> {
+    if caller.has_any_role() {
         return Ok(caller);
     }
     let Caller { principal, groups, no_groups, .. } = &caller;
@@ -159,9 +156,9 @@ fn with_a_role(caller: Caller) -> Result<Caller, Error> {
 }
 
 /// The bearer token. A request with two tokens is refused.
-fn token(headers: &http::HeaderMap) -> Result<Option<&str>, Error> {
-    let mut given = headers.get_all(http::header::AUTHORIZATION).iter();
-    let credential = match (given.next(), given.next()) {
+fn bearer_token(headers: &http::HeaderMap) -> Result<Option<&str>, Error> {
+    let mut values = headers.get_all(http::header::AUTHORIZATION).iter();
+    let credential = match (values.next(), values.next()) {
         (None, _) => return Ok(None),
         (Some(credential), None) => credential,
         (Some(_), Some(_)) => return Err(Error::Unauthenticated),
@@ -175,10 +172,10 @@ fn token(headers: &http::HeaderMap) -> Result<Option<&str>, Error> {
     }
 }
 
-/// A service behind the guard.
+/// A service behind authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthService<S> {
-    guard: Arc<AuthLayer>,
+    layer: Arc<AuthLayer>,
     service: S,
 }
 
@@ -196,21 +193,21 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let guard = self.guard.clone();
+        let layer = self.layer.clone();
         // Calls the service that is ready, and keeps its clone.
         let next = self.service.clone();
         let mut service = mem::replace(&mut self.service, next);
         Box::pin(async move {
             let (mut head, body) = request.into_parts();
-            let form = head.extensions.remove::<Form>().unwrap_or_default();
-            let mut authenticated = match guard.authenticate(&head).await {
+            let protocol = head.extensions.remove::<Protocol>().unwrap_or_default();
+            let mut authenticated = match layer.authenticate(&head).await {
                 Ok(authenticated) => authenticated,
                 Err(error) => {
                     log_refused(&head, &error);
                     let request = http::Request::from_parts(head, body);
-                    let limits = &guard.call_limits;
-                    // Boxed, so that admitted calls do not copy its state.
-                    return Ok(Box::pin(form.refusal_to_unknown(
+                    let limits = &layer.call_limits;
+                    // Boxed, so that authenticated calls do not copy its state.
+                    return Ok(Box::pin(protocol.refuse_unauthenticated(
                         to_status(error),
                         request,
                         limits,
@@ -218,26 +215,29 @@ where
                     .await);
                 }
             };
-            let body = match guard.receive(&mut authenticated, &head, body, form).await {
+            let body = match layer.receive(&mut authenticated, &head, body, protocol).await {
                 Ok(body) => body,
                 Err(error) => {
-                    return Ok(bodies::sent(form.refusal(to_status(error)), authenticated.slot));
+                    return Ok(bodies::hold_slot(
+                        protocol.error_response(to_status(error)),
+                        authenticated.slot,
+                    ));
                 }
             };
             let mut request = http::Request::from_parts(head, body);
             let slot = authenticated.slot.clone();
             request.extensions_mut().insert(authenticated);
-            let response = explain(service.call(request).await?);
-            let response = form.response(response, &slot).await;
-            Ok(bodies::sent(response, slot))
+            let response = map_transport_error(service.call(request).await?);
+            let response = protocol.response(response, &slot).await;
+            Ok(bodies::hold_slot(response, slot))
         })
     }
 }
 
-/// Gives transport errors the contract's codes. The transport refuses malformed requests itself,
-/// with codes that have another meaning in the contract. Our own errors have details and pass
+/// Gives transport errors the API's codes. The transport refuses malformed requests itself,
+/// with codes that have another meaning in the API. Our own errors have details and pass
 /// unchanged.
-fn explain(response: http::Response<Body>) -> http::Response<Body> {
+fn map_transport_error(response: http::Response<Body>) -> http::Response<Body> {
     match Status::from_header_map(response.headers()) {
         Some(status) if status.details().is_empty() => match status.code() {
             Code::Internal | Code::OutOfRange => {
@@ -254,7 +254,7 @@ impl<S: NamedService> NamedService for AuthService<S> {
     const NAME: &'static str = S::NAME;
 }
 
-/// The admitted call of a request. Requests that the guard did not admit are unauthenticated.
+/// The authenticated call of a request. Fails if the request did not pass [`AuthLayer`].
 pub(crate) fn authenticated<T: Namespaced>(
     request: &mut Request<T>,
 ) -> Result<AuthenticatedCall, Error> {

@@ -19,18 +19,18 @@ use tonic::{
 use super::limits::{CallSlot, ReservedMemory};
 
 /// Largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
-pub(crate) const REQUEST_BYTES: usize = 512 * 1024;
+pub(crate) const MAX_REQUEST_BYTES: usize = 512 * 1024;
 
 /// The prefix of a message in gRPC.
 pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Longest time for a request to arrive after its credential was checked.
-const ARRIVAL: Duration = Duration::from_secs(10);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes that count as memory of a call until they are dropped.
 struct CountedBytes {
     bytes: Bytes,
-    _held: ReservedMemory,
+    _reserved: ReservedMemory,
 }
 
 impl AsRef<[u8]> for CountedBytes {
@@ -41,36 +41,36 @@ impl AsRef<[u8]> for CountedBytes {
 
 /// Counts bytes as memory of a call until they are dropped.
 pub(super) fn counted(bytes: Bytes, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
-    let held = slot.reserve(bytes.len())?;
-    Ok(Bytes::from_owner(CountedBytes { bytes, _held: held }))
+    let reserved = slot.reserve(bytes.len())?;
+    Ok(Bytes::from_owner(CountedBytes { bytes, _reserved: reserved }))
 }
 
 /// Receives a complete request.
-pub(crate) async fn arrived(body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
-    match timeout(ARRIVAL, collect(body, slot)).await {
-        Ok(whole) => whole,
+pub(crate) async fn receive(body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+    match timeout(RECEIVE_TIMEOUT, collect(body, slot)).await {
+        Ok(bytes) => bytes,
         Err(_) => {
-            let why = format!("did not arrive in full within {} s", ARRIVAL.as_secs());
+            let why = format!("did not arrive in full within {} s", RECEIVE_TIMEOUT.as_secs());
             Err(Error::invalid("request", why))
         }
     }
 }
 
 async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
-    let mut whole = Vec::new();
-    let mut held = slot.reserve(0)?;
+    let mut bytes = Vec::new();
+    let mut reserved = slot.reserve(0)?;
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Error::invalid("request", "did not arrive in full"))?;
         let Ok(data) = frame.into_data() else { continue };
-        if whole.len() + data.len() > REQUEST_BYTES + PREFIX_BYTES {
-            let why = format!("is longer than {REQUEST_BYTES} bytes");
+        if bytes.len() + data.len() > MAX_REQUEST_BYTES + PREFIX_BYTES {
+            let why = format!("is longer than {MAX_REQUEST_BYTES} bytes");
             return Err(Error::invalid("request", why));
         }
         // Copied, because a few bytes can keep a much larger buffer of the transport alive.
-        held.add(data.len())?;
-        whole.extend_from_slice(&data);
+        reserved.add(data.len())?;
+        bytes.extend_from_slice(&data);
     }
-    Ok(Bytes::from_owner(CountedBytes { bytes: whole.into(), _held: held }))
+    Ok(Bytes::from_owner(CountedBytes { bytes: bytes.into(), _reserved: reserved }))
 }
 
 /// Reads a refused request over plain HTTP to its end. An HTTP/1.1 connection that closes with
@@ -82,16 +82,19 @@ pub(super) async fn discard(request: http::Request<Body>) {
         let mut length = 0;
         while let Some(Ok(frame)) = body.frame().await {
             length += frame.data_ref().map_or(0, Bytes::len);
-            if length > REQUEST_BYTES {
+            if length > MAX_REQUEST_BYTES {
                 return;
             }
         }
     };
-    let _gave_up = timeout(ARRIVAL, rest).await;
+    let _gave_up = timeout(RECEIVE_TIMEOUT, rest).await;
 }
 
 /// A response that keeps its call's slot until it has been sent.
-pub(crate) fn sent(response: http::Response<Body>, slot: Arc<CallSlot>) -> http::Response<Body> {
+pub(crate) fn hold_slot(
+    response: http::Response<Body>,
+    slot: Arc<CallSlot>,
+) -> http::Response<Body> {
     response.map(|body| Body::new(CountedResponse { body, slot }))
 }
 
@@ -111,8 +114,8 @@ impl http_body::Body for CountedResponse {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         // The transport drops the bytes after it has sent them. It may drop the body much earlier.
         let counted = |bytes: Bytes| {
-            let held = self.slot.charge(bytes.len());
-            Bytes::from_owner(CountedBytes { bytes, _held: held })
+            let reserved = self.slot.charge(bytes.len());
+            Bytes::from_owner(CountedBytes { bytes, _reserved: reserved })
         };
         Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(counted))))
     }

@@ -15,30 +15,29 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 /// Most calls without a credential on one connection. Some of them are streams.
-pub(crate) const UNAUTHENTICATED_CALLS: usize = 16;
+pub(crate) const MAX_UNAUTHENTICATED_CALLS: usize = 16;
 
-/// The connections of a server.
 #[derive(Debug)]
 pub(crate) struct Connections {
-    most: usize,
-    open: Mutex<Open>,
+    limit: usize,
+    open: Mutex<OpenConnections>,
 }
 
 #[derive(Debug, Default)]
-struct Open {
+struct OpenConnections {
     count: usize,
     /// Increases with each change, to order idle connections by time.
-    turn: u64,
+    sequence: u64,
     /// The idle connections, in the order in which they would be closed.
-    idle: BTreeMap<Rank, CancellationToken>,
+    idle: BTreeMap<EvictionRank, CancellationToken>,
 }
 
 /// Unauthenticated connections come first, and then the longest idle ones.
-type Rank = (bool, u64);
+type EvictionRank = (bool, u64);
 
 impl Connections {
-    pub(crate) fn new(most: usize) -> Arc<Self> {
-        Arc::new(Self { most, open: Mutex::default() })
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self { limit, open: Mutex::default() })
     }
 
     /// A slot for a new connection. It closes an idle connection if it must. `None` if all are
@@ -46,41 +45,41 @@ impl Connections {
     pub(crate) fn slot(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let closing = CancellationToken::new();
         let mut open = self.open();
-        if open.count >= self.most && !open.give_way() {
+        if open.count >= self.limit && !open.evict_idle() {
             return None;
         }
         open.count += 1;
-        let rank = open.rest(false, &closing);
-        let used = Mutex::new(Used { calls: 0, known: false, rank });
+        let rank = open.mark_idle(false, &closing);
+        let usage = Mutex::new(Usage { calls: 0, is_authenticated: false, rank });
         let connections = self.clone();
         let unauthenticated_calls = AtomicUsize::new(0);
         Some(ConnectionSlot(Arc::new(ConnectionHandle {
             connections,
             closing,
-            used,
+            usage,
             unauthenticated_calls,
         })))
     }
 
     /// Closes the first idle connection, because the process has run out of files.
     pub(crate) fn make_room(&self) {
-        self.open().give_way();
+        self.open().evict_idle();
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
-    fn give_way(&mut self) -> bool {
+impl OpenConnections {
+    fn evict_idle(&mut self) -> bool {
         let first = self.idle.pop_first();
         first.inspect(|(_, closing)| closing.cancel()).is_some()
     }
 
-    fn rest(&mut self, known: bool, closing: &CancellationToken) -> Rank {
-        self.turn += 1;
-        let rank = (known, self.turn);
+    fn mark_idle(&mut self, is_authenticated: bool, closing: &CancellationToken) -> EvictionRank {
+        self.sequence += 1;
+        let rank = (is_authenticated, self.sequence);
         self.idle.insert(rank, closing.clone());
         rank
     }
@@ -100,9 +99,9 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         // Its last calls may still be ending. They do not make it idle again.
         self.0.closing.cancel();
-        let used = self.0.used();
+        let usage = self.0.usage();
         let mut open = self.0.connections.open();
-        open.idle.remove(&used.rank);
+        open.idle.remove(&usage.rank);
         open.count -= 1;
     }
 }
@@ -112,17 +111,17 @@ impl Drop for ConnectionSlot {
 pub(crate) struct ConnectionHandle {
     connections: Arc<Connections>,
     closing: CancellationToken,
-    used: Mutex<Used>,
+    usage: Mutex<Usage>,
     unauthenticated_calls: AtomicUsize,
 }
 
 #[derive(Debug)]
-struct Used {
+struct Usage {
     calls: usize,
     /// Whether a call on it had a valid credential.
-    known: bool,
+    is_authenticated: bool,
     /// Its position among the idle connections.
-    rank: Rank,
+    rank: EvictionRank,
 }
 
 impl ConnectionHandle {
@@ -137,19 +136,19 @@ impl ConnectionHandle {
     }
 
     /// Marks the connection as authenticated and busy until the result is dropped.
-    pub(crate) fn busy(self: &Arc<Self>) -> Busy {
-        let mut used = self.used();
-        if used.calls == 0 {
-            self.connections.open().idle.remove(&used.rank);
+    pub(crate) fn busy(self: &Arc<Self>) -> BusyGuard {
+        let mut usage = self.usage();
+        if usage.calls == 0 {
+            self.connections.open().idle.remove(&usage.rank);
         }
-        used.calls += 1;
-        used.known = true;
-        Busy(self.clone())
+        usage.calls += 1;
+        usage.is_authenticated = true;
+        BusyGuard(self.clone())
     }
 
     /// Whether a call on it had a valid credential.
-    pub(crate) fn is_known(&self) -> bool {
-        self.used().known
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.usage().is_authenticated
     }
 
     /// Counts a call without a credential. `None` if the connection has too many.
@@ -159,24 +158,25 @@ impl ConnectionHandle {
     ) -> Option<UnauthenticatedCall> {
         let call = UnauthenticatedCall { connection: self.clone(), share };
         let others = self.unauthenticated_calls.fetch_add(share, Ordering::Relaxed);
-        (others + share <= UNAUTHENTICATED_CALLS).then_some(call)
+        (others + share <= MAX_UNAUTHENTICATED_CALLS).then_some(call)
     }
 
-    fn used(&self) -> MutexGuard<'_, Used> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    fn usage(&self) -> MutexGuard<'_, Usage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A call in progress.
 #[derive(Debug)]
-pub(crate) struct Busy(Arc<ConnectionHandle>);
+pub(crate) struct BusyGuard(Arc<ConnectionHandle>);
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
-        let mut used = self.0.used();
-        used.calls -= 1;
-        if used.calls == 0 && !self.0.closing.is_cancelled() {
-            used.rank = self.0.connections.open().rest(used.known, &self.0.closing);
+        let mut usage = self.0.usage();
+        usage.calls -= 1;
+        if usage.calls == 0 && !self.0.closing.is_cancelled() {
+            usage.rank =
+                self.0.connections.open().mark_idle(usage.is_authenticated, &self.0.closing);
         }
     }
 }
@@ -189,7 +189,6 @@ pub(crate) struct UnauthenticatedCall {
 }
 
 impl UnauthenticatedCall {
-    /// The call's connection.
     pub(crate) fn connection(&self) -> &Arc<ConnectionHandle> {
         &self.connection
     }
@@ -210,21 +209,21 @@ mod tests {
     }
 
     #[test]
-    fn who_has_been_silent_for_longest_gives_way_and_who_calls_does_not() {
+    fn longest_idle_connection_is_evicted_and_busy_ones_are_kept() {
         let connections = Connections::new(4);
         let [calls, called, silent, young] =
             [(); 4].map(|()| connections.slot().expect("room for four"));
         let _call = calls.connection().busy();
         drop(called.connection().busy());
         let mut callers = Vec::new();
-        for (gives_way, why) in
+        for (evicted, why) in
             [(&silent, "nobody has been let in, for longest"), (&young, "nobody has been let in")]
         {
-            assert!(!is_closed(gives_way));
+            assert!(!is_closed(evicted));
             // The next connection has a call at once.
             let slot = connections.slot().expect("room is made");
             callers.push((slot.connection().busy(), slot));
-            assert!(is_closed(gives_way), "{why}");
+            assert!(is_closed(evicted), "{why}");
         }
         assert!(!is_closed(&called), "somebody has been let in on it");
         let last = connections.slot().expect("room is made");
@@ -235,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_those_that_have_gone() {
+    fn closed_connections_leave_no_state() {
         let connections = Connections::new(1);
         let slot = connections.slot().expect("room");
         let (busy, busy_too) = (slot.connection().busy(), slot.connection().busy());
@@ -253,10 +252,10 @@ mod tests {
     }
 
     #[test]
-    fn calls_of_nobody_known_are_few_on_each_connection() {
+    fn unauthenticated_calls_are_limited_per_connection() {
         let connections = Connections::new(2);
         let [one, other] = [(); 2].map(|()| connections.slot().expect("room"));
-        let mut calls: Vec<UnauthenticatedCall> = (0..UNAUTHENTICATED_CALLS)
+        let mut calls: Vec<UnauthenticatedCall> = (0..MAX_UNAUTHENTICATED_CALLS)
             .map(|_| one.connection().unauthenticated_call(1).expect("a few"))
             .collect();
         assert!(one.connection().unauthenticated_call(1).is_none());

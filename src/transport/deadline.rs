@@ -23,28 +23,28 @@ use super::{
 use crate::{auth::Caller, proto::grpc_status::to_status, telemetry::traces::Trace};
 
 /// Longest wait for the database if the client sets no deadline.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The share of the client's deadline that remains for the response after a wait for a decision.
-const TO_ANSWER: f64 = 0.2;
+const RESPONSE_SHARE: f64 = 0.2;
 
 /// The share of the client's deadline that the response needs to arrive.
-const TO_ARRIVE: f64 = 0.1;
+const NETWORK_SHARE: f64 = 0.1;
 
 /// Runs a call within the client's deadline, less the time for the response to arrive. It reserves
 /// memory for a context.
 ///
-/// After that, the client gets the error `late`.
-pub(crate) async fn run_unary<S: Clone, Asked, Answer, W>(
+/// After that, the client gets the error `timeout_error`.
+pub(crate) async fn run_unary<S: Clone, Req, Resp, W>(
     service: &S,
-    mut request: Request<Asked>,
-    late: Error,
-    work: impl FnOnce(S, Caller, Asked) -> W,
-) -> Result<Response<Answer>, Status>
+    mut request: Request<Req>,
+    timeout_error: Error,
+    work: impl FnOnce(S, Caller, Req) -> W,
+) -> Result<Response<Resp>, Status>
 where
-    Asked: Namespaced,
-    W: Future<Output = Result<Answer, Error>> + Send + 'static,
-    Answer: Send + 'static,
+    Req: Namespaced,
+    W: Future<Output = Result<Resp, Error>> + Send + 'static,
+    Resp: Send + 'static,
 {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } =
@@ -55,7 +55,7 @@ where
         let _context = context;
         work.await
     });
-    let response = with_deadline(deadline, Duration::ZERO, slot.clone(), late, work)
+    let response = with_deadline(deadline, Duration::ZERO, slot.clone(), timeout_error, work)
         .await
         .map_err(to_status)?;
     slot.complete();
@@ -65,46 +65,48 @@ where
 /// Waits for work until a deadline. The work may also wait for a decision.
 ///
 /// Work that has started continues after the deadline.
-pub(crate) async fn with_deadline<Answer: Send + 'static>(
+pub(crate) async fn with_deadline<Resp: Send + 'static>(
     deadline: Option<Duration>,
     wait: Duration,
     slot: Arc<CallSlot>,
-    late: Error,
-    work: BoxFuture<'static, Result<Answer, Error>>,
-) -> Result<Answer, Error> {
-    let patience = PATIENCE + wait;
-    let patience = match deadline {
-        Some(deadline) => patience.min(deadline.mul_f64(1.0 - TO_ARRIVE)),
-        None => patience,
+    timeout_error: Error,
+    work: BoxFuture<'static, Result<Resp, Error>>,
+) -> Result<Resp, Error> {
+    let limit = DEFAULT_TIMEOUT + wait;
+    let limit = match deadline {
+        Some(deadline) => limit.min(deadline.mul_f64(1.0 - NETWORK_SHARE)),
+        None => limit,
     };
-    let begun = Begun(Some(Work { work, slot, trace: Trace::current() }));
-    match timeout(patience, AssertUnwindSafe(begun).catch_unwind()).await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(panic)) => Err(Error::internal(format!("a call panicked: {}", words(&*panic)))),
-        Err(_) => Err(late),
+    let work = DetachOnDrop(Some(Work { work, slot, trace: Trace::current() }));
+    match timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(panic)) => {
+            Err(Error::internal(format!("a call panicked: {}", panic_message(&*panic))))
+        }
+        Err(_) => Err(timeout_error),
     }
 }
 
 /// The message of a panic. The process's hook has printed its position.
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no words")
 }
 
 /// Work that runs in the caller's task, and moves to its own task when the caller is dropped.
 /// `None` after its end.
-struct Begun<Answer: Send + 'static>(Option<Work<Answer>>);
+struct DetachOnDrop<Resp: Send + 'static>(Option<Work<Resp>>);
 
-struct Work<Answer> {
-    work: BoxFuture<'static, Result<Answer, Error>>,
+struct Work<Resp> {
+    work: BoxFuture<'static, Result<Resp, Error>>,
     /// Kept until the work has ended. Otherwise clients could start any number of statements by
     /// cancelling their calls at once.
     slot: Arc<CallSlot>,
     trace: Trace,
 }
 
-impl<Answer: Send + 'static> Future for Begun<Answer> {
-    type Output = Result<Answer, Error>;
+impl<Resp: Send + 'static> Future for DetachOnDrop<Resp> {
+    type Output = Result<Resp, Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         // Taken out first, so that work that panics does not run again.
@@ -117,14 +119,14 @@ impl<Answer: Send + 'static> Future for Begun<Answer> {
     }
 }
 
-impl<Answer: Send + 'static> Drop for Begun<Answer> {
+impl<Resp: Send + 'static> Drop for DetachOnDrop<Resp> {
     fn drop(&mut self) {
         // Without a runtime the process is ending.
         if let Some(Work { work, slot, trace }) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(trace.carry(async move {
-                let _late = work.await;
+                let _result = work.await;
                 drop(slot);
             }));
         }
@@ -133,10 +135,10 @@ impl<Answer: Send + 'static> Drop for Begun<Answer> {
 
 /// How long a call may wait for a decision: the requested time, or less if the response would come
 /// too late.
-pub(crate) fn wait(deadline: Option<Duration>, asked_for: Duration) -> Duration {
+pub(crate) fn wait(deadline: Option<Duration>, requested: Duration) -> Duration {
     match deadline {
-        Some(deadline) => asked_for.min(deadline.mul_f64(1.0 - TO_ANSWER)),
-        None => asked_for,
+        Some(deadline) => requested.min(deadline.mul_f64(1.0 - RESPONSE_SHARE)),
+        None => requested,
     }
 }
 
@@ -147,7 +149,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_ever() {
+    async fn every_call_times_out() {
         let seconds = Duration::from_secs;
         let cases = [
             (None, Duration::ZERO, seconds(10)),
@@ -155,30 +157,30 @@ mod tests {
             (Some(seconds(5)), seconds(4), Duration::from_millis(4_500)),
             (Some(seconds(100)), Duration::ZERO, seconds(10)),
         ];
-        for (deadline, wait, patience) in cases {
-            let begun = tokio::time::Instant::now();
+        for (deadline, wait, limit) in cases {
+            let start = tokio::time::Instant::now();
             let never = Box::pin(std::future::pending());
             let slot = CallSlot::example();
-            let answer =
+            let result =
                 with_deadline::<()>(deadline, wait, slot, Error::OutcomeUnknown, never).await;
-            assert_eq!(answer, Err(Error::OutcomeUnknown));
-            assert_eq!(begun.elapsed(), patience, "{deadline:?} {wait:?}");
+            assert_eq!(result, Err(Error::OutcomeUnknown));
+            assert_eq!(start.elapsed(), limit, "{deadline:?} {wait:?}");
         }
     }
 
     /// Work that ends on demand, and the number of calls that keep a slot for it.
-    struct Slow {
+    struct SlowWork {
         end: oneshot::Sender<()>,
         ended: oneshot::Receiver<()>,
         slot: Arc<CallSlot>,
     }
 
-    impl Slow {
+    impl SlowWork {
         fn begin() -> (Self, BoxFuture<'static, Result<(), Error>>) {
-            let (end, told) = oneshot::channel();
+            let (end, signal) = oneshot::channel();
             let (end_of, ended) = oneshot::channel();
             let work = Box::pin(async move {
-                told.await.map_err(Error::internal)?;
+                signal.await.map_err(Error::internal)?;
                 end_of.send(()).map_err(|()| Error::internal("nobody asks"))
             });
             (Self { end, ended, slot: CallSlot::example() }, work)
@@ -186,12 +188,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_nobody_waits_for_any_more_goes_on_and_keeps_its_place() {
-        for is_taken_back in [true, false] {
-            let (slow, work) = Slow::begin();
-            let (slot, late) = (slow.slot.clone(), Error::OutcomeUnknown);
-            let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, late, work));
-            if is_taken_back {
+    async fn abandoned_work_continues_and_keeps_its_slot() {
+        for is_cancelled in [true, false] {
+            let (slow, work) = SlowWork::begin();
+            let (slot, timeout_error) = (slow.slot.clone(), Error::OutcomeUnknown);
+            let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, timeout_error, work));
+            if is_cancelled {
                 assert!(call.as_mut().now_or_never().is_none());
             } else {
                 assert_eq!(call.as_mut().await, Err(Error::OutcomeUnknown), "it takes too long");
@@ -206,17 +208,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_panics_is_an_error_and_leaves_its_place() {
+    async fn panic_becomes_an_error_and_releases_the_slot() {
         let slot = CallSlot::example();
         let work = Box::pin(async { panic!("a fault of ours") });
-        let late = Error::StoreUnavailable;
-        let answer = with_deadline::<()>(None, Duration::ZERO, slot.clone(), late, work).await;
-        assert!(matches!(answer, Err(Error::Internal(_))), "{answer:?}");
+        let timeout_error = Error::StoreUnavailable;
+        let result =
+            with_deadline::<()>(None, Duration::ZERO, slot.clone(), timeout_error, work).await;
+        assert!(matches!(result, Err(Error::Internal(_))), "{result:?}");
         assert_eq!(Arc::strong_count(&slot), 1);
-        let said = |panic: Box<dyn Any + Send>| words(&*panic).to_owned();
-        assert_eq!(said(Box::new("a fault")), "a fault");
-        assert_eq!(said(Box::new(format!("fault {}", 1))), "fault 1");
-        assert_eq!(said(Box::new(1)), "no words");
+        let message = |panic: Box<dyn Any + Send>| panic_message(&*panic).to_owned();
+        assert_eq!(message(Box::new("a fault")), "a fault");
+        assert_eq!(message(Box::new(format!("fault {}", 1))), "fault 1");
+        assert_eq!(message(Box::new(1)), "no words");
     }
 
     #[test]

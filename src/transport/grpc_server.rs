@@ -32,39 +32,39 @@ use tower::ServiceExt;
 
 use super::{
     limits::{Burst, CallLimits},
-    listener::{Connection, Listener},
+    listener::{ClientConnection, Listener},
 };
 
 /// Largest headers, in bytes. Most of it is for a JWT.
-const HEADER_BYTES: u32 = 16 * 1024;
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
 /// HTTP/1.1: longest time for the headers of a request, counted from the response before.
-const HEADER_PATIENCE: Duration = Duration::from_secs(75);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Most streams on one connection. Clients wait with further calls.
-const STREAMS: u32 = 1024;
+const MAX_STREAMS: u32 = 1024;
 
 /// HTTP/2's window of a stream, in bytes. This is the default of RFC 9113, section 6.9.2.
-const STREAM_WINDOW: u32 = 65_535;
+const STREAM_WINDOW_BYTES: u32 = 65_535;
 
 /// HTTP/2's window of a connection. The transport reserves half of it for the cost of small frames,
 /// at 256 bytes each. The rest has room for a small request on every stream.
-const CONNECTION_WINDOW: u32 = 512 * STREAMS;
+const CONNECTION_WINDOW_BYTES: u32 = 512 * MAX_STREAMS;
 
 /// Streams that a client may open and reset before the server has seen them. After more, the
 /// connection is closed (CVE-2023-44487).
-const CANCELLED: usize = 20;
+const MAX_CLIENT_RESETS: usize = 20;
 
 /// Streams that the server may reset because of protocol errors before it closes the connection.
-const AT_FAULT: usize = 256;
+const MAX_ERROR_RESETS: usize = 256;
 
 /// Serves connections until `draining` is cancelled, and then finishes the calls in progress. It
-/// pings clients that have been `silent` for this long.
+/// pings clients that have sent nothing for `ping_interval`.
 pub(crate) async fn serve<S>(
     mut listener: Listener,
     call_limits: &CallLimits,
     service: S,
-    silent: Duration,
+    ping_interval: Duration,
     draining: &CancellationToken,
 ) where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
@@ -76,14 +76,14 @@ pub(crate) async fn serve<S>(
     let mut builder = http2::Builder::new(CallExecutor);
     builder
         .timer(TokioTimer::new())
-        .max_header_list_size(HEADER_BYTES)
-        .max_concurrent_streams(STREAMS)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_pending_accept_reset_streams(CANCELLED)
-        .max_local_error_reset_streams(AT_FAULT)
-        .keep_alive_interval(silent)
-        .keep_alive_timeout(silent * 2 / 3);
+        .max_header_list_size(MAX_HEADER_BYTES)
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_pending_accept_reset_streams(MAX_CLIENT_RESETS)
+        .max_local_error_reset_streams(MAX_ERROR_RESETS)
+        .keep_alive_interval(ping_interval)
+        .keep_alive_timeout(ping_interval * 2 / 3);
     let connections = TaskTracker::new();
     while let Some(connection) = draining.run_until_cancelled(listener.next()).await {
         let burst = call_limits.burst(&connection.peer().connection);
@@ -99,7 +99,7 @@ pub(crate) async fn serve<S>(
 
 async fn serve_one<S>(
     builder: http2::Builder<CallExecutor>,
-    connection: Connection,
+    connection: ClientConnection,
     burst: Burst,
     service: S,
     draining: CancellationToken,
@@ -111,27 +111,37 @@ async fn serve_one<S>(
     S::Future: Send,
 {
     let peer = connection.peer().clone();
-    let begun = connection.begun();
-    let beginning = begun.clone();
+    let started_calls = connection.started_calls();
+    let counter = started_calls.clone();
     let service = service_fn(move |request: http::Request<Incoming>| {
-        beginning.fetch_add(1, Ordering::Relaxed);
+        counter.fetch_add(1, Ordering::Relaxed);
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(peer.clone());
         service.clone().oneshot(request)
     });
     let ended = if connection.is_http2() {
-        run(builder.serve_connection(TokioIo::new(connection), service), draining, burst, begun)
-            .await
+        run(
+            builder.serve_connection(TokioIo::new(connection), service),
+            draining,
+            burst,
+            started_calls,
+        )
+        .await
     } else {
         let mut builder = http1::Builder::new();
         builder
             .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_PATIENCE)
-            .max_buf_size(HEADER_BYTES as usize)
+            .header_read_timeout(HEADER_READ_TIMEOUT)
+            .max_buf_size(MAX_HEADER_BYTES as usize)
             // Otherwise it copies responses, and they are no longer counted.
             .writev(true);
-        run(builder.serve_connection(TokioIo::new(connection), service), draining, burst, begun)
-            .await
+        run(
+            builder.serve_connection(TokioIo::new(connection), service),
+            draining,
+            burst,
+            started_calls,
+        )
+        .await
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
@@ -143,7 +153,7 @@ async fn run<C: GracefulConnection>(
     connection: C,
     draining: CancellationToken,
     mut burst: Burst,
-    begun: Arc<AtomicUsize>,
+    started_calls: Arc<AtomicUsize>,
 ) -> Result<(), C::Error> {
     let mut serving = Box::pin(connection);
     let mut stopping = pin!(draining.cancelled());
@@ -157,8 +167,8 @@ async fn run<C: GracefulConnection>(
         // for reads ends the loop.
         loop {
             let ended = serving.as_mut().poll(cx);
-            let arrived = begun.swap(0, Ordering::Relaxed);
-            burst.note(arrived);
+            let arrived = started_calls.swap(0, Ordering::Relaxed);
+            burst.record(arrived);
             if arrived == 0 || ended.is_ready() {
                 return ended;
             }
@@ -183,8 +193,8 @@ where
     fn execute(&self, call: F) {
         let mut call = Box::pin(call);
         // A panic ends this call, but no others on the connection.
-        let begun = AssertUnwindSafe(call.as_mut()).catch_unwind().now_or_never();
-        if begun.is_none() {
+        let finished = AssertUnwindSafe(call.as_mut()).catch_unwind().now_or_never();
+        if finished.is_none() {
             tokio::spawn(call);
         }
     }
@@ -195,7 +205,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_call_begins_at_once_and_its_panic_ends_no_other() {
+    async fn call_starts_inline_and_its_panic_is_isolated() {
         // Without the message, which would fill the log.
         CallExecutor.execute(async { std::panic::resume_unwind(Box::new(())) });
         let (sender, mut steps) = tokio::sync::mpsc::unbounded_channel();

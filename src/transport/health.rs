@@ -9,7 +9,8 @@ use tonic_health::{
 use crate::transport::admin::{Phase, Readiness};
 
 /// The whole server, and each service.
-const NAMES: [&str; 3] = ["", "approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"];
+const SERVICE_NAMES: [&str; 3] =
+    ["", "approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"];
 
 /// Reports the state in both places.
 pub(crate) struct Health {
@@ -22,19 +23,19 @@ impl Health {
     pub(crate) async fn serving(readiness: Readiness) -> (Self, HealthServer<impl HealthService>) {
         let (reporter, service) = health_reporter();
         let health = Self { reporter, readiness };
-        health.say(ServingStatus::Serving).await;
-        health.readiness.reach(Phase::Serving);
+        health.set_status(ServingStatus::Serving).await;
+        health.readiness.set_phase(Phase::Serving);
         (health, service)
     }
 
     /// Reports that new calls should go to another server.
     pub(crate) async fn draining(&self) {
-        self.readiness.reach(Phase::Draining);
-        self.say(ServingStatus::NotServing).await;
+        self.readiness.set_phase(Phase::Draining);
+        self.set_status(ServingStatus::NotServing).await;
     }
 
-    async fn say(&self, status: ServingStatus) {
-        for name in NAMES {
+    async fn set_status(&self, status: ServingStatus) {
+        for name in SERVICE_NAMES {
             self.reporter.set_service_status(name, status).await;
         }
     }

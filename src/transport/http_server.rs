@@ -19,18 +19,17 @@ use tokio::{
 };
 use tower::ServiceExt;
 
-/// The pause after a failure to accept a connection.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after a failure to accept a connection.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The limits of a listener.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct HttpLimits {
     /// Most connections. A new one closes the oldest, and those that have sent no request first.
     pub connections: usize,
     /// Longest life of a connection.
-    pub life: Duration,
+    pub max_connection_age: Duration,
     /// Longest time for a request's header to arrive, counted from the end of the response before.
-    pub header: Duration,
+    pub header_timeout: Duration,
     /// Largest header, in bytes.
     pub header_bytes: usize,
     /// Whether a connection carries several requests.
@@ -38,19 +37,19 @@ pub struct Limits {
 }
 
 /// Answers requests until it is dropped.
-pub async fn serve(listener: TcpListener, app: Router, limits: Limits) {
+pub async fn serve(listener: TcpListener, app: Router, limits: HttpLimits) {
     let (mut connections, mut oldest_first) = (JoinSet::new(), VecDeque::new());
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
             Err(error) => {
                 tracing::warn!(%error, "an HTTP listener cannot accept connections");
-                sleep(PAUSE).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         while connections.try_join_next().is_some() {}
-        oldest_first.retain(|(open, _): &Open| !open.is_finished());
+        oldest_first.retain(|(open, _): &OpenConnection| !open.is_finished());
         if oldest_first.len() >= limits.connections {
             let silent = oldest_first.iter().position(|(_, used)| !used.load(Ordering::Relaxed));
             if let Some((first, _)) = oldest_first.remove(silent.unwrap_or_default()) {
@@ -58,25 +57,31 @@ pub async fn serve(listener: TcpListener, app: Router, limits: Limits) {
             }
         }
         let used = Arc::new(AtomicBool::new(false));
-        let connection = connections.spawn(answer(socket, app.clone(), limits, used.clone()));
+        let connection =
+            connections.spawn(serve_connection(socket, app.clone(), limits, used.clone()));
         oldest_first.push_back((connection, used));
     }
 }
 
 /// A connection, and whether a request has come on it.
-type Open = (AbortHandle, Arc<AtomicBool>);
+type OpenConnection = (AbortHandle, Arc<AtomicBool>);
 
-async fn answer(socket: TcpStream, app: Router, limits: Limits, used: Arc<AtomicBool>) {
+async fn serve_connection(
+    socket: TcpStream,
+    app: Router,
+    limits: HttpLimits,
+    used: Arc<AtomicBool>,
+) {
     let service = service_fn(move |request| {
         used.store(true, Ordering::Relaxed);
         app.clone().oneshot(request)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(limits.header)
+        .header_read_timeout(limits.header_timeout)
         .max_buf_size(limits.header_bytes)
         .keep_alive(limits.keep_alive)
         .serve_connection(TokioIo::new(socket), service);
     // A client that disconnects or sends nothing is no error of the server.
-    let _ = timeout(limits.life, connection).await;
+    let _ = timeout(limits.max_connection_age, connection).await;
 }

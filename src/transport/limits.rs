@@ -14,22 +14,22 @@ use approval_api::names::Principal;
 use approval_core::error::Error;
 
 use super::{
-    connections::{Busy, ConnectionHandle, UnauthenticatedCall},
-    memory::Memory,
-    write_timeout::{self, Unread},
+    connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
+    memory::MemoryBudget,
+    write_timeout::{self, UnreadTracker},
 };
 use crate::telemetry::metrics::METRICS;
 
 /// Memory that each call of a principal may use before it is counted.
-const CALL_BYTES: usize = 16 * 1024;
+const UNCOUNTED_BYTES_PER_CALL: usize = 16 * 1024;
 
 /// Memory for a call that has arrived. HTTP/2 reads all that have arrived before the first of them
 /// begins, and keeps the memory for so many until the connection ends: 850 bytes each were
 /// measured.
-const ARRIVED_BYTES: usize = 1024;
+const BYTES_PER_QUEUED_CALL: usize = 1024;
 
 /// Calls that can arrive together before their memory counts.
-const SMALL_BURST: usize = 64;
+const UNCOUNTED_BURST_CALLS: usize = 64;
 
 /// The limits of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,23 +45,22 @@ pub struct Limits {
     /// are not counted.
     pub memory: usize,
     /// Longest time for a client to read a response, or a message of a stream.
-    pub unread: Duration,
+    pub write_timeout: Duration,
     /// The time without data before a client is pinged. It has two thirds of this time to respond.
-    pub silent: Duration,
+    pub ping_interval: Duration,
 }
 
 /// The slots for calls. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct CallLimits {
     limits: Limits,
-    taken: Arc<Mutex<InProgress>>,
-    memory: Arc<Mutex<Memory>>,
-    unread: Unread,
+    in_progress: Arc<Mutex<CallCounts>>,
+    memory: Arc<Mutex<MemoryBudget>>,
+    unread: UnreadTracker,
 }
 
-/// Calls in progress.
 #[derive(Debug, Default)]
-struct InProgress {
+struct CallCounts {
     all: usize,
     by_principal: HashMap<Principal, usize>,
 }
@@ -70,9 +69,9 @@ impl CallLimits {
     pub(crate) fn new(limits: Limits) -> Self {
         Self {
             limits,
-            taken: Arc::default(),
-            memory: Arc::new(Mutex::new(Memory::new(limits.memory))),
-            unread: Unread::new(limits.unread),
+            in_progress: Arc::default(),
+            memory: Arc::new(Mutex::new(MemoryBudget::new(limits.memory))),
+            unread: UnreadTracker::new(limits.write_timeout),
         }
     }
 
@@ -83,21 +82,21 @@ impl CallLimits {
         connection: &Arc<ConnectionHandle>,
     ) -> Result<Arc<CallSlot>, Error> {
         let Limits { calls, calls_per_principal, .. } = self.limits;
-        let mut taken = locked(&self.taken);
-        let own = taken.by_principal.get(principal).copied().unwrap_or_default();
+        let mut in_progress = locked(&self.in_progress);
+        let own = in_progress.by_principal.get(principal).copied().unwrap_or_default();
         if own >= calls_per_principal {
             METRICS.refused_by_principal_limit.inc();
             return Err(Error::TooManyCalls);
         }
         // However many calls a principal makes, as many slots stay free for others. So calls that
         // wait for a decision cannot keep out the person who decides.
-        if own >= calls.saturating_sub(taken.all) {
+        if own >= calls.saturating_sub(in_progress.all) {
             METRICS.refused_by_server_limit.inc();
             return Err(Error::Overloaded);
         }
-        taken.all += 1;
-        taken.by_principal.insert(principal.clone(), own + 1);
-        drop(taken);
+        in_progress.all += 1;
+        in_progress.by_principal.insert(principal.clone(), own + 1);
+        drop(in_progress);
         Ok(self.slot(Some(principal.clone()), connection, Some(connection.busy()), None))
     }
 
@@ -117,7 +116,7 @@ impl CallLimits {
         &self,
         principal: Option<Principal>,
         connection: &Arc<ConnectionHandle>,
-        busy: Option<Busy>,
+        busy: Option<BusyGuard>,
         unauthenticated: Option<UnauthenticatedCall>,
     ) -> Arc<CallSlot> {
         Arc::new(CallSlot {
@@ -134,11 +133,14 @@ impl CallLimits {
 
     /// The memory for calls that arrive together on a connection.
     pub(crate) fn burst(&self, connection: &Arc<ConnectionHandle>) -> Burst {
-        Burst { memory: self.memory.clone(), connection: connection.clone(), largest: SMALL_BURST }
+        Burst {
+            memory: self.memory.clone(),
+            connection: connection.clone(),
+            largest: UNCOUNTED_BURST_CALLS,
+        }
     }
 
-    /// The unread responses.
-    pub(crate) fn unread(&self) -> &Unread {
+    pub(crate) fn unread(&self) -> &UnreadTracker {
         &self.unread
     }
 }
@@ -158,7 +160,7 @@ pub(crate) struct CallSlot {
     /// Memory, in bytes.
     held: Mutex<usize>,
     unread: OnceLock<write_timeout::UnreadResponse>,
-    _busy: Option<Busy>,
+    _busy: Option<BusyGuard>,
     _unauthenticated: Option<UnauthenticatedCall>,
 }
 
@@ -210,12 +212,12 @@ impl CallSlot {
         if self.released.swap(true, Ordering::Relaxed) {
             return;
         }
-        let mut taken = locked(&self.call_limits.taken);
-        taken.all -= 1;
-        if let Some(own) = taken.by_principal.get_mut(principal) {
+        let mut in_progress = locked(&self.call_limits.in_progress);
+        in_progress.all -= 1;
+        if let Some(own) = in_progress.by_principal.get_mut(principal) {
             *own -= 1;
             if *own == 0 {
-                taken.by_principal.remove(principal);
+                in_progress.by_principal.remove(principal);
             }
         }
     }
@@ -223,7 +225,7 @@ impl CallSlot {
     /// The part of the call's memory that counts.
     fn counted(&self, bytes: usize) -> usize {
         match self.principal {
-            Some(_) => bytes.saturating_sub(CALL_BYTES),
+            Some(_) => bytes.saturating_sub(UNCOUNTED_BYTES_PER_CALL),
             // The number of these calls has no limit.
             None => bytes,
         }
@@ -242,16 +244,16 @@ impl Drop for CallSlot {
 /// that of clients without a credential, since nobody has checked one yet.
 #[derive(Debug)]
 pub(crate) struct Burst {
-    memory: Arc<Mutex<Memory>>,
+    memory: Arc<Mutex<MemoryBudget>>,
     connection: Arc<ConnectionHandle>,
     largest: usize,
 }
 
 impl Burst {
     /// Counts the memory of calls that have just arrived.
-    pub(crate) fn note(&mut self, arrived: usize) {
+    pub(crate) fn record(&mut self, arrived: usize) {
         if arrived > self.largest {
-            let more = (arrived - self.largest) * ARRIVED_BYTES;
+            let more = (arrived - self.largest) * BYTES_PER_QUEUED_CALL;
             locked(&self.memory).add(&None, &self.connection, more);
             self.largest = arrived;
         }
@@ -260,12 +262,11 @@ impl Burst {
 
 impl Drop for Burst {
     fn drop(&mut self) {
-        let bytes = (self.largest - SMALL_BURST) * ARRIVED_BYTES;
+        let bytes = (self.largest - UNCOUNTED_BURST_CALLS) * BYTES_PER_QUEUED_CALL;
         locked(&self.memory).remove(&None, &self.connection, bytes);
     }
 }
 
-/// Reserved memory of a call.
 #[derive(Debug)]
 pub(crate) struct ReservedMemory {
     slot: Arc<CallSlot>,
@@ -289,7 +290,6 @@ impl Drop for ReservedMemory {
 
 #[cfg(test)]
 impl CallSlot {
-    /// A slot for tests.
     pub(crate) fn example() -> Arc<Self> {
         let slot = super::connections::Connections::new(1).slot().expect("room");
         tests::call_limits()
@@ -311,8 +311,8 @@ mod tests {
             calls: 3,
             calls_per_principal: 2,
             memory: 1_000,
-            unread: Duration::from_secs(60),
-            silent: Duration::from_secs(30),
+            write_timeout: Duration::from_secs(60),
+            ping_interval: Duration::from_secs(30),
         })
     }
 
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_counted_in_all_and_for_each_principal() {
+    fn calls_are_limited_in_total_and_per_principal() {
         let (call_limits, slot) = (call_limits(), slot());
         let [alice, bob] = ["alice", "bob"].map(example_principal);
         let take = |principal| call_limits.take(principal, slot.connection());
@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(take(&bob).err(), Some(Error::Overloaded));
         drop(first);
         drop(take(&example_principal("carol")).expect("a slot"));
-        assert_eq!(locked(&call_limits.taken).all, 2);
+        assert_eq!(locked(&call_limits.in_progress).all, 2);
     }
 
     #[test]
@@ -350,27 +350,27 @@ mod tests {
     }
 
     #[test]
-    fn a_call_has_some_memory_and_shares_the_rest() {
+    fn memory_beyond_the_per_call_allowance_is_shared() {
         let (call_limits, slot) = (call_limits(), slot());
         let slot =
             call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
-        let own = slot.reserve(CALL_BYTES).expect("each call may");
+        let own = slot.reserve(UNCOUNTED_BYTES_PER_CALL).expect("each call may");
         let shared = slot.reserve(1_000).expect("room");
         assert_eq!(slot.reserve(1).err(), Some(Error::TooManyCalls));
         drop(own);
-        let _own = slot.reserve(CALL_BYTES).expect("there is room again");
+        let _own = slot.reserve(UNCOUNTED_BYTES_PER_CALL).expect("there is room again");
         drop(shared);
         let _other = slot.reserve(1_000).expect("there is room again");
     }
 
     #[test]
-    fn nothing_is_left_of_calls_that_have_ended() {
+    fn finished_calls_release_their_slot_and_memory() {
         let (call_limits, slot) = (call_limits(), slot());
         let slot =
             call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
-        let _ = slot.charge(CALL_BYTES * 2);
+        let _ = slot.charge(UNCOUNTED_BYTES_PER_CALL * 2);
         drop(slot);
-        assert!(locked(&call_limits.taken).by_principal.is_empty());
+        assert!(locked(&call_limits.in_progress).by_principal.is_empty());
         assert!(locked(&call_limits.memory).has_room(&None, 1_000));
     }
 }

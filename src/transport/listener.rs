@@ -31,13 +31,13 @@ use crate::auth::mtls::Certificate;
 
 /// Longest time for the TLS handshake and the first bytes of HTTP. After it, a silent connection is
 /// closed.
-const GREETING_PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first bytes of an HTTP/2 client (RFC 9113, section 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The pause after an error of `accept`, for example because the process has too many open files.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay after an error of `accept`, for example because the process has too many open files.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The current TLS configuration. Changes apply to new connections.
 pub type Tls = watch::Receiver<Arc<ServerConfig>>;
@@ -50,34 +50,40 @@ pub(crate) struct Listener {
     connections: Arc<Connections>,
     /// Longest time for a client to accept no data. It may still answer TCP's probes, which would
     /// keep the connection open for ever.
-    unread: Duration,
+    write_timeout: Duration,
     /// The handshakes, each in its own task, so that slow ones delay nobody. The limit on
     /// connections covers them.
-    greetings: JoinSet<Option<Connection>>,
+    handshakes: JoinSet<Option<ClientConnection>>,
 }
 
 impl Listener {
     pub(crate) fn new(socket: TcpListener, tls: Option<Tls>, limits: Limits) -> Self {
         let connections = Connections::new(limits.connections);
-        Self { socket, tls, connections, unread: limits.unread, greetings: JoinSet::new() }
+        Self {
+            socket,
+            tls,
+            connections,
+            write_timeout: limits.write_timeout,
+            handshakes: JoinSet::new(),
+        }
     }
 
     /// The next connection that speaks HTTP.
-    pub(crate) async fn next(&mut self) -> Connection {
+    pub(crate) async fn next(&mut self) -> ClientConnection {
         loop {
             tokio::select! {
                 accepted = self.socket.accept() => match accepted {
-                    Ok((socket, _)) => self.receive(socket),
+                    Ok((socket, _)) => self.start_handshake(socket),
                     // The client has closed this connection already.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept connections; making room");
                         self.connections.make_room();
-                        sleep(PAUSE).await;
+                        sleep(ACCEPT_RETRY_DELAY).await;
                     }
                 },
-                Some(greeted) = self.greetings.join_next() => {
-                    if let Ok(Some(connection)) = greeted {
+                Some(established) = self.handshakes.join_next() => {
+                    if let Ok(Some(connection)) = established {
                         return connection;
                     }
                 }
@@ -86,17 +92,18 @@ impl Listener {
     }
 
     /// Without a slot, the connection is closed at once, so that the client can try another server.
-    fn receive(&mut self, socket: TcpStream) {
+    fn start_handshake(&mut self, socket: TcpStream) {
         let Some(slot) = self.connections.slot() else {
             tracing::warn!("refused a connection: all others have calls in progress");
             return;
         };
         let tls = self.tls.as_ref().map(|tls| tls.borrow().clone());
-        let unread = self.unread;
-        self.greetings.spawn(async move {
+        let write_timeout = self.write_timeout;
+        self.handshakes.spawn(async move {
             let closing = slot.connection().closing().clone();
-            let greeted = timeout(GREETING_PATIENCE, greet(socket, tls, unread, slot));
-            match closing.run_until_cancelled(greeted).await {
+            let established =
+                timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls, write_timeout, slot));
+            match closing.run_until_cancelled(established).await {
                 Some(Ok(Ok(connection))) => Some(connection),
                 // Failed handshakes are common and not an error of the server.
                 Some(Ok(Err(why))) => {
@@ -113,12 +120,12 @@ impl Listener {
     }
 }
 
-async fn greet(
+async fn handshake(
     socket: TcpStream,
     tls: Option<Arc<ServerConfig>>,
-    unread: Duration,
+    write_timeout: Duration,
     slot: ConnectionSlot,
-) -> io::Result<Connection> {
+) -> io::Result<ClientConnection> {
     // The transport sets this only on sockets that it accepts itself.
     socket.set_nodelay(true)?;
     let (mut stream, certificate) = match tls {
@@ -126,17 +133,17 @@ async fn greet(
         Some(config) => {
             let stream = TlsAcceptor::from(config).accept(socket).await?;
             let session = stream.get_ref().1;
-            let shown = session.peer_certificates().and_then(|chain| chain.first());
-            let certificate = shown.and_then(|shown| Certificate::read(shown)).map(Arc::new);
+            let leaf = session.peer_certificates().and_then(|chain| chain.first());
+            let certificate = leaf.and_then(|leaf| Certificate::read(leaf)).map(Arc::new);
             (Either::Right(Box::new(stream)), certificate)
         }
     };
     // Others than clients of HTTP/2 begin with a request, which can be shorter than the preface.
-    let mut greeting = Vec::with_capacity(PREFACE.len());
-    while greeting.len() < PREFACE.len() && PREFACE.starts_with(&greeting) {
+    let mut first_bytes = Vec::with_capacity(PREFACE.len());
+    while first_bytes.len() < PREFACE.len() && PREFACE.starts_with(&first_bytes) {
         if (&mut stream)
-            .take((PREFACE.len() - greeting.len()) as u64)
-            .read_buf(&mut greeting)
+            .take((PREFACE.len() - first_bytes.len()) as u64)
+            .read_buf(&mut first_bytes)
             .await?
             == 0
         {
@@ -144,17 +151,17 @@ async fn greet(
         }
     }
     let connection = slot.connection().clone();
-    Ok(Connection {
+    Ok(ClientConnection {
         stream,
-        is_http2: greeting == PREFACE,
-        greeting: greeting.into(),
+        is_http2: first_bytes == PREFACE,
+        first_bytes: first_bytes.into(),
         closing: Box::pin(connection.closing().clone().cancelled_owned()),
-        unread,
+        write_timeout,
         stalled: None,
-        gathered: false,
-        begun: Arc::default(),
+        coalesced: false,
+        started_calls: Arc::default(),
         peer: Peer { certificate, connection },
-        _seat: slot,
+        _slot: slot,
     })
 }
 
@@ -163,47 +170,44 @@ async fn greet(
 pub(crate) struct Peer {
     /// The client's verified certificate.
     pub(crate) certificate: Option<Arc<Certificate>>,
-    /// The connection.
     pub(crate) connection: Arc<ConnectionHandle>,
 }
 
-/// A connection with a client.
-pub(crate) struct Connection {
+pub(crate) struct ClientConnection {
     stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
     /// Whether it speaks HTTP/2, or else HTTP/1.1.
     is_http2: bool,
     /// Bytes that were read in the handshake and not processed yet.
-    greeting: Bytes,
+    first_bytes: Bytes,
     /// Ready when the connection must close.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
-    unread: Duration,
+    write_timeout: Duration,
     /// The time until which the client must accept data, while it accepts none.
     stalled: Option<Pin<Box<Sleep>>>,
     /// Whether other responses had a chance to join the next write.
-    gathered: bool,
-    begun: Arc<AtomicUsize>,
+    coalesced: bool,
+    started_calls: Arc<AtomicUsize>,
     peer: Peer,
-    _seat: ConnectionSlot,
+    _slot: ConnectionSlot,
 }
 
-impl Connection {
+impl ClientConnection {
     /// Whether it speaks HTTP/2, or else HTTP/1.1.
     pub(crate) fn is_http2(&self) -> bool {
         self.is_http2
     }
 
-    /// The client.
     pub(crate) fn peer(&self) -> &Peer {
         &self.peer
     }
 
     /// Counts the calls that have begun since the transport last reset this. Writes wait until it
     /// is zero, and do not wake their task: the transport must poll again after a reset.
-    pub(crate) fn begun(&self) -> Arc<AtomicUsize> {
-        self.begun.clone()
+    pub(crate) fn started_calls(&self) -> Arc<AtomicUsize> {
+        self.started_calls.clone()
     }
 
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.closing.as_mut().poll(cx) {
             Poll::Ready(()) => Err(io::ErrorKind::ConnectionAborted.into()),
             Poll::Pending => Ok(()),
@@ -214,9 +218,9 @@ impl Connection {
     ///
     /// Calls that arrive together begin one after the other, and HTTP/2 tries to write after each.
     /// A batch also completes many calls together. For these, the task yields once.
-    fn gather(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let had_a_chance = std::mem::replace(&mut self.gathered, true);
-        if self.begun.load(Ordering::Relaxed) > 0 {
+    fn coalesce(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let had_a_chance = std::mem::replace(&mut self.coalesced, true);
+        if self.started_calls.load(Ordering::Relaxed) > 0 {
             return Poll::Pending;
         }
         if had_a_chance {
@@ -235,41 +239,41 @@ impl Connection {
             &mut Context<'_>,
         ) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        self.check(cx)?;
+        self.check_open(cx)?;
         let sent = send(Pin::new(&mut self.stream), cx);
         if sent.is_ready() {
             self.stalled = None;
             return sent;
         }
-        let unread = self.unread;
-        let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(unread)));
+        let write_timeout = self.write_timeout;
+        let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(write_timeout)));
         stalled.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for ClientConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.check(cx)?;
-        if !self.greeting.is_empty() {
-            let length = buf.remaining().min(self.greeting.len());
-            buf.put_slice(&self.greeting.split_to(length));
+        self.check_open(cx)?;
+        if !self.first_bytes.is_empty() {
+            let length = buf.remaining().min(self.first_bytes.len());
+            buf.put_slice(&self.first_bytes.split_to(length));
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for ClientConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.gather(cx));
+        ready!(self.coalesce(cx));
         self.send(cx, |stream, cx| stream.poll_write(cx, buf))
     }
 
@@ -280,7 +284,7 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.gathered = false;
+        self.coalesced = false;
         self.send(cx, |stream, cx| stream.poll_flush(cx))
     }
 

@@ -1,6 +1,6 @@
 //! Memory that clients occupy with requests, unread responses and subscriptions.
 //!
-//! When it is used up, the principal that holds most of it gives way: the server refuses its
+//! When it is used up, the principal that holds most of it loses: the server refuses its
 //! requests, and closes its connections if others need the memory. So it disconnects clients that
 //! do not read, and everybody else can continue to work.
 
@@ -12,21 +12,21 @@ use super::connections::ConnectionHandle;
 
 /// The memory of each principal on each of its connections, in bytes.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryBudget {
     limit: usize,
     held: usize,
-    by_principal: HashMap<Option<Principal>, Share>,
+    by_principal: HashMap<Option<Principal>, PrincipalUsage>,
 }
 
 /// The memory of one principal. Clients without a credential share one entry.
 #[derive(Debug, Default)]
-struct Share {
+struct PrincipalUsage {
     held: usize,
     /// By the connection's address.
     connections: HashMap<usize, (usize, Arc<ConnectionHandle>)>,
 }
 
-impl Memory {
+impl MemoryBudget {
     pub(crate) fn new(limit: usize) -> Self {
         Self { limit, held: 0, by_principal: HashMap::new() }
     }
@@ -44,7 +44,7 @@ impl Memory {
         true
     }
 
-    /// Counts memory that is in use already. The largest user gives way, even if it is the same
+    /// Counts memory that is in use already. The largest user is evicted, even if it is the same
     /// principal.
     pub(crate) fn add(
         &mut self,
@@ -94,7 +94,7 @@ impl Memory {
         let largest = self.by_principal.iter().max_by_key(|(_, share)| share.held);
         let largest = largest.and_then(|(principal, share)| {
             let rank = |(held, connection): &&(usize, Arc<ConnectionHandle>)| {
-                (!connection.is_known(), *held)
+                (!connection.is_authenticated(), *held)
             };
             let (held, connection) = share.connections.values().max_by_key(rank)?;
             Some((principal.clone(), *held, connection.clone()))
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
     use crate::transport::connections::{ConnectionSlot, Connections};
 
-    const NOBODY: Option<Principal> = None;
+    const UNAUTHENTICATED: Option<Principal> = None;
 
     fn slots() -> [ConnectionSlot; 3] {
         let connections = Connections::new(3);
@@ -134,13 +134,13 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_holder_gives_way_to_others_and_is_refused_itself() {
+    fn largest_memory_user_is_refused_and_evicted_for_others() {
         let [alice, bob] = ["alice", "bob"].map(|name| Some(example_principal(name)));
         let [small, large, bobs] = slots();
-        let mut memory = Memory::new(100);
+        let mut memory = MemoryBudget::new(100);
         memory.add(&alice, small.connection(), 30);
         memory.add(&alice, large.connection(), 50);
-        memory.add(&NOBODY, bobs.connection(), 10);
+        memory.add(&UNAUTHENTICATED, bobs.connection(), 10);
         assert!(!memory.has_room(&alice, 20), "she holds most");
         assert!(memory.has_room(&alice, 10));
         assert!(!is_closed(&large));
@@ -153,21 +153,21 @@ mod tests {
     }
 
     #[test]
-    fn connections_that_never_had_a_credential_give_way_first() {
+    fn unauthenticated_connections_are_evicted_first() {
         let [proxy, unknown, _] = slots();
         drop(proxy.connection().busy());
-        let mut memory = Memory::new(100);
-        memory.add(&NOBODY, proxy.connection(), 60);
-        memory.add(&NOBODY, unknown.connection(), 30);
+        let mut memory = MemoryBudget::new(100);
+        memory.add(&UNAUTHENTICATED, proxy.connection(), 60);
+        memory.add(&UNAUTHENTICATED, unknown.connection(), 30);
         assert!(memory.has_room(&Some(example_principal("alice")), 20));
         assert!(is_closed(&unknown) && !is_closed(&proxy));
     }
 
     #[test]
-    fn memory_that_is_in_use_is_counted_whatever_the_limit() {
+    fn memory_in_use_is_counted_even_over_the_limit() {
         let alice = Some(example_principal("alice"));
         let [first, second, _] = slots();
-        let mut memory = Memory::new(100);
+        let mut memory = MemoryBudget::new(100);
         memory.add(&alice, first.connection(), 90);
         memory.add(&alice, second.connection(), 200);
         assert!(is_closed(&first) && !is_closed(&second));

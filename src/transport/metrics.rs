@@ -20,10 +20,10 @@ use tonic::{
 use crate::telemetry::{metrics::METRICS, traces};
 
 /// The header or trailer with the status of a call.
-const STATUS: &str = "grpc-status";
+const STATUS_HEADER: &str = "grpc-status";
 
 /// The status codes by number, as metrics of gRPC servers commonly name them.
-const CODES: [&str; 17] = [
+const CODE_LABELS: [&str; 17] = [
     "OK",
     "Canceled",
     "Unknown",
@@ -44,33 +44,32 @@ const CODES: [&str; 17] = [
 ];
 
 /// A method of a service, and its metrics.
-struct Method {
+struct MethodMetrics {
     service: String,
     name: String,
-    handled: [IntCounter; CODES.len()],
+    handled: [IntCounter; CODE_LABELS.len()],
     seconds: Histogram,
 }
 
-impl Method {
+impl MethodMetrics {
     fn new(service: &str, name: &str, kind: &str) -> Arc<Self> {
         let handled = |code| METRICS.calls_handled.with_label_values(&[kind, service, name, code]);
         Arc::new(Self {
             service: service.to_owned(),
             name: name.to_owned(),
-            handled: CODES.map(handled),
+            handled: CODE_LABELS.map(handled),
             seconds: METRICS.calls_seconds.with_label_values(&[kind, service, name]),
         })
     }
 }
 
-/// The methods of a server.
-struct Methods {
-    by_path: HashMap<String, Arc<Method>>,
+struct MethodRegistry {
+    by_path: HashMap<String, Arc<MethodMetrics>>,
     /// Calls of unknown methods are counted together, whatever callers write.
-    unknown: Arc<Method>,
+    unknown: Arc<MethodMetrics>,
 }
 
-impl Methods {
+impl MethodRegistry {
     /// The methods of all services in these descriptors.
     fn new(descriptors: &[&[u8]]) -> Self {
         let mut by_path = HashMap::new();
@@ -80,11 +79,12 @@ impl Methods {
                 let full_name = format!("{}.{}", file.package(), service.name());
                 for method in &service.method {
                     let path = format!("/{full_name}/{}", method.name());
-                    by_path.insert(path, Method::new(&full_name, method.name(), kind(method)));
+                    by_path
+                        .insert(path, MethodMetrics::new(&full_name, method.name(), kind(method)));
                 }
             }
         }
-        Self { by_path, unknown: Method::new("unknown", "unknown", "unary") }
+        Self { by_path, unknown: MethodMetrics::new("unknown", "unknown", "unary") }
     }
 }
 
@@ -99,19 +99,19 @@ fn kind(method: &MethodDescriptorProto) -> &'static str {
 
 /// A service whose calls are counted.
 #[derive(Clone)]
-pub(crate) struct Measured<S> {
+pub(crate) struct MetricsService<S> {
     service: S,
-    methods: Arc<Methods>,
+    methods: Arc<MethodRegistry>,
 }
 
-impl<S> Measured<S> {
+impl<S> MetricsService<S> {
     /// The descriptors tell the methods by which calls are counted.
     pub(crate) fn new(service: S, descriptors: &[&[u8]]) -> Self {
-        Self { service, methods: Arc::new(Methods::new(descriptors)) }
+        Self { service, methods: Arc::new(MethodRegistry::new(descriptors)) }
     }
 }
 
-impl<S> Service<http::Request<Body>> for Measured<S>
+impl<S> Service<http::Request<Body>> for MetricsService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
@@ -125,54 +125,55 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let Methods { by_path, unknown } = &*self.methods;
+        let MethodRegistry { by_path, unknown } = &*self.methods;
         let method = by_path.get(request.uri().path()).unwrap_or(unknown).clone();
         let span = traces::CallSpan::begin(&method.service, &method.name, request.headers());
-        let mut call = Call { method, began: Instant::now(), code: Code::Cancelled, span };
-        let answer = self.service.call(request);
+        let mut call =
+            MeasuredCall { method, started: Instant::now(), code: Code::Cancelled, span };
+        let response = self.service.call(request);
         Box::pin(async move {
-            let answer = call.span.trace().clone().carry(answer).await?;
+            let response = call.span.trace().clone().carry(response).await?;
             // Plain HTTP has the code in no header.
-            let plain = answer.extensions().get::<Code>().copied();
-            if let Some(code) = plain.or_else(|| code(answer.headers())) {
+            let plain = response.extensions().get::<Code>().copied();
+            if let Some(code) = plain.or_else(|| code(response.headers())) {
                 call.ends_with(code);
             }
-            Ok(answer.map(|body| Body::new(MeasuredBody { body, call })))
+            Ok(response.map(|body| Body::new(MeasuredBody { body, call })))
         })
     }
 }
 
 fn code(headers: &http::HeaderMap) -> Option<Code> {
-    headers.get(STATUS).map(|code| Code::from_bytes(code.as_bytes()))
+    headers.get(STATUS_HEADER).map(|code| Code::from_bytes(code.as_bytes()))
 }
 
 /// A call until the end of its response.
-struct Call {
-    method: Arc<Method>,
-    began: Instant,
+struct MeasuredCall {
+    method: Arc<MethodMetrics>,
+    started: Instant,
     /// `Cancelled` until the response has a status: the caller may disconnect before.
     code: Code,
     span: traces::CallSpan,
 }
 
-impl Call {
+impl MeasuredCall {
     fn ends_with(&mut self, code: Code) {
         self.code = code;
         self.span.ends_with(code.into());
     }
 }
 
-impl Drop for Call {
+impl Drop for MeasuredCall {
     fn drop(&mut self) {
         self.method.handled[self.code as usize].inc();
-        self.method.seconds.observe(self.began.elapsed().as_secs_f64());
+        self.method.seconds.observe(self.started.elapsed().as_secs_f64());
     }
 }
 
 /// A response on its way. If it is dropped before its end, the client has disconnected.
 struct MeasuredBody {
     body: Body,
-    call: Call,
+    call: MeasuredCall,
 }
 
 impl http_body::Body for MeasuredBody {
@@ -183,9 +184,9 @@ impl http_body::Body for MeasuredBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<http_body::Frame<Bytes>, Status>>> {
-        let within = self.call.span.trace().attach();
+        let attached = self.call.span.trace().attach();
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        drop(within);
+        drop(attached);
         match &frame {
             Some(Ok(frame)) => {
                 if let Some(code) = frame.trailers_ref().and_then(code) {

@@ -6,7 +6,7 @@ use approval_core::error::Error;
 use tonic::metadata::MetadataMap;
 
 /// The shortest deadline in which a call can end.
-const LEAST: Duration = Duration::from_millis(5);
+const MIN_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The client's deadline from the `grpc-timeout` header: at most eight digits and a unit
 /// ("PROTOCOL-HTTP2" of the gRPC specification). An invalid header counts as none, since the
@@ -33,8 +33,8 @@ fn in_headers(headers: &http::HeaderMap) -> Option<Duration> {
 /// Refuses a call that could not end in time, before it begins.
 pub(crate) fn check(headers: &http::HeaderMap) -> Result<(), Error> {
     match in_headers(headers) {
-        Some(deadline) if deadline < LEAST => {
-            let why = format!("must be at least {} ms", LEAST.as_millis());
+        Some(deadline) if deadline < MIN_TIMEOUT => {
+            let why = format!("must be at least {} ms", MIN_TIMEOUT.as_millis());
             Err(Error::invalid("timeout", why))
         }
         Some(_) | None => Ok(()),
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_is_read_as_the_specification_has_it() {
+    fn timeout_header_is_parsed_as_specified() {
         assert_eq!(read("2S"), Some(Duration::from_secs(2)));
         assert_eq!(read("1500m"), Some(Duration::from_millis(1500)));
         assert_eq!(read("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));

@@ -12,7 +12,7 @@ use rustls::{
 use crate::pem::{certificates, roots};
 
 /// The protocols in a TLS handshake, the best first.
-const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// The cryptography provider. It is always passed explicitly, so that no dependency can change it.
 fn provider() -> Arc<CryptoProvider> {
@@ -45,7 +45,7 @@ pub fn server(
     let mut config = config
         .with_single_cert(chain, key)
         .map_err(|error| format!("cert and key do not fit together: {error}"))?;
-    config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+    config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     // A resumed session would keep a client certificate that was verified long ago, perhaps by an
     // authority that is no longer trusted.
     config.session_storage = Arc::new(NoServerSessionStorage {});

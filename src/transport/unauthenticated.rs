@@ -14,15 +14,15 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{connections::UNAUTHENTICATED_CALLS, limits::CallLimits, listener::Peer};
+use super::{connections::MAX_UNAUTHENTICATED_CALLS, limits::CallLimits, listener::Peer};
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// Largest request, in bytes. It holds one name.
-pub(crate) const REQUEST_BYTES: usize = 4 * 1024;
+pub(crate) const MAX_REQUEST_BYTES: usize = 4 * 1024;
 
 /// A service without authentication, with few calls at once.
 #[derive(Clone, Debug)]
-pub(crate) struct OpenToAll<S> {
+pub(crate) struct UnauthenticatedService<S> {
     service: S,
     call_limits: CallLimits,
     /// The share of a connection's limit that one call uses.
@@ -31,19 +31,24 @@ pub(crate) struct OpenToAll<S> {
     bytes: usize,
 }
 
-impl<S> OpenToAll<S> {
+impl<S> UnauthenticatedService<S> {
     /// A service that may have this many calls on a connection.
-    pub(crate) fn one_of(calls: usize, bytes: usize, call_limits: &CallLimits, service: S) -> Self {
+    pub(crate) fn new(
+        max_calls: usize,
+        bytes: usize,
+        call_limits: &CallLimits,
+        service: S,
+    ) -> Self {
         Self {
             service,
             call_limits: call_limits.clone(),
-            share: UNAUTHENTICATED_CALLS / calls,
+            share: MAX_UNAUTHENTICATED_CALLS / max_calls,
             bytes,
         }
     }
 }
 
-impl<S> Service<http::Request<Body>> for OpenToAll<S>
+impl<S> Service<http::Request<Body>> for UnauthenticatedService<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -62,13 +67,13 @@ where
             Some(call) => {
                 let slot = self.call_limits.take_unauthenticated(call, self.bytes);
                 let response = self.service.call(request);
-                Box::pin(async move { Ok(bodies::sent(response.await?, slot)) })
+                Box::pin(async move { Ok(bodies::hold_slot(response.await?, slot)) })
             }
             None => Box::pin(async { Ok(to_status(Error::TooManyCalls).into_http()) }),
         }
     }
 }
 
-impl<S: NamedService> NamedService for OpenToAll<S> {
+impl<S: NamedService> NamedService for UnauthenticatedService<S> {
     const NAME: &'static str = S::NAME;
 }

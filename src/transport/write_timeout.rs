@@ -13,45 +13,45 @@ use super::connections::ConnectionHandle;
 
 /// The unread responses of a server. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Unread {
+pub(crate) struct UnreadTracker {
     /// Longest time for a client to read a response.
-    limit: Duration,
+    timeout: Duration,
     responses: Arc<Mutex<Responses>>,
 }
 
 #[derive(Debug, Default)]
 struct Responses {
-    last: u64,
-    /// By number, so the oldest comes first.
+    last_id: u64,
+    /// By id, so the oldest comes first.
     due: BTreeMap<u64, (Instant, Arc<ConnectionHandle>)>,
 }
 
 /// A response that is unread until this is dropped.
 #[derive(Debug)]
 pub(crate) struct UnreadResponse {
-    unread: Unread,
-    number: u64,
+    unread: UnreadTracker,
+    id: u64,
 }
 
-impl Unread {
-    pub(crate) fn new(limit: Duration) -> Self {
-        Self { limit, responses: Arc::default() }
+impl UnreadTracker {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self { timeout, responses: Arc::default() }
     }
 
     /// Adds a response that the client must read from now on.
     pub(crate) fn add(&self, connection: &Arc<ConnectionHandle>) -> UnreadResponse {
         let mut responses = self.responses();
-        responses.last += 1;
-        let number = responses.last;
-        responses.due.insert(number, (Instant::now() + self.limit, connection.clone()));
-        UnreadResponse { unread: self.clone(), number }
+        responses.last_id += 1;
+        let id = responses.last_id;
+        responses.due.insert(id, (Instant::now() + self.timeout, connection.clone()));
+        UnreadResponse { unread: self.clone(), id }
     }
 
     /// Closes connections until it is dropped.
     pub(crate) async fn close_overdue(self) {
         loop {
             // Later responses are due later.
-            let next = self.close_due().unwrap_or_else(|| Instant::now() + self.limit);
+            let next = self.close_due().unwrap_or_else(|| Instant::now() + self.timeout);
             sleep_until(next).await;
         }
     }
@@ -76,7 +76,7 @@ impl Unread {
 
 impl Drop for UnreadResponse {
     fn drop(&mut self) {
-        self.unread.responses().due.remove(&self.number);
+        self.unread.responses().due.remove(&self.id);
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
         const LIMIT: Duration = Duration::from_secs(60);
         let connections = Connections::new(2);
         let [reads, stalls] = [(); 2].map(|()| connections.slot().expect("room"));
-        let unread = Unread::new(LIMIT);
+        let unread = UnreadTracker::new(LIMIT);
         let closing = unread.clone();
         let _closing = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
             closing.close_overdue().await;

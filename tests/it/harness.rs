@@ -129,12 +129,12 @@ impl Caller {
 
     /// One of `SUBJECTS`, on a connection that takes little more than it reads (RFC 9113 section
     /// 6.9.2).
-    pub async fn with_least_windows(address: SocketAddr, subject: &str) -> Self {
-        const LEAST: u32 = 65_535;
+    pub async fn with_min_windows(address: SocketAddr, subject: &str) -> Self {
+        const MIN_WINDOW_BYTES: u32 = 65_535;
         let token = format!("Bearer {subject}-token-for-tests").parse().expect("ASCII");
         let endpoint = endpoint(address)
-            .initial_stream_window_size(LEAST)
-            .initial_connection_window_size(LEAST);
+            .initial_stream_window_size(MIN_WINDOW_BYTES)
+            .initial_connection_window_size(MIN_WINDOW_BYTES);
         let channel = endpoint.connect().await.expect("a server there");
         Self::over(channel, Some(token))
     }
@@ -258,7 +258,7 @@ pub fn id(answer: &RequireApprovalResponse) -> String {
 }
 
 /// The answer's outcome and the state of its approval.
-pub fn told(answer: &RequireApprovalResponse) -> (Outcome, ApprovalState) {
+pub fn outcome_and_state(answer: &RequireApprovalResponse) -> (Outcome, ApprovalState) {
     let approval = answer.approval.as_ref().expect("an approval");
     (answer.outcome(), approval.state())
 }

@@ -22,7 +22,7 @@ mod production;
 mod support;
 mod telemetry;
 
-// Short paths for what tests of many folders use.
+// Short paths for what tests of many directories use.
 use guarantees::nothing_is_lost::watch;
 use production::processes;
 use support::{

@@ -13,9 +13,9 @@ use jiff::Timestamp;
 
 use super::{
     ask::{self, Reason},
-    authority::{Authority, Common, carried},
+    authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
-    find::{Named, each},
+    find::{ApprovalRef, for_each_approval},
     output::{describe, page, state_name},
 };
 
@@ -32,12 +32,12 @@ Examples:
   approval-authority approve 2233aabb --request-hash 31d7f0f8...")]
 pub struct Approve {
     #[command(flatten)]
-    which: Decided,
+    target: DecisionTargets,
     /// The reason, for the record.
     #[arg(long, short, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -53,21 +53,21 @@ Examples:
   approval-authority deny 2233aabb --reason \"in use\" --request-hash 31d7f0f8...")]
 pub struct Deny {
     #[command(flatten)]
-    which: Decided,
+    target: DecisionTargets,
     /// The reason, for the requester. Without it, you are asked
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 /// The approvals to decide.
 #[derive(Args)]
-struct Decided {
+struct DecisionTargets {
     /// The approvals: the id of each, its beginning or end, or its workspace if nothing else is
     /// pending there
-    #[arg(required = true, value_name = "APPROVAL", value_parser = Named::parse)]
-    approvals: Vec<Named>,
+    #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
+    approvals: Vec<ApprovalRef>,
     /// The hash that you have seen, once for each approval.
     #[arg(long = "request-hash", value_name = "HASH", value_parser = RequestHash::parse)]
     hashes: Vec<RequestHash>,
@@ -82,24 +82,24 @@ struct Verdict {
 
 impl Approve {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        give(Decision::Approve, self.which, Some(self.reason), self.common).await
+        decide(Decision::Approve, self.target, Some(self.reason), self.common).await
     }
 }
 
 impl Deny {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        give(Decision::Deny, self.which, self.reason, self.common).await
+        decide(Decision::Deny, self.target, self.reason, self.common).await
     }
 }
 
-async fn give(
+async fn decide(
     decision: Decision,
-    which: Decided,
+    target: DecisionTargets,
     reason: Option<String>,
-    common: Common,
+    common: CommonArgs,
 ) -> Result<(), CommandFailure> {
-    let Decided { approvals, hashes } = which;
-    if hashes.is_empty() && !ask::is_possible() {
+    let DecisionTargets { approvals, hashes } = target;
+    if hashes.is_empty() && !ask::is_interactive() {
         let why = "there is no terminal to ask you on: look at it with `show`, and repeat its \
                    hash with --request-hash";
         return Err(CommandFailure::new(Exit::Usage, why));
@@ -112,28 +112,28 @@ async fn give(
         return Err(CommandFailure::new(Exit::Usage, why));
     }
     let reason = Reason::new(reason)?;
-    let Common { output, connection } = common;
+    let CommonArgs { output, connection } = common;
     let verdict = Verdict { decision, reason, authority: connection.open().await? };
-    each(&approvals, async |index, which| {
-        let found = verdict.authority.find(which, &[ApprovalState::Pending]).await?;
+    for_each_approval(&approvals, async |index, target| {
+        let found = verdict.authority.find(target, &[ApprovalState::Pending]).await?;
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
             Some(_) if decision == Decision::Approve && found.replace_time.is_some() => {
                 let why = "this request is stale, because another operation of its series ran: \
                            approve it on the page, or without --request-hash";
-                return Err(CommandFailure::new(Exit::MovedOn, why));
+                return Err(CommandFailure::new(Exit::StateChanged, why));
             }
             Some(hash) => hash.to_string(),
-            None => verdict.confirmed(&found).await?,
+            None => verdict.confirm(&found).await?,
         };
         let reason = verdict.reason.or_ask("Reason, for the requester: ")?;
         let approval = verdict.send(&found, hash, reason).await?;
         let state = approval.state();
-        let words = told(decision, &approval, approval.version == found.version);
-        output.print(&DecideResponse { approval: Some(approval) }, || words)?;
+        let text = verdict_message(decision, &approval, approval.version == found.version);
+        output.print(&DecideResponse { approval: Some(approval) }, || text)?;
         if is_void(decision, state) {
             let state = state_name(state);
-            return Err(CommandFailure::new(Exit::MovedOn, format!("it is {state} since")));
+            return Err(CommandFailure::new(Exit::StateChanged, format!("it is {state} since")));
         }
         Ok(())
     })
@@ -142,13 +142,13 @@ async fn give(
 
 impl Verdict {
     /// Shows the approval and asks. Returns the hash of the shown request if the answer is yes.
-    async fn confirmed(&self, approval: &Approval) -> Result<String, CommandFailure> {
+    async fn confirm(&self, approval: &Approval) -> Result<String, CommandFailure> {
         let rule = self.authority.rule_of(&approval.action).await?;
-        page::print(&describe::whole(approval, &rule)?, io::stderr(), anstream::stderr().lock())?;
-        describe::bound(approval)?;
+        page::print(&describe::full(approval, &rule)?, io::stderr(), anstream::stderr().lock())?;
+        describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {
             let state = state_name(approval.state());
-            return Err(CommandFailure::new(Exit::MovedOn, format!("it is {state} already")));
+            return Err(CommandFailure::new(Exit::StateChanged, format!("it is {state} already")));
         }
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
@@ -181,8 +181,8 @@ impl Verdict {
         };
         let decided = self
             .authority
-            .ask(request, async |mut approvals, request| approvals.decide(request).await);
-        carried(decided.await?.approval)
+            .call(request, async |mut approvals, request| approvals.decide(request).await);
+        expect_approval(decided.await?.approval)
     }
 }
 
@@ -199,7 +199,7 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
 }
 
 /// Reports a verdict. `is_repeated`: the same person had given it before.
-fn told(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
+fn verdict_message(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
     let Line { word, note, .. } = display::state(approval, Timestamp::now());
     let word = match (decision, approval.state()) {
         (Decision::Approve, ApprovalState::Pending) if is_repeated => "approved by you before",

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Whether there is a terminal to ask on.
-pub(super) fn is_possible() -> bool {
+pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
@@ -28,13 +28,12 @@ pub(super) fn ask(question: &str) -> io::Result<String> {
     Ok(answer.trim().to_owned())
 }
 
-/// The reason for a decision.
 pub(super) struct Reason(Option<String>);
 
 impl Reason {
     /// The reason of the command line. Without one, there must be a terminal to ask on.
     pub(super) fn new(given: Option<String>) -> Result<Self, CommandFailure> {
-        if given.is_none() && !is_possible() {
+        if given.is_none() && !is_interactive() {
             let why = "a reason is needed, and there is no terminal to ask you on: add --reason";
             return Err(CommandFailure::new(Exit::Usage, why));
         }

@@ -24,26 +24,25 @@ use super::{
     environment,
     exit::{CommandFailure, Exit},
     login::stored,
-    output::{Output, say},
+    output::{Output, print_stderr},
 };
 
-/// The deadline of a call.
-pub const PATIENCE: Duration = Duration::from_secs(5);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options of all commands that call the authority.
 #[derive(Args)]
-pub(super) struct Common {
+pub(super) struct CommonArgs {
     /// The output format.
     #[arg(long, short, value_enum, default_value_t)]
     pub(super) output: Output,
     #[command(flatten)]
-    pub(super) connection: Connection,
+    pub(super) connection: ConnectionArgs,
 }
 
 /// The authority and the credential.
 #[derive(Args)]
 #[command(next_help_heading = "Connection")]
-pub struct Connection {
+pub struct ConnectionArgs {
     /// The authority's URL, such as https://approvals.example.com:50051
     #[arg(
         long,
@@ -88,10 +87,10 @@ pub struct Authority {
     pub(super) namespace: String,
 }
 
-impl Connection {
+impl ConnectionArgs {
     /// Prepares the connection, with the usual deadline.
     pub async fn open(self) -> Result<Authority, CommandFailure> {
-        self.open_with(|gate| gate.deadline(PATIENCE)).await
+        self.open_with(|gate| gate.deadline(CALL_TIMEOUT)).await
     }
 
     /// Prepares the connection. Nothing is sent yet.
@@ -124,9 +123,9 @@ impl Connection {
         if let (Some(certificate), Some(key)) = (self.cert, self.key) {
             gate = gate.identity(read(&certificate)?, read(&key)?);
         }
-        let gate = gate.connect().await.map_err(|fault| {
+        let gate = gate.connect().await.map_err(|error| {
             // The gate's error names a method of its builder, not the option.
-            usage(fault.to_string().replace("allow_plaintext", "--allow-plaintext"))
+            usage(error.to_string().replace("allow_plaintext", "--allow-plaintext"))
         })?;
         Ok(Authority { gate, server, namespace: self.namespace })
     }
@@ -152,7 +151,7 @@ fn credential(why: impl std::fmt::Display) -> CommandFailure {
 async fn open(file: PathBuf) -> Result<Token, CommandFailure> {
     if fs::metadata(&file).is_ok_and(|about| is_open_to_others(about.mode())) {
         let file = Visible(&file.display().to_string()).to_string();
-        say(&format!(
+        print_stderr(&format!(
             "approval-authority: warning: other users can read or change your token: chmod 600 {file}"
         ));
     }
@@ -170,23 +169,23 @@ fn read(file: &Path) -> Result<Vec<u8>, CommandFailure> {
 }
 
 /// Returns the approval of a response, which must have one.
-pub(super) fn carried(approval: Option<Approval>) -> Result<Approval, CommandFailure> {
+pub(super) fn expect_approval(approval: Option<Approval>) -> Result<Approval, CommandFailure> {
     approval
         .ok_or_else(|| CommandFailure::new(Exit::Failure, "the answer came without its approval"))
 }
 
 impl Authority {
     /// Makes a call without a wait.
-    pub(super) async fn ask<Asked: Clone + Namespaced, Answer, Answering>(
+    pub(super) async fn call<Req: Clone + Namespaced, Resp, Fut>(
         &self,
-        asked: Asked,
-        call: impl Fn(ApprovalServiceClient<Channel>, Request<Asked>) -> Answering,
-    ) -> Result<Answer, CommandFailure>
+        request: Req,
+        call: impl Fn(ApprovalServiceClient<Channel>, Request<Req>) -> Fut,
+    ) -> Result<Resp, CommandFailure>
     where
-        Answering: Future<Output = Result<Response<Answer>, Status>>,
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let answered = self.gate.call(asked, call).await;
-        answered.map_err(|fault| CommandFailure::from(fault).at(&self.server))
+        let response = self.gate.call(request, call).await;
+        response.map_err(|error| CommandFailure::from(error).at(&self.server))
     }
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.
@@ -196,7 +195,7 @@ impl Authority {
             "" => "default",
             namespace => namespace,
         };
-        let policy = self.ask(GetPolicyRequest {}, async |mut approvals, mut request| {
+        let policy = self.call(GetPolicyRequest {}, async |mut approvals, mut request| {
             if let Ok(namespace) = namespace.parse() {
                 request.metadata_mut().insert(NAMESPACE_KEY, namespace);
             }
@@ -209,24 +208,24 @@ impl Authority {
     pub(super) async fn get(&self, id: &str) -> Result<Approval, CommandFailure> {
         let request =
             GetApprovalRequest { namespace: self.namespace.clone(), approval_id: id.to_owned() };
-        let got =
-            self.ask(request, async |mut approvals, request| approvals.get_approval(request).await);
-        carried(got.await?.approval)
+        let got = self
+            .call(request, async |mut approvals, request| approvals.get_approval(request).await);
+        expect_approval(got.await?.approval)
     }
 
-    /// Collects the pages of a list, up to a number of approvals. After the time `patience`, it
+    /// Collects the pages of a list, up to a number of approvals. After `timeout`, it
     /// returns those it has found, with the token of the next page.
     pub async fn list(
         &self,
         request: ListApprovalsRequest,
         limit: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<ListApprovalsResponse, CommandFailure> {
         let mut page = ListApprovalsRequest { namespace: self.namespace.clone(), ..request };
-        let (began, mut all) = (Instant::now(), ListApprovalsResponse::default());
+        let (started, mut all) = (Instant::now(), ListApprovalsResponse::default());
         loop {
             page.page_size = (limit - all.approvals.len()).try_into().unwrap_or(i32::MAX);
-            let next = self.ask(page.clone(), async |mut approvals, request| {
+            let next = self.call(page.clone(), async |mut approvals, request| {
                 approvals.list_approvals(request).await
             });
             let next = next.await?;
@@ -237,7 +236,7 @@ impl Authority {
             all.next_page_token.clone_from(&next.next_page_token);
             if next.next_page_token.is_empty()
                 || all.approvals.len() >= limit
-                || began.elapsed() >= patience
+                || started.elapsed() >= timeout
             {
                 return Ok(all);
             }
@@ -262,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plaintext_is_for_this_machine_unless_the_url_says_so() {
+    fn scheme_defaults_to_http_only_for_loopback() {
         for (server, expected) in [
             ("127.0.0.1:50051", "http://127.0.0.1:50051"),
             ("[::1]:50051", "http://[::1]:50051"),

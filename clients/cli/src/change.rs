@@ -9,14 +9,14 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{
     ask::Reason,
-    authority::{Authority, Common, carried},
+    authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
-    find::{Named, each},
+    find::{ApprovalRef, for_each_approval},
     output::describe,
 };
 
 #[derive(Subcommand)]
-pub enum Command {
+pub enum ChangeCommand {
     /// Revoke an approval that has not been used.
     Revoke(Revoke),
     /// Withdraw your own request while it is pending.
@@ -37,13 +37,13 @@ Examples:
 pub struct Revoke {
     /// The approvals: the id of each, its beginning or end, or its workspace if nothing else is
     /// approved there
-    #[arg(required = true, value_name = "APPROVAL", value_parser = Named::parse)]
-    approvals: Vec<Named>,
+    #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
+    approvals: Vec<ApprovalRef>,
     /// The reason, for everybody who can see the approval. Without it, you are asked
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -55,13 +55,13 @@ Examples:
 pub struct Withdraw {
     /// The approvals: the id of each. With a role that can list approvals, its beginning or end is
     /// enough, or its workspace
-    #[arg(required = true, value_name = "APPROVAL", value_parser = Named::parse)]
-    approvals: Vec<Named>,
+    #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
+    approvals: Vec<ApprovalRef>,
     /// The reason, for everybody who can see the approval.
     #[arg(long, short, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -73,13 +73,13 @@ Examples:
 pub struct LiftDenial {
     /// The denied approvals: the id of each, its beginning or end, or its workspace if nothing
     /// else is denied there
-    #[arg(required = true, value_name = "APPROVAL", value_parser = Named::parse)]
-    approvals: Vec<Named>,
+    #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
+    approvals: Vec<ApprovalRef>,
     /// The reason, for everybody who can see the approval. Without it, you are asked
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -91,60 +91,62 @@ Examples:
 pub struct ReportResult {
     /// The used approvals: the id of each, its beginning or end, or its workspace if nothing else
     /// was executed there
-    #[arg(required = true, value_name = "APPROVAL", value_parser = Named::parse)]
-    approvals: Vec<Named>,
+    #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
+    approvals: Vec<ApprovalRef>,
     /// The result of the operation
     #[arg(long)]
-    result: Known,
+    result: ReportedResult,
     /// How you know, for everybody who can see the approval. Without it, you are asked
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Known {
+enum ReportedResult {
     Succeeded,
     Failed,
 }
 
-impl Command {
+impl ChangeCommand {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         match self {
-            Self::Revoke(it) => Change::Revoke.run(&it.approvals, it.reason, it.common).await,
+            Self::Revoke(it) => {
+                ApprovalChange::Revoke.run(&it.approvals, it.reason, it.common).await
+            }
             Self::Withdraw(it) => {
-                Change::Withdraw.run(&it.approvals, Some(it.reason), it.common).await
+                ApprovalChange::Withdraw.run(&it.approvals, Some(it.reason), it.common).await
             }
             Self::LiftDenial(it) => {
-                Change::LiftDenial.run(&it.approvals, it.reason, it.common).await
+                ApprovalChange::LiftDenial.run(&it.approvals, it.reason, it.common).await
             }
             Self::ReportResult(it) => {
                 let result = match it.result {
-                    Known::Succeeded => OperationResult::Succeeded,
-                    Known::Failed => OperationResult::Failed,
+                    ReportedResult::Succeeded => OperationResult::Succeeded,
+                    ReportedResult::Failed => OperationResult::Failed,
                 };
-                Change::Report(result).run(&it.approvals, it.reason, it.common).await
+                ApprovalChange::Report(result).run(&it.approvals, it.reason, it.common).await
             }
         }
     }
 }
 
 #[derive(Clone, Copy)]
-enum Change {
+enum ApprovalChange {
     Revoke,
     Withdraw,
     LiftDenial,
     Report(OperationResult),
 }
 
-impl Change {
+impl ApprovalChange {
     /// Finds each approval, asks for a missing reason, makes the call and prints the result.
     async fn run(
         self,
-        approvals: &[Named],
+        approvals: &[ApprovalRef],
         reason: Option<String>,
-        common: Common,
+        common: CommonArgs,
     ) -> Result<(), CommandFailure> {
         let (before, question, done) = match self {
             Self::Revoke => (ApprovalState::Approved, "Reason to revoke it:", "revoked"),
@@ -156,16 +158,16 @@ impl Change {
         };
         let reason = Reason::new(reason)?;
         let authority = common.connection.open().await?;
-        each(approvals, async |_, which| {
-            let found = authority.find(which, &[before]).await?;
+        for_each_approval(approvals, async |_, target| {
+            let found = authority.find(target, &[before]).await?;
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
             let (approval, already) = match self.call(&authority, found.id.clone(), reason).await {
                 Ok(approval) => (approval, ""),
                 Err(failure) => (self.recover(&authority, &found.id, failure).await?, " already"),
             };
-            let words = format!("{done}{already}: {}\n", describe::operation(&approval));
+            let text = format!("{done}{already}: {}\n", describe::operation(&approval));
             // The responses of all four calls have the same JSON.
-            Ok(common.output.print(&GetApprovalResponse { approval: Some(approval) }, || words)?)
+            Ok(common.output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?)
         })
         .await
     }
@@ -177,22 +179,22 @@ impl Change {
         reason: String,
     ) -> Result<Approval, CommandFailure> {
         let namespace = authority.namespace.clone();
-        carried(match self {
+        expect_approval(match self {
             Self::Revoke => {
                 let request = RevokeApprovalRequest { namespace, approval_id, reason };
                 let call =
-                    authority.ask(request, async |mut api, it| api.revoke_approval(it).await);
+                    authority.call(request, async |mut api, it| api.revoke_approval(it).await);
                 call.await?.approval
             }
             Self::Withdraw => {
                 let request = WithdrawApprovalRequest { namespace, approval_id, reason };
                 let call =
-                    authority.ask(request, async |mut api, it| api.withdraw_approval(it).await);
+                    authority.call(request, async |mut api, it| api.withdraw_approval(it).await);
                 call.await?.approval
             }
             Self::LiftDenial => {
                 let request = LiftDenialRequest { namespace, approval_id, reason };
-                let call = authority.ask(request, async |mut api, it| api.lift_denial(it).await);
+                let call = authority.call(request, async |mut api, it| api.lift_denial(it).await);
                 call.await?.approval
             }
             Self::Report(result) => {
@@ -202,7 +204,7 @@ impl Change {
                     result: result.into(),
                     detail: reason,
                 };
-                let call = authority.ask(request, async |mut api, it| api.report_result(it).await);
+                let call = authority.call(request, async |mut api, it| api.report_result(it).await);
                 call.await?.approval
             }
         })
@@ -217,11 +219,11 @@ impl Change {
         failure: CommandFailure,
     ) -> Result<Approval, CommandFailure> {
         let wanted = match (self, failure.exit) {
-            (Self::Revoke, Exit::MovedOn) => ApprovalState::Revoked,
-            (Self::Withdraw, Exit::MovedOn) => ApprovalState::Withdrawn,
+            (Self::Revoke, Exit::StateChanged) => ApprovalState::Revoked,
+            (Self::Withdraw, Exit::StateChanged) => ApprovalState::Withdrawn,
             (Self::Withdraw, Exit::Refused) => {
                 let advice = "only whoever asked can withdraw it; whoever may decide can deny it";
-                return Err(failure.and(advice));
+                return Err(failure.with_advice(advice));
             }
             _ => return Err(failure),
         };

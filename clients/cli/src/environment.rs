@@ -1,22 +1,22 @@
-//! Variables of the environment that are no options.
+//! Environment variables that have no command-line option.
 
 use std::{env, path::PathBuf};
 
-const TOKEN: &str = "APPROVAL_AUTHORITY_TOKEN";
+const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
 
 /// The token of a person. It is no argument: other users can read those.
 pub(crate) fn token() -> Option<String> {
-    env::var(TOKEN).ok().filter(|token| !token.is_empty())
+    env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty())
 }
 
 /// The variable with a person's credential, if there is one.
 pub(crate) fn credential_variable() -> Option<&'static str> {
-    [TOKEN, "APPROVAL_AUTHORITY_TOKEN_FILE"].into_iter().find(|name| is_set(name))
+    [TOKEN_VARIABLE, "APPROVAL_AUTHORITY_TOKEN_FILE"].into_iter().find(|name| is_set(name))
 }
 
-/// Whether this computer has a screen for a browser. Over SSH, `xdg-open` would start one in the
+/// Whether this computer has a display for a browser. Over SSH, `xdg-open` would start one in the
 /// terminal.
-pub(crate) fn has_screen() -> bool {
+pub(crate) fn has_display() -> bool {
     cfg!(target_os = "macos") || is_set("DISPLAY") || is_set("WAYLAND_DISPLAY")
 }
 
@@ -24,8 +24,8 @@ fn is_set(name: &str) -> bool {
     env::var_os(name).is_some_and(|value| !value.is_empty())
 }
 
-/// The folder for the last login of this user (XDG Base Directory Specification). `None`: the user
-/// has no home.
+/// The directory for the last login of this user (XDG Base Directory Specification). `None`: the
+/// user has no home.
 pub(crate) fn state_dir() -> Option<PathBuf> {
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
     let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());

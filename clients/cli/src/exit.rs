@@ -26,7 +26,7 @@ pub enum Exit {
     /// An approver denied it, or the policy or a missing role forbids it.
     Refused = 5,
     /// The approval's state has changed.
-    MovedOn = 6,
+    StateChanged = 6,
     TryAgain = 7,
 }
 
@@ -36,24 +36,22 @@ impl Exit {
     }
 }
 
-/// A failed command.
 #[derive(Debug)]
 pub struct CommandFailure {
     pub(super) exit: Exit,
     /// Empty if the text was printed already.
     message: String,
     /// No authority answered.
-    is_unreached: bool,
+    is_unreachable: bool,
 }
 
 impl CommandFailure {
-    /// A failure with this exit code.
     pub fn new(exit: Exit, message: impl Display) -> Self {
-        Self { exit, message: message.to_string(), is_unreached: false }
+        Self { exit, message: message.to_string(), is_unreachable: false }
     }
 
     /// A failure whose text was printed already.
-    pub(super) fn told(exit: Exit) -> Self {
+    pub(super) fn already_reported(exit: Exit) -> Self {
         Self::new(exit, "")
     }
 
@@ -66,19 +64,19 @@ impl CommandFailure {
     }
 
     /// Whether no authority answered.
-    pub(super) fn is_unreached(&self) -> bool {
-        self.is_unreached
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_unreachable
     }
 
     /// Adds the authority's address if no authority answered.
     pub(super) fn at(self, server: &str) -> Self {
-        if !self.is_unreached {
+        if !self.is_unreachable {
             return self;
         }
         let shows = |signs: &[&str]| signs.iter().any(|sign| self.message.contains(sign));
-        let advice = if server.starts_with("https:") && shows(&WITHOUT_TLS) {
+        let advice = if server.starts_with("https:") && shows(&PLAINTEXT_SERVER_ERRORS) {
             "; does it speak TLS?"
-        } else if server.starts_with("http:") && shows(&WITH_TLS) {
+        } else if server.starts_with("http:") && shows(&TLS_SERVER_ERRORS) {
             "; if the server speaks TLS, begin its URL with https://"
         } else {
             "; is it --server that you want?"
@@ -87,7 +85,7 @@ impl CommandFailure {
     }
 
     /// Adds what to do about it.
-    pub(super) fn and(self, advice: &str) -> Self {
+    pub(super) fn with_advice(self, advice: &str) -> Self {
         Self { message: format!("{}; {advice}", self.message), ..self }
     }
 
@@ -95,36 +93,36 @@ impl CommandFailure {
         &self.message
     }
 
-    pub(super) fn tell(&self) -> ExitCode {
+    pub(super) fn report(&self) -> ExitCode {
         if !self.message.is_empty() {
-            let words = format!("approval-authority: {}\n", self.message);
+            let text = format!("approval-authority: {}\n", self.message);
             // If stderr is closed, only the exit code remains.
-            let _ = io::stderr().write_all(wrapped(&words, io::stderr()).as_bytes());
+            let _ = io::stderr().write_all(wrapped(&text, io::stderr()).as_bytes());
         }
         self.exit.code()
     }
 }
 
-/// The exit code of a command. Explains its failure.
-pub fn end(done: Result<(), CommandFailure>) -> ExitCode {
-    done.map_or_else(|failure| failure.tell(), |()| ExitCode::SUCCESS)
+/// Prints the failure, if any, and returns the exit code.
+pub fn exit_code(done: Result<(), CommandFailure>) -> ExitCode {
+    done.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
 }
 
 impl From<io::Error> for CommandFailure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
             // The reader of the output has closed it.
-            io::ErrorKind::BrokenPipe => Self::told(Exit::Failure),
+            io::ErrorKind::BrokenPipe => Self::already_reported(Exit::Failure),
             _ => Self::new(Exit::Failure, error),
         }
     }
 }
 
 impl From<Fault> for CommandFailure {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Invalid(_) => Self::new(Exit::Usage, fault),
-            Fault::Untrue(_) => Self::new(Exit::Failure, fault),
+    fn from(error: Fault) -> Self {
+        match error {
+            Fault::Invalid(_) => Self::new(Exit::Usage, error),
+            Fault::Untrue(_) => Self::new(Exit::Failure, error),
             Fault::Refused(status) | Fault::Unreachable(status) => status.into(),
         }
     }
@@ -134,15 +132,15 @@ impl From<Status> for CommandFailure {
     fn from(status: Status) -> Self {
         let name = format!("ERROR_REASON_{}", approval_client::reason(&status));
         let message = Sentence(status.message());
-        match ErrorReason::from_str_name(&name).map(|reason| judge(status.code(), reason)) {
+        match ErrorReason::from_str_name(&name).map(|reason| classify(status.code(), reason)) {
             Some((exit, "")) => Self::new(exit, message),
             Some((exit, advice)) => Self::new(exit, format!("{message}; {advice}")),
             // The error is not from the authority, or from a newer version.
             None if approval_client::is_temporary(&status) => {
-                let why = root(&status).unwrap_or_else(|| message.to_string());
+                let why = root_cause(&status).unwrap_or_else(|| message.to_string());
                 let why =
                     format!("the authority cannot be reached: {}{}", Sentence(&why), advice(&why));
-                Self { is_unreached: true, ..Self::new(Exit::TryAgain, why) }
+                Self { is_unreachable: true, ..Self::new(Exit::TryAgain, why) }
             }
             None if status.message().ends_with("status code 431") => {
                 let why = "the token is too long: a call has at most 16 KiB of headers";
@@ -154,7 +152,7 @@ impl From<Status> for CommandFailure {
 }
 
 /// The first cause of a failed connection.
-pub(super) fn root(error: &impl Error) -> Option<String> {
+pub(super) fn root_cause(error: &impl Error) -> Option<String> {
     let mut cause = error.source()?;
     while let Some(deeper) = cause.source() {
         cause = deeper;
@@ -172,11 +170,11 @@ fn advice(cause: &str) -> &'static str {
 }
 
 /// Signs of a TLS handshake with a plaintext server.
-const WITHOUT_TLS: [&str; 4] =
+const PLAINTEXT_SERVER_ERRORS: [&str; 4] =
     ["reset by peer", "corrupt message", "close_notify", "unexpected end"];
 
 /// Signs of a plaintext call to a TLS server. The sign depends on timing.
-const WITH_TLS: [&str; 5] = [
+const TLS_SERVER_ERRORS: [&str; 5] = [
     "frame with invalid size",
     "broken pipe",
     "connection closed",
@@ -184,9 +182,9 @@ const WITH_TLS: [&str; 5] = [
     "no answer in time",
 ];
 
-/// The exit code for each reason of the contract, and advice if the authority's message has none.
+/// The exit code for each `ErrorReason`, and advice if the authority's message has none.
 /// Most reasons have the exit code of their status code.
-fn judge(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
+fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
     match reason {
         ErrorReason::Unspecified => (Exit::Failure, ""),
         ErrorReason::Unauthenticated => (
@@ -205,10 +203,10 @@ fn judge(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
             (Exit::Failure, "or none that you may see: check the id and --namespace")
         }
         ErrorReason::HashMismatch => {
-            (Exit::MovedOn, "nothing was decided: look at it again with `show`")
+            (Exit::StateChanged, "nothing was decided: look at it again with `show`")
         }
         ErrorReason::IdempotencyKeyReused => (Exit::Usage, "make a new one for each attempt"),
-        ErrorReason::IdempotencyKeySpent => (Exit::MovedOn, "make a new one for each attempt"),
+        ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "make a new one for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "let people decide those first"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
         ErrorReason::Stopped => (Exit::Refused, "see `approval-authority stops`"),
@@ -218,7 +216,7 @@ fn judge(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         _ => match code {
             Code::InvalidArgument => (Exit::Usage, ""),
             Code::PermissionDenied => (Exit::Refused, ""),
-            Code::FailedPrecondition | Code::Aborted | Code::OutOfRange => (Exit::MovedOn, ""),
+            Code::FailedPrecondition | Code::Aborted | Code::OutOfRange => (Exit::StateChanged, ""),
             Code::ResourceExhausted | Code::Unavailable => (Exit::TryAgain, ""),
             _ => (Exit::Failure, ""),
         },
@@ -233,7 +231,7 @@ mod tests {
 
     /// The tests of the statuses check that every reason is here.
     #[test]
-    fn the_exit_codes_are_described_as_they_are() {
+    fn documented_exit_codes_match_the_code() {
         let text = include_str!("../../../docs/errors.md");
         let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
@@ -247,7 +245,7 @@ mod tests {
                         format!("`{one:?}`").eq_ignore_ascii_case(&code.replace('_', ""))
                     };
                     let code = (0..=16).map(Code::from).find(is_named).expect(code);
-                    let code = judge(code, reason).0 as u8;
+                    let code = classify(code, reason).0 as u8;
                     assert_eq!(exit, code.to_string(), "{name}");
                     reached.insert(code);
                 }

@@ -14,32 +14,32 @@ use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
     output::{
-        describe::{SHORT, after, short, title},
+        describe::{SHORT_ID_DIGITS, after, short, title},
         state_name,
     },
 };
 
 /// The fewest digits of an id, so that a typo rarely names another approval.
-const LEAST: usize = 4;
+const MIN_ID_DIGITS: usize = 4;
 
 /// How many approvals are searched after the open ones, so that a typo does not fetch the whole
 /// history. The server sends as many in one page.
-const SEARCHED: usize = 500;
+const MAX_SEARCHED_APPROVALS: usize = 500;
 
 /// A name that a person typed.
 #[derive(Clone)]
-pub(super) struct Named {
+pub(super) struct ApprovalRef {
     text: String,
     /// The digits in lower case, without dashes, if it can be an id. Else empty.
     digits: String,
 }
 
-impl Named {
+impl ApprovalRef {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         WorkspaceId::parse(text)?;
         let mut digits = text.to_ascii_lowercase().replace('-', "");
         let is_id = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        if !is_id || !(LEAST..=32).contains(&digits.len()) {
+        if !is_id || !(MIN_ID_DIGITS..=32).contains(&digits.len()) {
             digits.clear();
         }
         Ok(Self { text: text.to_owned(), digits })
@@ -47,10 +47,14 @@ impl Named {
 
     /// The approvals that can be meant. Those in a workspace of this name must be in one of these
     /// states.
-    fn among<'a>(&self, approvals: &'a [Approval], states: &[ApprovalState]) -> Vec<&'a Approval> {
+    fn candidates<'a>(
+        &self,
+        approvals: &'a [Approval],
+        states: &[ApprovalState],
+    ) -> Vec<&'a Approval> {
         let (by_id, others): (Vec<_>, Vec<_>) =
             approvals.iter().partition(|approval| self.is_part_of(&approval.id));
-        if !by_id.is_empty() && self.digits.len() >= SHORT {
+        if !by_id.is_empty() && self.digits.len() >= SHORT_ID_DIGITS {
             return by_id;
         }
         let in_workspace = others.into_iter().filter(|approval| {
@@ -66,35 +70,35 @@ impl Named {
 }
 
 /// Runs a step for each approval. The exit code is that of the first failure.
-pub(super) async fn each(
-    approvals: &[Named],
-    act: impl AsyncFn(usize, &Named) -> Result<(), CommandFailure>,
+pub(super) async fn for_each_approval(
+    approvals: &[ApprovalRef],
+    act: impl AsyncFn(usize, &ApprovalRef) -> Result<(), CommandFailure>,
 ) -> Result<(), CommandFailure> {
     let mut first = None;
-    for (index, which) in approvals.iter().enumerate() {
-        if let Err(failure) = act(index, which).await {
-            let failure = failure.about(&quoted(&which.text));
-            failure.tell();
+    for (index, target) in approvals.iter().enumerate() {
+        if let Err(failure) = act(index, target).await {
+            let failure = failure.about(&quoted(&target.text));
+            failure.report();
             first.get_or_insert(failure.exit);
         }
     }
-    first.map_or(Ok(()), |exit| Err(CommandFailure::told(exit)))
+    first.map_or(Ok(()), |exit| Err(CommandFailure::already_reported(exit)))
 }
 
 impl Authority {
     /// Finds the approval. Approvals in these states come first.
     pub(super) async fn find(
         &self,
-        which: &Named,
+        target: &ApprovalRef,
         states: &[ApprovalState],
     ) -> Result<Approval, CommandFailure> {
-        let Ok(id) = Uuid::parse_str(&which.digits) else {
-            return self.search(which, states).await;
+        let Ok(id) = Uuid::parse_str(&target.digits) else {
+            return self.search(target, states).await;
         };
         match self.get(&id.to_string()).await {
             // Workspaces can have such ids, too.
             Err(unknown) if unknown.exit == Exit::Failure => {
-                match self.search(which, states).await {
+                match self.search(target, states).await {
                     Err(failure) if failure.exit != Exit::Usage => Err(unknown),
                     found => found,
                 }
@@ -105,15 +109,15 @@ impl Authority {
 
     async fn search(
         &self,
-        which: &Named,
+        target: &ApprovalRef,
         states: &[ApprovalState],
     ) -> Result<Approval, CommandFailure> {
         let is_open = |state: &ApprovalState| {
             [ApprovalState::Pending, ApprovalState::Approved].contains(state)
         };
         // Few are open at once.
-        let all = if states.iter().all(is_open) { usize::MAX } else { SEARCHED };
-        for (searched, limit) in [(states, all), (&[], SEARCHED)] {
+        let all = if states.iter().all(is_open) { usize::MAX } else { MAX_SEARCHED_APPROVALS };
+        for (searched, limit) in [(states, all), (&[], MAX_SEARCHED_APPROVALS)] {
             let listed = self.in_states(searched, limit).await;
             let listed = listed.map_err(|failure| match failure.exit {
                 Exit::Refused => CommandFailure::new(
@@ -123,36 +127,37 @@ impl Authority {
                 ),
                 _ => failure,
             })?;
-            match which.among(&listed, states).as_slice() {
+            match target.candidates(&listed, states).as_slice() {
                 [] => {}
                 [one] => return Ok((*one).clone()),
-                several => return Err(ambiguous(which, several)),
+                several => return Err(ambiguous(target, several)),
             }
         }
-        Err(unknown(which, states))
+        Err(unknown(target, states))
     }
 }
 
-fn ambiguous(which: &Named, approvals: &[&Approval]) -> CommandFailure {
+fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
         // If a short id was typed, another one does not help.
-        let id = if which.digits.len() < SHORT { short(&approval.id) } else { &approval.id };
+        let id =
+            if target.digits.len() < SHORT_ID_DIGITS { short(&approval.id) } else { &approval.id };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
         let (word, by) = (state.word.to_uppercase(), requester(approval));
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
     });
     let lines: String = lines.collect();
-    let message = format!("{} could be any of these; give the id:{lines}", quoted(&which.text));
+    let message = format!("{} could be any of these; give the id:{lines}", quoted(&target.text));
     CommandFailure::new(Exit::Usage, message)
 }
 
-fn unknown(which: &Named, states: &[ApprovalState]) -> CommandFailure {
+fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
     let states: Vec<&str> = states.iter().map(|state| state_name(*state)).collect();
-    let (states, text) = (states.join(" or "), quoted(&which.text));
+    let (states, text) = (states.join(" or "), quoted(&target.text));
     let mut message = format!("no approval that you may see is {states} in workspace {text}");
-    if !which.digits.is_empty() {
+    if !target.digits.is_empty() {
         message.push_str(&format!(
-            ", and no open one, and none of the newest {SEARCHED}, has an id that begins or ends so; \
+            ", and no open one, and none of the newest {MAX_SEARCHED_APPROVALS}, has an id that begins or ends so; \
              for an older one, give the whole id, which `list --output json` has"
         ));
     }
@@ -165,12 +170,12 @@ mod tests {
 
     const ID: &str = "0198c0de-0000-7abc-8def-00112233aabb";
 
-    fn named(text: &str) -> Named {
-        Named::parse(text).expect("a name")
+    fn named(text: &str) -> ApprovalRef {
+        ApprovalRef::parse(text).expect("a name")
     }
 
     #[test]
-    fn an_id_is_meant_by_its_beginning_and_its_end() {
+    fn id_matches_by_prefix_or_suffix() {
         for text in
             ["0198c0de", "0198C0DE-0000-7", "0198c0de00007", "2233aabb", "aabb", "3AABB", ID]
         {
@@ -182,11 +187,11 @@ mod tests {
         {
             assert!(!named(text).is_part_of(ID), "{text}");
         }
-        assert!(Named::parse("").is_err());
+        assert!(ApprovalRef::parse("").is_err());
     }
 
     #[test]
-    fn a_short_id_goes_before_a_workspace_and_less_of_it_is_no_guess() {
+    fn short_id_wins_over_workspace_but_fewer_digits_are_ambiguous() {
         let approval = |id: &str, workspace: &str, state| {
             let (id, workspace_id) = (id.to_owned(), workspace.to_owned());
             let mut approval = Approval { id, workspace_id, ..Default::default() };
@@ -196,7 +201,7 @@ mod tests {
         let (pending, denied) = (ApprovalState::Pending, ApprovalState::Denied);
         let other = "0198c0de-0000-7abc-8def-001122330000";
         let meant = |text: &str, approvals: &[Approval]| -> Vec<String> {
-            let meant = named(text).among(approvals, &[pending]).into_iter();
+            let meant = named(text).candidates(approvals, &[pending]).into_iter();
             meant.map(|approval| approval.id.clone()).collect()
         };
         for (text, ids) in [("2233aabb", &[ID][..]), ("aabb", &[ID, other]), ("w1", &[other])] {

@@ -23,9 +23,9 @@ use tokio::{task::spawn_blocking, time::timeout};
 use uuid::Uuid;
 
 use super::{
-    authority::{Connection, PATIENCE},
+    authority::{CALL_TIMEOUT, ConnectionArgs},
     exit::{CommandFailure, Exit},
-    output::{describe::operation, say},
+    output::{describe::operation, print_stderr},
     require::wait,
 };
 
@@ -42,7 +42,7 @@ const SHELL_TOOLS: [&str; 5] =
 const UNCOVERED_SHELL_FIELDS: [&str; 2] = ["description", "timeout"];
 
 /// The only exit code with which a coding agent does not run the command.
-pub(super) const BLOCK: Exit = Exit::Usage;
+pub(super) const BLOCKING_EXIT: Exit = Exit::Usage;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -65,10 +65,10 @@ pub struct Hook {
     #[arg(long, value_name = "DURATION", value_parser = wait, default_value = "30s")]
     wait: Duration,
     #[command(flatten)]
-    connection: Connection,
+    connection: ConnectionArgs,
 }
 
-/// A regular expression whose `.` also fits line ends, since a command can have several lines.
+/// A regular expression whose `.` also matches newlines, since a command can have several lines.
 fn condition(text: &str) -> Result<Regex, regex::Error> {
     RegexBuilder::new(text).dot_matches_new_line(true).build()
 }
@@ -83,7 +83,7 @@ struct Payload {
 
 /// A tool call, as approvers see it and an approval covers it.
 #[derive(Serialize)]
-struct Call {
+struct ToolCall {
     tool: String,
     cwd: String,
     /// Set only for a shell tool. Otherwise a model could add a harmless `command` to any call, to
@@ -96,7 +96,7 @@ struct Call {
     input: Map<String, Value>,
 }
 
-impl Call {
+impl ToolCall {
     fn parse(text: &str) -> Result<Self, String> {
         let payload = json::parse(text.as_bytes()).and_then(serde_json::from_value);
         let Payload { tool_name: tool, tool_input: mut input, cwd } =
@@ -117,21 +117,21 @@ impl Call {
     }
 }
 
-/// Makes a panic end the program with the code that blocks the command. Rust's own code lets it
+/// Makes a panic exit the process with the code that blocks the command. Rust's own code lets it
 /// run.
 pub(super) fn block_after_panic() {
     panic::set_hook(Box::new(|panic| {
         // If stderr is closed, only the exit code remains.
         let _ = writeln!(io::stderr(), "approval-authority: not executed: {panic}");
-        process::exit(BLOCK as i32)
+        process::exit(BLOCKING_EXIT as i32)
     }));
 }
 
 /// Gives every failure the code that blocks the command.
 pub(super) fn block(failure: CommandFailure) -> CommandFailure {
     match failure.message() {
-        "" => CommandFailure::told(BLOCK),
-        why => CommandFailure::new(BLOCK, format!("not executed: {why}")),
+        "" => CommandFailure::already_reported(BLOCKING_EXIT),
+        why => CommandFailure::new(BLOCKING_EXIT, format!("not executed: {why}")),
     }
 }
 
@@ -146,43 +146,52 @@ impl Hook {
         }
         let wait = self.wait;
         let authority =
-            self.connection.open_with(|gate| gate.deadline(wait + PATIENCE).wait(wait)).await?;
-        let mut asked = Operation::new(self.workspace, ACTION, User::named(user()?)).context(call);
+            self.connection.open_with(|gate| gate.deadline(wait + CALL_TIMEOUT).wait(wait)).await?;
+        let mut request =
+            Operation::new(self.workspace, ACTION, User::named(user()?)).context(call);
         if !authority.namespace.is_empty() {
-            asked = asked.namespace(authority.namespace);
+            request = request.namespace(authority.namespace);
         }
-        let asked = asked.ask()?;
+        let request = request.ask()?;
         // Never use the tool call's id as the key. The model chooses it, and a repeated key would
         // replay the approval and run the command again.
-        let given = authority.gate.request(&asked, &Uuid::new_v4().to_string()).await;
-        let given = given.map_err(|fault| CommandFailure::from(fault).at(&authority.server))?;
-        let then = match given.obstacle.as_str() {
-            "" => given.url.clone(),
+        let response = authority.gate.request(&request, &Uuid::new_v4().to_string()).await;
+        let response =
+            response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
+        let then = match response.obstacle.as_str() {
+            "" => response.url.clone(),
             obstacle => format!("It cannot be approved: {}", Visible(obstacle)),
         };
-        match answer::read(&asked, given)? {
+        match answer::read(&request, response)? {
             Answer::Through(_) => return Ok(()),
             Answer::Pending(approval) => {
-                say("Held. Do not repeat it now; go on with something else, or end.");
-                say(format!("{} waits for a person. {then}", operation(&approval)).trim_end());
+                print_stderr("Held. Do not repeat it now; go on with something else, or end.");
+                print_stderr(
+                    format!("{} waits for a person. {then}", operation(&approval)).trim_end(),
+                );
             }
             Answer::Denied(denied) => {
-                say("Denied. Do not repeat it; go on with something else, or end.");
-                say(&format!("{}: {}", operation(&denied.approval), Visible(denied.reason())));
+                print_stderr("Denied. Do not repeat it; go on with something else, or end.");
+                print_stderr(&format!(
+                    "{}: {}",
+                    operation(&denied.approval),
+                    Visible(denied.reason())
+                ));
             }
         }
-        Err(CommandFailure::told(BLOCK))
+        Err(CommandFailure::already_reported(BLOCKING_EXIT))
     }
 }
 
 /// Reads the agent's call. An agent that does not end its input would run the command after its own
 /// timeout.
-async fn call() -> Result<Call, CommandFailure> {
-    let wrong = |why: String| CommandFailure::new(BLOCK, why);
-    let input = timeout(PATIENCE, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
-    let input = input.map_err(|_| wrong("the agent's call did not end in time".to_owned()))?;
-    let input = input.map_err(|error| wrong(error.to_string()))??;
-    Call::parse(&input).map_err(|why| wrong(format!("the input is not a valid tool call: {why}")))
+async fn call() -> Result<ToolCall, CommandFailure> {
+    let blocked = |why: String| CommandFailure::new(BLOCKING_EXIT, why);
+    let input = timeout(CALL_TIMEOUT, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
+    let input = input.map_err(|_| blocked("the agent's call did not end in time".to_owned()))?;
+    let input = input.map_err(|error| blocked(error.to_string()))??;
+    ToolCall::parse(&input)
+        .map_err(|why| blocked(format!("the input is not a valid tool call: {why}")))
 }
 
 /// The name of the system's user. An agent can set `$USER`.

@@ -1,13 +1,13 @@
 //! The commands that call the authority, for people and scripts.
 //!
-//! They see only the public API, as any client does. The program `approval-authority` has them
+//! They see only the public API, as any client does. The binary `approval-authority` has them
 //! beside the operator's commands.
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use self::exit::{CommandFailure, Exit, end};
+use self::exit::{CommandFailure, Exit, exit_code};
 
 mod approve;
 mod ask;
@@ -43,7 +43,7 @@ pub enum Command {
     /// Deny a pending approval.
     Deny(approve::Deny),
     #[command(flatten)]
-    Change(change::Command),
+    Change(change::ChangeCommand),
     /// Stop everything, or a part, until somebody lets it go on.
     Stop(stop::Stop),
     /// Lift a stop.
@@ -64,7 +64,7 @@ impl Command {
     pub fn prepare(&self) -> ExitCode {
         if let Self::Hook(_) = self {
             hook::block_after_panic();
-            return hook::BLOCK.code();
+            return hook::BLOCKING_EXIT.code();
         }
         Exit::Failure.code()
     }
@@ -73,9 +73,9 @@ impl Command {
 /// Runs a command and explains its failure.
 pub async fn main(command: Command) -> ExitCode {
     if matches!(command, Command::Hook(_)) {
-        return end(run(command).await.map_err(hook::block));
+        return exit_code(run(command).await.map_err(hook::block));
     }
-    end(run(command).await)
+    exit_code(run(command).await)
 }
 
 async fn run(command: Command) -> Result<(), CommandFailure> {

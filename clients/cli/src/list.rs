@@ -12,19 +12,19 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
 use super::{
-    authority::{Common, PATIENCE},
+    authority::{CALL_TIMEOUT, CommonArgs},
     exit::CommandFailure,
     output::{
         colour,
-        describe::{heading, in_short, notices, short, statement},
-        say, state_name, times,
+        describe::{abbreviate, heading, notices, short, statement},
+        print_stderr, state_name, times,
         wrap::INDENT,
     },
 };
 
 /// Filters by workspace.
 #[derive(Args)]
-pub(super) struct Where {
+pub(super) struct WorkspaceFilter {
     /// Only this workspace; can be repeated.
     #[arg(long = "workspace", value_name = "ID")]
     workspaces: Vec<String>,
@@ -37,7 +37,7 @@ pub(super) struct Where {
 #[derive(Args)]
 struct Filter {
     #[command(flatten)]
-    place: Where,
+    workspace_filter: WorkspaceFilter,
     /// Only this action; can be repeated.
     #[arg(long = "action", value_name = "NAME")]
     actions: Vec<String>,
@@ -53,7 +53,7 @@ pub struct Pending {
     #[command(flatten)]
     filter: Filter,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -80,7 +80,7 @@ pub struct List {
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -108,7 +108,7 @@ impl From<State> for ApprovalState {
     }
 }
 
-impl Where {
+impl WorkspaceFilter {
     pub(super) fn workspaces(self) -> (Vec<String>, bool) {
         (self.workspaces, self.descendants)
     }
@@ -116,7 +116,7 @@ impl Where {
 
 impl Filter {
     fn request(self, states: impl Iterator<Item = ApprovalState>) -> ListApprovalsRequest {
-        let (workspace_ids, include_descendants) = self.place.workspaces();
+        let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         ListApprovalsRequest {
             workspace_ids,
             include_descendants,
@@ -129,7 +129,7 @@ impl Filter {
 
 impl Pending {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let request = self.filter.request([ApprovalState::Pending].into_iter());
         let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
@@ -146,7 +146,7 @@ impl Pending {
 
 impl List {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let request = ListApprovalsRequest {
             person: self.person,
@@ -154,13 +154,16 @@ impl List {
             ..self.filter.request(self.states.into_iter().map(ApprovalState::from))
         };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
-        let listed = authority.list(request, limit, PATIENCE).await?;
+        let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
         output.print(&listed, || match listed.approvals.as_slice() {
             [] if listed.next_page_token.is_empty() => "there are no such approvals\n".to_owned(),
             approvals => entries(approvals, past_or_pending),
         })?;
         if listed.approvals.len() < limit && !listed.next_page_token.is_empty() {
-            say(&format!("to search further back, add --before {}", listed.next_page_token));
+            print_stderr(&format!(
+                "to search further back, add --before {}",
+                listed.next_page_token
+            ));
         }
         Ok(())
     }
@@ -170,7 +173,8 @@ impl List {
 fn pending(approval: &Approval) -> Vec<String> {
     let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{left}, requested by {}", requester(approval));
-    [vec![heading(approval)], notices(approval), vec![details, in_short(&approval.reason)]].concat()
+    [vec![heading(approval)], notices(approval), vec![details, abbreviate(&approval.reason)]]
+        .concat()
 }
 
 /// The same for an approval in any state, and who closed it, when and why.
@@ -180,9 +184,9 @@ fn past_or_pending(approval: &Approval) -> Vec<String> {
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
     let line = display::state(approval, Timestamp::now());
-    let ended = statement(&line, &times::date(line.time), &in_short(&line.reason));
+    let ended = statement(&line, &times::date(line.time), &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{} {ended}", line.word)).unwrap_or_default();
-    vec![operation, requested, in_short(&approval.reason), ended]
+    vec![operation, requested, abbreviate(&approval.reason), ended]
 }
 
 /// One entry for each approval, after its short id: several lines in a terminal, one in a pipe.

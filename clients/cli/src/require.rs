@@ -14,7 +14,7 @@ use serde_json::{Value, error::Category};
 use uuid::Uuid;
 
 use super::{
-    authority::{Common, PATIENCE},
+    authority::{CALL_TIMEOUT, CommonArgs},
     exit::{CommandFailure, Exit},
     output::{
         describe::{after, operation},
@@ -56,7 +56,7 @@ pub struct Require {
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 fn context(text: &str) -> Result<Value, String> {
@@ -78,8 +78,9 @@ pub(super) fn wait(text: &str) -> Result<Duration, String> {
 impl Require {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let wait = self.wait;
-        let settings = |gate: approval_client::Builder| gate.deadline(wait + PATIENCE).wait(wait);
-        let Common { output, connection } = self.common;
+        let settings =
+            |gate: approval_client::Builder| gate.deadline(wait + CALL_TIMEOUT).wait(wait);
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open_with(settings).await?;
         let user = self.on_behalf_of.map_or_else(User::nobody, User::named);
         let mut operation = Operation::new(self.workspace, self.action, user).reason(self.reason);
@@ -89,32 +90,36 @@ impl Require {
         if !authority.namespace.is_empty() {
             operation = operation.namespace(authority.namespace);
         }
-        let asked = operation.ask()?;
+        let validated = operation.ask()?;
         // A key that this command has made itself has executed nothing yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("repeat it with --idempotency-key {key}");
-        let given = authority.gate.request(&asked, &key).await.map_err(|fault| {
-            let failure = CommandFailure::from(fault).at(&authority.server);
+        let response = authority.gate.request(&validated, &key).await.map_err(|error| {
+            let failure = CommandFailure::from(error).at(&authority.server);
             match failure.exit {
                 // An earlier call with this key may have been permitted. Only the same key can find
                 // out.
-                Exit::TryAgain => failure.and(&repeat),
+                Exit::TryAgain => failure.with_advice(&repeat),
                 _ => failure,
             }
         })?;
-        let replayed = given.replayed && is_another_run;
-        let (exit, words) = told(answer::read(&asked, given.clone())?, replayed, &given.obstacle);
-        output.print::<RequireApprovalResponse>(&given, || words).map_err(|error| {
+        let replayed = response.replayed && is_another_run;
+        let (exit, text) = describe_outcome(
+            answer::read(&validated, response.clone())?,
+            replayed,
+            &response.obstacle,
+        );
+        output.print::<RequireApprovalResponse>(&response, || text).map_err(|error| {
             let why = format!("there is an answer, and it could not be printed: {error}");
-            CommandFailure::new(Exit::Failure, why).and(&repeat)
+            CommandFailure::new(Exit::Failure, why).with_advice(&repeat)
         })?;
-        exit.map_or(Ok(()), |exit| Err(CommandFailure::told(exit)))
+        exit.map_or(Ok(()), |exit| Err(CommandFailure::already_reported(exit)))
     }
 }
 
 /// Explains the outcome. An operation that may be executed has no failure.
-fn told(answer: Answer, replayed: bool, obstacle: &str) -> (Option<Exit>, String) {
+fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<Exit>, String) {
     let allowed = |approval: &Approval| format!("allowed: {}", operation(approval));
     let already = "this attempt was allowed before, and may have been executed";
     match answer {
@@ -138,8 +143,8 @@ fn told(answer: Answer, replayed: bool, obstacle: &str) -> (Option<Exit>, String
             let why = after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
-            let words = format!("denied: {what}{why}; the denial holds until {end}\n");
-            (Some(Exit::Refused), words)
+            let text = format!("denied: {what}{why}; the denial holds until {end}\n");
+            (Some(Exit::Refused), text)
         }
     }
 }

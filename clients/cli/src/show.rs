@@ -4,9 +4,9 @@ use approval_client::proto::{ApprovalState, GetApprovalResponse};
 use clap::Args;
 
 use super::{
-    authority::Common,
+    authority::CommonArgs,
     exit::CommandFailure,
-    find::Named,
+    find::ApprovalRef,
     output::{Output, describe},
 };
 
@@ -19,26 +19,24 @@ Examples:
 pub struct Show {
     /// The approval: its id, the beginning or end of it, or its workspace if nothing else is open
     /// there
-    #[arg(value_parser = Named::parse)]
-    approval: Named,
+    #[arg(value_parser = ApprovalRef::parse)]
+    approval: ApprovalRef,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 impl Show {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let open = [ApprovalState::Pending, ApprovalState::Approved];
         let approval = authority.find(&self.approval, &open).await?;
-        let words = match output {
-            Output::Text => {
-                describe::whole(&approval, &authority.rule_of(&approval.action).await?)?
-            }
+        let text = match output {
+            Output::Text => describe::full(&approval, &authority.rule_of(&approval.action).await?)?,
             Output::Json => String::new(),
         };
-        let bound = describe::bound(&approval);
-        output.print(&GetApprovalResponse { approval: Some(approval) }, || words)?;
-        bound
+        let verified = describe::verify_hash(&approval);
+        output.print(&GetApprovalResponse { approval: Some(approval) }, || text)?;
+        verified
     }
 }

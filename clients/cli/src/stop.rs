@@ -10,14 +10,14 @@ use clap::Args;
 
 use super::{
     ask::Reason,
-    authority::{Authority, Common},
+    authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
-    output::{describe::short, say, times},
+    output::{describe::short, print_stderr, times},
 };
 use crate::table::Table;
 
 /// How long the command tries to stop something.
-const PERSISTENCE: Duration = Duration::from_secs(30);
+const STOP_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -37,7 +37,7 @@ pub struct Stop {
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -55,7 +55,7 @@ pub struct Resume {
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Args)]
@@ -64,13 +64,13 @@ Examples:
   approval-authority stops")]
 pub struct Stops {
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 impl Stop {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let reason = Reason::new(self.reason)?;
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let (workspace_id, requester) = (self.workspace, self.requester);
         let what = display::stopped(&workspace_id, &requester);
@@ -82,7 +82,7 @@ impl Stop {
         };
         let stopped = authority.begin_stop(request).await?;
         output.print(&stopped, || format!("stopped: {what}\n"))?;
-        say(&display::reached(stopped.ended_count, &stopped.warning));
+        print_stderr(&display::reached(stopped.ended_count, &stopped.warning));
         Ok(())
     }
 }
@@ -90,7 +90,7 @@ impl Stop {
 impl Resume {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let reason = Reason::new(self.reason)?;
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let stop = authority.stop(&self.stop).await?;
         let what = display::stopped(&stop.workspace_id, &stop.requester);
@@ -100,7 +100,7 @@ impl Resume {
             reason: reason.or_ask(&format!("Reason to allow {what} again: "))?,
         };
         let resumed =
-            authority.ask(request, async |mut approvals, request| approvals.resume(request).await);
+            authority.call(request, async |mut approvals, request| approvals.resume(request).await);
         let resumed = resumed.await?;
         Ok(output.print(&resumed, || format!("goes on: {what}\n"))?)
     }
@@ -108,7 +108,7 @@ impl Resume {
 
 impl Stops {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let listed = connection.open().await?.stops().await?;
         output.print(&listed, || match listed.stops.as_slice() {
             [] => "nothing is stopped\n".to_owned(),
@@ -136,18 +136,19 @@ impl Authority {
     /// Stops operations. Tries again if that takes long, and says why: the same stop begins only
     /// once.
     async fn begin_stop(&self, request: StopRequest) -> Result<StopResponse, CommandFailure> {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            let stopped = self
-                .ask(request.clone(), async |mut approvals, request| approvals.stop(request).await);
+            let stopped = self.call(request.clone(), async |mut approvals, request| {
+                approvals.stop(request).await
+            });
             match stopped.await {
                 Err(failure)
                     if failure.exit == Exit::TryAgain
-                        && !failure.is_unreached()
-                        && begun.elapsed() < PERSISTENCE =>
+                        && !failure.is_unreachable()
+                        && started.elapsed() < STOP_RETRY_TIMEOUT =>
                 {
                     let why = failure.message().trim_end_matches("; try again");
-                    say(&format!("{why}; trying again"));
+                    print_stderr(&format!("{why}; trying again"));
                 }
                 stopped => return stopped,
             }
@@ -156,7 +157,7 @@ impl Authority {
 
     async fn stops(&self) -> Result<ListStopsResponse, CommandFailure> {
         let request = ListStopsRequest { namespace: self.namespace.clone() };
-        self.ask(request, async |mut approvals, request| approvals.list_stops(request).await).await
+        self.call(request, async |mut approvals, request| approvals.list_stops(request).await).await
     }
 
     /// The only stop whose id has this text at its beginning or end.

@@ -12,7 +12,6 @@ const COLUMN_GAP: u16 = 2;
 pub struct Table<const COLUMNS: usize>(comfy_table::Table);
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
-    /// An empty table.
     pub fn new(headings: [&str; COLUMNS]) -> Self {
         let mut table = comfy_table::Table::new();
         table.load_style(NOTHING).set_header(headings);
@@ -22,7 +21,6 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         Self(table)
     }
 
-    /// Adds a row.
     pub fn row(&mut self, cells: [String; COLUMNS]) {
         self.0.add_row(cells.map(|cell| Visible(&cell).to_string()));
     }

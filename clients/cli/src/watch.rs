@@ -17,13 +17,13 @@ use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
 use super::{
-    authority::Common,
+    authority::CommonArgs,
     exit::{CommandFailure, Exit},
-    list::Where,
+    list::WorkspaceFilter,
     output::{
         self, LABEL, Output, colour,
-        describe::{in_short, operation},
-        json, name, say, state_name, times,
+        describe::{abbreviate, operation},
+        json, name, print_stderr, state_name, times,
         wrap::wrapped,
     },
 };
@@ -41,18 +41,18 @@ Examples:
 pub struct Watch {
     /// Where to begin.
     #[arg(long, value_enum, default_value_t, conflicts_with = "after")]
-    from: From,
+    from: StartFrom,
     /// Continue after the message with this cursor.
     #[arg(long, value_name = "CURSOR", value_parser = NonEmptyStringValueParser::new())]
     after: Option<String>,
     #[command(flatten)]
-    place: Where,
+    workspace_filter: WorkspaceFilter,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Clone, Copy, Default, ValueEnum)]
-enum From {
+enum StartFrom {
     /// The pending approvals, then new events.
     #[default]
     Pending,
@@ -64,13 +64,13 @@ enum From {
 
 impl Watch {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let Common { output, connection } = self.common;
+        let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let (workspace_ids, include_descendants) = self.place.workspaces();
+        let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let start = match (&self.after, self.from) {
-            (Some(_), _) | (None, From::Now) => Start::Unspecified,
-            (None, From::Pending) => Start::Pending,
-            (None, From::Oldest) => Start::Oldest,
+            (Some(_), _) | (None, StartFrom::Now) => Start::Unspecified,
+            (None, StartFrom::Pending) => Start::Pending,
+            (None, StartFrom::Oldest) => Start::Oldest,
         };
         let mut subscription = authority.gate.subscribe(WatchApprovalsRequest {
             namespace: authority.namespace.clone(),
@@ -85,7 +85,7 @@ impl Watch {
             match subscription.next_or_interruption().await? {
                 Ok((message, cursor)) => {
                     if is_interrupted {
-                        say(if was_connected { "connected again" } else { "connected" });
+                        print_stderr(if was_connected { "connected again" } else { "connected" });
                     }
                     (was_connected, is_interrupted) = (true, false);
                     print(output, message, cursor)?;
@@ -93,11 +93,11 @@ impl Watch {
                 Err(status) => {
                     let failure = CommandFailure::from(status).at(&authority.server);
                     // The server may not be up yet. Other failures are mistakes in the command.
-                    if !was_connected && !failure.is_unreached() {
+                    if !was_connected && !failure.is_unreachable() {
                         return Err(failure);
                     }
                     if !is_interrupted {
-                        say(&format!("{}; trying again", failure.message()));
+                        print_stderr(&format!("{}; trying again", failure.message()));
                     }
                     is_interrupted = true;
                 }
@@ -106,12 +106,12 @@ impl Watch {
     }
 }
 
-impl std::convert::From<Ended> for CommandFailure {
+impl From<Ended> for CommandFailure {
     fn from(ended: Ended) -> Self {
         match ended {
             Ended::Invalid(status) => status.into(),
             Ended::CursorInvalid => Self::new(Exit::Usage, ended),
-            Ended::CursorExpired | Ended::HistoryChanged => Self::new(Exit::MovedOn, ended),
+            Ended::CursorExpired | Ended::HistoryChanged => Self::new(Exit::StateChanged, ended),
         }
     }
 }
@@ -192,7 +192,7 @@ fn by(actor: &str) -> String {
 }
 
 fn with_note(text: String, note: &str) -> String {
-    if note.is_empty() { text } else { format!("{text}: {}", in_short(note)) }
+    if note.is_empty() { text } else { format!("{text}: {}", abbreviate(note)) }
 }
 
 fn line(

@@ -17,8 +17,8 @@ pub enum Answer {
     Denied(Denied),
 }
 
-/// Reads the answer to this question. The error names its fault.
-pub fn read(asked: &ValidOperation, answer: RequireApprovalResponse) -> Result<Answer, Fault> {
+/// Reads the answer to this question. Fails with [`Fault::Untrue`] if it is inconsistent.
+pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Result<Answer, Fault> {
     let untrue = |why: &str| Fault::Untrue(why.to_owned());
     let outcome = Outcome::try_from(answer.outcome)
         .map_err(|_| Fault::Untrue(format!("outcome {} is not known", answer.outcome)))?;
@@ -28,10 +28,10 @@ pub fn read(asked: &ValidOperation, answer: RequireApprovalResponse) -> Result<A
             _ => Err(untrue("it comes without its approval")),
         };
     };
-    if !is_about(&approval, asked) {
+    if !matches_operation(&approval, validated) {
         return Err(untrue("its approval is for another operation"));
     }
-    let named = &asked.message.approval_id;
+    let named = &validated.message.approval_id;
     match outcome {
         Outcome::Approved if !named.is_empty() && *named != approval.id => {
             Err(untrue("its approval is not the one that was named"))
@@ -41,7 +41,7 @@ pub fn read(asked: &ValidOperation, answer: RequireApprovalResponse) -> Result<A
         }
         // Everybody who requests the same operation sees its denial. Only the requester sees a
         // permission.
-        Outcome::Approved if approval.on_behalf_of != asked.message.on_behalf_of => {
+        Outcome::Approved if approval.on_behalf_of != validated.message.on_behalf_of => {
             Err(untrue("its approval was requested in another's name"))
         }
         Outcome::Approved => Ok(Answer::Through(Some(approval))),
@@ -56,10 +56,10 @@ pub fn read(asked: &ValidOperation, answer: RequireApprovalResponse) -> Result<A
 }
 
 /// Whether an approval is for this operation.
-pub(super) fn is_about(approval: &Approval, asked: &ValidOperation) -> bool {
-    approval.namespace == asked.namespace.as_str()
-        && approval.workspace_id == asked.message.workspace_id
-        && approval.action == asked.message.action
-        && approval.request_hash == asked.hash.to_string()
+pub(super) fn matches_operation(approval: &Approval, validated: &ValidOperation) -> bool {
+    approval.namespace == validated.namespace.as_str()
+        && approval.workspace_id == validated.message.workspace_id
+        && approval.action == validated.message.action
+        && approval.request_hash == validated.hash.to_string()
         && !approval.id.is_empty()
 }

@@ -8,23 +8,23 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use super::{Gate, Misconfigured, servers::Servers, token::Token};
 
 /// Longest time to connect, including the TLS handshake.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time without data after which a connection is pinged, and the time to answer the ping. Idle
 /// connections are pinged too, so that the next call does not meet a dead one.
-const PING_AFTER: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The flow-control windows of a stream and of a connection. Unread streams must not fill the
 /// connection's window, or they would block all others.
-const STREAM_WINDOW: u32 = 64 * 1024;
-const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
+const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// Longer than any call to the gate needs, and small enough for arithmetic on times.
-const LONGEST_DEADLINE: Duration = Duration::from_secs(3_600);
+const MAX_DEADLINE: Duration = Duration::from_secs(3_600);
 
-/// The contract's longest `wait`.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The longest `wait` that the API accepts.
+const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The configuration of a gate, from [`Gate::builder`].
 pub struct Builder {
@@ -115,15 +115,16 @@ impl Builder {
     ///
     /// Fails if a setting is invalid or the file holds no token.
     pub async fn connect(self) -> Result<Gate, Misconfigured> {
-        if self.deadline > LONGEST_DEADLINE {
+        if self.deadline > MAX_DEADLINE {
             return Err(Misconfigured("deadline: must be an hour at most".into()));
         }
-        if self.wait >= self.deadline || self.wait > LONGEST_WAIT {
+        if self.wait >= self.deadline || self.wait > MAX_WAIT {
             return Err(Misconfigured(
                 "wait: must be less than the deadline, and 60 s at most".into(),
             ));
         }
-        let endpoints: Result<Vec<_>, _> = self.endpoints.iter().map(|url| self.to(url)).collect();
+        let endpoints: Result<Vec<_>, _> =
+            self.endpoints.iter().map(|url| self.build_endpoint(url)).collect();
         let endpoints = endpoints?;
         let token = match self.token_file {
             Some(path) => Some(Token::open(path).await.map_err(Misconfigured)?),
@@ -132,32 +133,32 @@ impl Builder {
         Ok(Gate(Arc::new(Servers::new(endpoints, token, self.deadline, self.wait))))
     }
 
-    fn to(&self, url: &str) -> Result<Endpoint, Misconfigured> {
-        let wrong = |why: &str| Misconfigured(format!("{url}: {why}"));
-        let invalid = |_| wrong("is no URL of a server");
+    fn build_endpoint(&self, url: &str) -> Result<Endpoint, Misconfigured> {
+        let misconfigured = |why: &str| Misconfigured(format!("{url}: {why}"));
+        let invalid = |_| misconfigured("is no URL of a server");
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
             .origin(uri.clone())
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(PING_AFTER)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW);
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         match (uri.scheme_str(), uri.host()) {
             (Some("https"), Some(_)) => {}
             (Some("http"), Some(host)) if self.allow_plaintext || is_this_machine(host) => {
                 let tls = self.authorities.is_some() || self.identity.is_some();
-                return if tls { Err(wrong("is no https")) } else { Ok(endpoint) };
+                return if tls { Err(misconfigured("is no https")) } else { Ok(endpoint) };
             }
             (Some("http"), Some(_)) => {
-                return Err(wrong(
+                return Err(misconfigured(
                     "leads off this machine without TLS; make it https, or allow_plaintext",
                 ));
             }
-            _ => return Err(wrong("must be https://HOST:PORT, or http on this machine")),
+            _ => return Err(misconfigured("must be https://HOST:PORT, or http on this machine")),
         }
-        let mut tls = ClientTlsConfig::new().timeout(CONNECT);
+        let mut tls = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
         tls = match &self.authorities {
             Some(authorities) => tls.ca_certificate(authorities.clone()),
             None => tls.with_native_roots(),
@@ -170,7 +171,7 @@ impl Builder {
         }
         endpoint.tls_config(tls).map_err(|error| {
             let source = std::error::Error::source(&error);
-            wrong(&source.map_or_else(|| error.to_string(), ToString::to_string))
+            misconfigured(&source.map_or_else(|| error.to_string(), ToString::to_string))
         })
     }
 }
@@ -198,20 +199,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn localhost_is_127_0_0_1_alone() {
+    fn localhost_resolves_to_ipv4_loopback_only() {
         for (url, expected) in [
             ("http://localhost:50051", "http://127.0.0.1:50051/"),
             ("https://LocalHost", "https://127.0.0.1/"),
             ("http://[::1]:50051", "http://[::1]:50051/"),
             ("https://localhost.example.com:1", "https://localhost.example.com:1/"),
         ] {
-            let connected = Gate::builder(url).to(url).expect("good");
+            let connected = Gate::builder(url).build_endpoint(url).expect("good");
             assert_eq!(connected.uri().to_string(), expected);
         }
     }
 
     #[tokio::test]
-    async fn what_cannot_work_is_refused_at_start() {
+    async fn invalid_configuration_is_rejected_by_connect() {
         let seconds = Duration::from_secs;
         let refused = [
             Gate::builder("approvals:50051"),

@@ -59,7 +59,7 @@ pub struct Clearance(Arc<Mutex<Option<Allowed>>>);
 pub struct Allowed {
     /// The approved operation.
     pub operation: Operation,
-    /// The id of the approval that was used. `None` if the policy requires none.
+    /// The approval that was used. `None` if the policy requires none.
     pub approval: Option<Approval>,
 }
 
@@ -100,14 +100,14 @@ pub struct Gated<S, F> {
     layer: GateLayer<F>,
 }
 
-impl<S, F, Asked, Answered> Service<Request<Asked>> for Gated<S, F>
+impl<S, F, ReqBody, ResBody> Service<Request<ReqBody>> for Gated<S, F>
 where
-    S: Service<Request<Asked>, Response = Response<Answered>> + Clone + Send + 'static,
+    S: Service<Request<ReqBody>, Response = Response<ResBody>> + Clone + Send + 'static,
     S::Future: Send + 'static,
     S::Error: Send + 'static,
     F: Fn(&Parts) -> Gating,
-    Asked: Send + 'static,
-    Answered: From<String> + Send + 'static,
+    ReqBody: Send + 'static,
+    ResBody: From<String> + Send + 'static,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -117,7 +117,7 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Asked>) -> Self::Future {
+    fn call(&mut self, request: Request<ReqBody>) -> Self::Future {
         // Calls the service that is ready, and keeps its clone.
         let next = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, next);
@@ -139,20 +139,20 @@ where
             let operation = permit.operation().clone();
             let allowed = Allowed { operation, approval: permit.approval().cloned() };
             parts.extensions.insert(Clearance(Arc::new(Mutex::new(Some(allowed)))));
-            let mut account = Account { permit: Some(permit), report: Report::Unknown };
-            let answered = inner.call(Request::from_parts(parts, body)).await;
-            account.report = match &answered {
-                Ok(answered) => became(answered.status()),
+            let mut guard = ReportGuard { permit: Some(permit), report: Report::Unknown };
+            let result = inner.call(Request::from_parts(parts, body)).await;
+            guard.report = match &result {
+                Ok(result) => report_for(result.status()),
                 Err(_) => Report::Unknown,
             };
-            answered
+            result
         };
         // The server drops this future when the client disconnects. The task still finishes, so
         // that the approval is not used for nothing.
         let task = tokio::spawn(allow_and_execute.in_current_span());
         Box::pin(async move {
             match task.await.map_err(JoinError::try_into_panic) {
-                Ok(answered) => answered,
+                Ok(result) => result,
                 Err(Ok(panic)) => resume_unwind(panic),
                 // The runtime is shutting down and drops this future too.
                 Err(Err(_)) => future::pending().await,
@@ -162,7 +162,7 @@ where
 }
 
 /// The result of an operation, from its handler's response.
-fn became(status: StatusCode) -> Report {
+fn report_for(status: StatusCode) -> Report {
     match status {
         StatusCode::SEE_OTHER => Report::Succeeded,
         status if status.is_success() => Report::Succeeded,
@@ -172,12 +172,12 @@ fn became(status: StatusCode) -> Report {
 }
 
 /// Reports the result when dropped, so that a panic is reported too.
-struct Account {
+struct ReportGuard {
     permit: Option<Permit>,
     report: Report,
 }
 
-impl Drop for Account {
+impl Drop for ReportGuard {
     fn drop(&mut self) {
         let (Some(permit), report) = (self.permit.take(), self.report) else { return };
         // The response does not wait for the report.

@@ -116,7 +116,7 @@ pub enum Fault {
     /// No server answered in time.
     #[error("the authority cannot be reached: {}", .0.message())]
     Unreachable(Status),
-    /// The answer contradicts the question or the contract.
+    /// The answer contradicts the request or violates the API.
     #[error("the authority's answer cannot be relied upon: {0}")]
     Untrue(String),
 }
@@ -130,7 +130,7 @@ pub struct Misconfigured(String);
 #[derive(Debug)]
 #[must_use = "execute the operation, and report what became of it"]
 pub struct Permit {
-    calls: Arc<Servers>,
+    servers: Arc<Servers>,
     operation: Operation,
     approval: Option<Box<Approval>>,
 }
@@ -138,11 +138,11 @@ pub struct Permit {
 /// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// The operation succeeded.
+    /// The operation was executed and took effect.
     Succeeded,
-    /// The operation failed.
+    /// The operation is known to have failed. The approval stays consumed.
     Failed,
-    /// The result is unknown.
+    /// The operation may or may not have taken effect, for example after a timeout.
     Unknown,
 }
 
@@ -177,7 +177,7 @@ impl Gate {
         &self,
         operation: &Operation,
     ) -> Result<RequestApprovalResponse, Fault> {
-        let asked = operation.ask()?;
+        let validated = operation.ask()?;
         let RequireApprovalRequest {
             namespace,
             workspace_id,
@@ -186,7 +186,7 @@ impl Gate {
             context,
             on_behalf_of,
             ..
-        } = asked.message.clone();
+        } = validated.message.clone();
         let request = RequestApprovalRequest {
             namespace,
             workspace_id,
@@ -200,7 +200,7 @@ impl Gate {
         });
         let answer = answer.await.map_err(invalid)?;
         match &answer.approval {
-            Some(approval) if !answer::is_about(approval, &asked) => {
+            Some(approval) if !answer::matches_operation(approval, &validated) => {
                 Err(Fault::Untrue("its approval is for another operation".to_owned()))
             }
             _ => Ok(answer),
@@ -212,7 +212,7 @@ impl Gate {
     pub async fn require_approval(&self, operation: Operation, approval_id: &str) -> Outcome {
         match self.ask(&operation, approval_id).await {
             Ok(Answer::Through(approval)) => {
-                Outcome::Permitted(Permit { calls: self.0.clone(), operation, approval })
+                Outcome::Permitted(Permit { servers: self.0.clone(), operation, approval })
             }
             Ok(Answer::Pending(approval)) => Outcome::Held(Held::Pending(approval)),
             Ok(Answer::Denied(denied)) => Outcome::Held(Held::Denied(denied)),
@@ -221,10 +221,10 @@ impl Gate {
     }
 
     async fn ask(&self, operation: &Operation, approval_id: &str) -> Result<Answer, Fault> {
-        let mut asked = operation.ask()?;
-        approval_id.clone_into(&mut asked.message.approval_id);
-        let answer = self.request(&asked, &Uuid::new_v4().to_string()).await;
-        answer::read(&asked, answer.map_err(invalid)?)
+        let mut validated = operation.ask()?;
+        approval_id.clone_into(&mut validated.message.approval_id);
+        let answer = self.request(&validated, &Uuid::new_v4().to_string()).await;
+        answer::read(&validated, answer.map_err(invalid)?)
     }
 
     /// The authority's response to a request, before any check.
@@ -248,7 +248,7 @@ impl Gate {
         answer.await
     }
 
-    /// Makes another call of the contract, with the gate's servers, credential and retries, and
+    /// Makes any other API call, with the gate's servers, credential and retries, and
     /// within its deadline.
     pub async fn call<Request: Clone + Namespaced, Response, Responding>(
         &self,
@@ -262,7 +262,7 @@ impl Gate {
     }
 }
 
-/// The authority knows more rules than this crate, such as the members that the policy requires.
+/// The authority knows more rules than this crate, such as the fields that the policy requires.
 fn invalid(fault: Fault) -> Fault {
     match fault {
         Fault::Refused(status) if status.code() == Code::InvalidArgument => {
@@ -278,7 +278,7 @@ impl Permit {
         &self.operation
     }
 
-    /// The id of the approval that was used. `None` if the policy requires none.
+    /// The approval that was used. `None` if the policy requires none.
     pub fn approval(&self) -> Option<&Approval> {
         self.approval.as_deref()
     }
@@ -299,7 +299,7 @@ impl Permit {
             ..Default::default()
         };
         let recorded =
-            self.calls.call(Duration::ZERO, message, |mut approvals, request| async move {
+            self.servers.call(Duration::ZERO, message, |mut approvals, request| async move {
                 approvals.report_result(request).await
             });
         recorded.await.map(|_| ())

@@ -40,7 +40,7 @@ impl User {
     }
 }
 
-/// A valid operation.
+/// An operation that [`Operation::ask`] has validated, ready for [`crate::Gate::request`].
 #[derive(Clone, Debug)]
 pub struct ValidOperation {
     /// The request, without an idempotency key and a wait.
@@ -91,12 +91,12 @@ impl Operation {
         self
     }
 
-    /// The workspace.
+    /// The workspace id as passed to [`Operation::new`], not yet validated.
     pub fn workspace_id(&self) -> &str {
         &self.workspace_id
     }
 
-    /// The action.
+    /// The action as passed to [`Operation::new`], not yet validated.
     pub fn action(&self) -> &str {
         &self.action
     }
@@ -118,7 +118,7 @@ impl Operation {
         let on_behalf_of = self.user.0.as_ref().map(OnBehalfOf::parse).transpose();
         let reason = Text::parse(&self.reason);
         let wrong = |field: &str, why: Option<&String>| why.map(|why| format!("{field} {why}"));
-        let wrongs: Vec<String> = [
+        let errors: Vec<String> = [
             wrong("namespace", namespace.as_ref().err()),
             wrong("workspace_id", workspace.as_ref().err()),
             wrong("action", action.as_ref().err()),
@@ -132,7 +132,7 @@ impl Operation {
         let (Ok(namespace), Ok(workspace), Ok(action), Ok(context), Ok(on_behalf_of), Ok(_)) =
             (namespace, workspace, action, &self.context, on_behalf_of, reason)
         else {
-            return Err(Fault::Invalid(wrongs.join("; ")));
+            return Err(Fault::Invalid(errors.join("; ")));
         };
         let parameters = context::object(context).map_err(|e| Fault::Invalid(e.to_string()))?;
         let message = RequireApprovalRequest {
@@ -156,14 +156,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_that_is_wrong_is_said_at_once() {
+    fn all_validation_errors_are_reported_together() {
         let wrong = Operation::new("", "Delete Workspace", User::named(""))
             .namespace("Acme!")
             .context(json!(["no object"]))
             .reason("x".repeat(2_001));
-        let fault = wrong.ask().expect_err("wrong").to_string();
+        let error = wrong.ask().expect_err("wrong").to_string();
         for field in ["namespace", "workspace_id", "action", "context", "on_behalf_of", "reason"] {
-            assert!(fault.contains(&format!("{field} ")), "{field}: {fault}");
+            assert!(error.contains(&format!("{field} ")), "{field}: {error}");
         }
         let operation = || Operation::new("w", "a", User::nobody());
         let large = operation().context(json!({"n": 9_007_199_254_740_993_u64}));

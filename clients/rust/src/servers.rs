@@ -22,14 +22,14 @@ use super::{
 use crate::proto::{NAMESPACE_KEY, Namespaced, approval_service_client::ApprovalServiceClient};
 
 /// The shortest timeout of an attempt, unless the deadline is nearer.
-const SHORTEST_ATTEMPT: Duration = Duration::from_millis(500);
+const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The servers of one authority.
 pub struct Servers {
     endpoints: Vec<Endpoint>,
     channels: Vec<Channel>,
     /// The server that answered last.
-    answering: AtomicUsize,
+    preferred: AtomicUsize,
     token: Option<Token>,
     deadline: Duration,
     pub(super) wait: Duration,
@@ -43,7 +43,7 @@ impl Servers {
         wait: Duration,
     ) -> Self {
         let channels = endpoints.iter().map(Endpoint::connect_lazy).collect();
-        Self { endpoints, channels, answering: AtomicUsize::new(0), token, deadline, wait }
+        Self { endpoints, channels, preferred: AtomicUsize::new(0), token, deadline, wait }
     }
 
     /// Repeats a call until there is an answer, a permanent error or no time left.
@@ -51,19 +51,19 @@ impl Servers {
     /// `message` makes the request of each attempt from the time that it may still wait for a
     /// decision. An attempt without an answer may have succeeded, so requests need an idempotency
     /// key, or a caller that checks the state after an error.
-    pub async fn call<Asked, Answer, Answering>(
+    pub async fn call<Req, Resp, Fut>(
         &self,
         wait: Duration,
-        message: impl Fn(Duration) -> Asked,
-        call: impl Fn(ApprovalServiceClient<Channel>, Request<Asked>) -> Answering,
-    ) -> Result<Answer, Fault>
+        message: impl Fn(Duration) -> Req,
+        call: impl Fn(ApprovalServiceClient<Channel>, Request<Req>) -> Fut,
+    ) -> Result<Resp, Fault>
     where
-        Asked: Namespaced,
-        Answering: Future<Output = Result<Response<Answer>, Status>>,
+        Req: Namespaced,
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let begun = Instant::now();
-        let (waited, end) = (begun + wait, begun + self.deadline);
-        let mut server = self.answering.load(Ordering::Relaxed);
+        let started = Instant::now();
+        let (waited, end) = (started + wait, started + self.deadline);
+        let mut server = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::default();
         let mut tried = 0;
         loop {
@@ -72,17 +72,18 @@ impl Servers {
                 (waited.saturating_duration_since(now), end.saturating_duration_since(now));
             // Half of the remaining time, so that a server that never answers leaves time for the
             // next one.
-            let patience = (wait + left.saturating_sub(wait) / 2).max(SHORTEST_ATTEMPT).min(left);
+            let attempt_timeout =
+                (wait + left.saturating_sub(wait) / 2).max(MIN_ATTEMPT_TIMEOUT).min(left);
             let channel = &self.channels[server];
             let send = |credential: Option<Credential>| {
                 let approvals = ApprovalServiceClient::new(channel.clone());
                 let mut request = self.request(message(wait), credential);
-                request.set_timeout(patience);
+                request.set_timeout(attempt_timeout);
                 call(approvals, request)
             };
-            let status = match timeout(patience, self.attempt(send)).await {
+            let status = match timeout(attempt_timeout, self.attempt(send)).await {
                 Ok(Ok(answer)) => {
-                    self.answering.store(server, Ordering::Relaxed);
+                    self.preferred.store(server, Ordering::Relaxed);
                     return Ok(answer.into_inner());
                 }
                 Ok(Err(status)) => status,
@@ -93,25 +94,25 @@ impl Servers {
             }
             tried += 1;
             server = (server + 1) % self.channels.len();
-            let pause = match tried % self.channels.len() {
-                0 => backoff.next().max(asked_for(&status)),
+            let delay = match tried % self.channels.len() {
+                0 => backoff.next().max(server_retry_delay(&status)),
                 // Another server may be able to answer.
                 _ => Duration::ZERO,
             };
-            if Instant::now() + pause >= end {
+            if Instant::now() + delay >= end {
                 return Err(Fault::Unreachable(status));
             }
-            sleep(pause).await;
+            sleep(delay).await;
         }
     }
 
     /// One attempt, and a second one if the token was replaced meanwhile.
-    async fn attempt<Answer, Answering>(
+    async fn attempt<Resp, Fut>(
         &self,
-        send: impl Fn(Option<Credential>) -> Answering,
-    ) -> Result<Answer, Status>
+        send: impl Fn(Option<Credential>) -> Fut,
+    ) -> Result<Resp, Status>
     where
-        Answering: Future<Output = Result<Answer, Status>>,
+        Fut: Future<Output = Result<Resp, Status>>,
     {
         let credential = self.credential().await;
         match send(credential.clone()).await {
@@ -131,11 +132,11 @@ impl Servers {
     }
 
     /// A request with the credential and the namespace in its metadata.
-    pub(super) fn request<Asked: Namespaced>(
+    pub(super) fn request<Req: Namespaced>(
         &self,
-        message: Asked,
+        message: Req,
         credential: Option<Credential>,
-    ) -> Request<Asked> {
+    ) -> Request<Req> {
         // The server refuses a namespace that cannot be metadata.
         let namespace = message.namespace().and_then(|namespace| namespace.parse().ok());
         let mut request = Request::new(message);
@@ -171,8 +172,8 @@ pub fn is_temporary(status: &Status) -> bool {
     }
 }
 
-/// The pause that the server asks for, at most a minute.
-pub(super) fn asked_for(status: &Status) -> Duration {
+/// The retry delay that the server asks for, at most a minute.
+pub(super) fn server_retry_delay(status: &Status) -> Duration {
     let asked = status.get_details_retry_info().and_then(|info| info.retry_delay);
     asked.unwrap_or_default().min(Duration::from_secs(60))
 }
@@ -211,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_made_again_only_where_that_can_help() {
+    fn only_temporary_errors_are_retried() {
         for number in 1..=16 {
             let code = Code::from(number);
             let expected =
@@ -221,21 +222,21 @@ mod tests {
         let later = ErrorDetails::with_retry_info(Some(Duration::from_secs(3)));
         let later = Status::with_error_details(Code::ResourceExhausted, "", later);
         assert!(is_temporary(&later));
-        assert_eq!(asked_for(&later), Duration::from_secs(3));
+        assert_eq!(server_retry_delay(&later), Duration::from_secs(3));
         let never = ErrorDetails::with_retry_info(Some(Duration::MAX));
         let never = Status::with_error_details(Code::Unavailable, "", never);
-        assert_eq!(asked_for(&never), Duration::from_secs(60));
+        assert_eq!(server_retry_delay(&never), Duration::from_secs(60));
         let mut broken = Status::unknown("transport error");
         broken.set_source(Arc::new(std::io::Error::other("reset")));
         assert!(is_temporary(&broken));
     }
 
     #[test]
-    fn pauses_grow_up_to_a_limit() {
+    fn retry_delays_grow_up_to_a_limit() {
         let mut backoff = Backoff::default();
-        let pauses: Vec<Duration> = (0..40).map(|_| backoff.next()).collect();
-        assert!((50..=100).contains(&pauses[0].as_millis()), "{pauses:?}");
-        assert!(pauses[30..].iter().all(|pause| (2500..=5000).contains(&pause.as_millis())));
+        let delays: Vec<Duration> = (0..40).map(|_| backoff.next()).collect();
+        assert!((50..=100).contains(&delays[0].as_millis()), "{delays:?}");
+        assert!(delays[30..].iter().all(|delay| (2500..=5000).contains(&delay.as_millis())));
     }
 
     /// Without its `std` feature, backon gives every caller the same seed.

@@ -35,7 +35,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::{
     Gate, reason,
-    servers::{Backoff, Servers, asked_for},
+    servers::{Backoff, Servers, server_retry_delay},
 };
 pub use crate::proto::{
     ApprovalEvent, Bookmark, EventType, Start, WatchApprovalsRequest,
@@ -44,7 +44,7 @@ pub use crate::proto::{
 use crate::proto::{WatchApprovalsResponse, approval_service_client::ApprovalServiceClient};
 
 /// A stream that is silent for this long is dead, since a bookmark comes every 15 s.
-const QUIET: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a subscription ended. It survives every other error.
 #[derive(Debug, thiserror::Error)]
@@ -69,12 +69,12 @@ pub enum Ended {
 /// Its state is here and not in the futures of its methods, so a dropped future loses nothing.
 #[derive(Debug)]
 pub struct Subscription {
-    calls: Arc<Servers>,
+    servers: Arc<Servers>,
     /// The request that continues the stream.
     request: WatchApprovalsRequest,
-    stream: Stream,
+    stream: StreamState,
     /// When the last message came.
-    heard: Instant,
+    last_received: Instant,
     backoff: Backoff,
     /// The time of the next attempt.
     not_before: Option<Instant>,
@@ -83,7 +83,7 @@ pub struct Subscription {
     beginnings: usize,
 }
 
-enum Stream {
+enum StreamState {
     Closed,
     Opening(
         Pin<Box<dyn Future<Output = Result<Streaming<WatchApprovalsResponse>, Status>> + Send>>,
@@ -91,7 +91,7 @@ enum Stream {
     Open(Box<Streaming<WatchApprovalsResponse>>),
 }
 
-impl fmt::Debug for Stream {
+impl fmt::Debug for StreamState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Closed => "Closed",
@@ -105,10 +105,10 @@ impl Gate {
     /// Follows the events that a request asks for, on its own connection.
     pub fn subscribe(&self, from: WatchApprovalsRequest) -> Subscription {
         Subscription {
-            calls: self.0.clone(),
+            servers: self.0.clone(),
             request: from,
-            stream: Stream::Closed,
-            heard: Instant::now(),
+            stream: StreamState::Closed,
+            last_received: Instant::now(),
             backoff: Backoff::default(),
             not_before: None,
             attempts: 0,
@@ -159,11 +159,12 @@ impl Subscription {
                 Ok(_) => continue,
                 Err(status) => status,
             };
-            self.stream = Stream::Closed;
-            if let Some(ended) = end(&failure) {
+            self.stream = StreamState::Closed;
+            if let Some(ended) = terminal_error(&failure) {
                 return Err(ended);
             }
-            self.not_before = Some(Instant::now() + self.backoff.next().max(asked_for(&failure)));
+            self.not_before =
+                Some(Instant::now() + self.backoff.next().max(server_retry_delay(&failure)));
             return Ok(Err(failure));
         }
     }
@@ -174,27 +175,29 @@ impl Subscription {
             self.not_before = None;
         }
         loop {
-            let quiet = self.heard + QUIET;
+            let idle_deadline = self.last_received + IDLE_TIMEOUT;
             match &mut self.stream {
-                Stream::Closed => {
-                    let (calls, request) = (self.calls.clone(), self.request.clone());
+                StreamState::Closed => {
+                    let (servers, request) = (self.servers.clone(), self.request.clone());
                     if request.start() == Start::Pending {
                         self.beginnings += 1;
                     }
-                    self.stream = Stream::Opening(Box::pin(open(calls, self.attempts, request)));
-                    self.attempts += 1;
-                    self.heard = Instant::now();
-                }
-                Stream::Opening(opening) => {
-                    let opened = timeout_at(quiet, opening.as_mut()).await;
                     self.stream =
-                        Stream::Open(Box::new(opened.unwrap_or_else(|_| Err(silence()))?));
-                    self.heard = Instant::now();
+                        StreamState::Opening(Box::pin(open(servers, self.attempts, request)));
+                    self.attempts += 1;
+                    self.last_received = Instant::now();
                 }
-                Stream::Open(stream) => {
-                    let message = timeout_at(quiet, stream.message()).await;
-                    let message = message.unwrap_or_else(|_| Err(silence()))?;
-                    self.heard = Instant::now();
+                StreamState::Opening(opening) => {
+                    let opened = timeout_at(idle_deadline, opening.as_mut()).await;
+                    self.stream = StreamState::Open(Box::new(
+                        opened.unwrap_or_else(|_| Err(idle_timeout_error()))?,
+                    ));
+                    self.last_received = Instant::now();
+                }
+                StreamState::Open(stream) => {
+                    let message = timeout_at(idle_deadline, stream.message()).await;
+                    let message = message.unwrap_or_else(|_| Err(idle_timeout_error()))?;
+                    self.last_received = Instant::now();
                     return message.ok_or_else(|| Status::unavailable("the stream was closed"));
                 }
             }
@@ -203,22 +206,22 @@ impl Subscription {
 }
 
 async fn open(
-    calls: Arc<Servers>,
+    servers: Arc<Servers>,
     server: usize,
     request: WatchApprovalsRequest,
 ) -> Result<Streaming<WatchApprovalsResponse>, Status> {
-    let request = calls.request(request, calls.credential().await);
-    let mut approvals = ApprovalServiceClient::new(calls.connection(server));
+    let request = servers.request(request, servers.credential().await);
+    let mut approvals = ApprovalServiceClient::new(servers.connection(server));
     Ok(approvals.watch_approvals(request).await?.into_inner())
 }
 
-fn silence() -> Status {
+fn idle_timeout_error() -> Status {
     Status::deadline_exceeded("nothing comes")
 }
 
 /// Whether an error ends the subscription. A missing credential or role does not: people renew them
 /// while subscribers run.
-fn end(status: &Status) -> Option<Ended> {
+fn terminal_error(status: &Status) -> Option<Ended> {
     match (status.code(), reason(status).as_str()) {
         (Code::InvalidArgument, "CURSOR_INVALID") => Some(Ended::CursorInvalid),
         (Code::OutOfRange, "CURSOR_EXPIRED") => Some(Ended::CursorExpired),

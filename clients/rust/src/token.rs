@@ -75,9 +75,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_file_is_followed_and_a_broken_one_changes_nothing() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("token");
+    async fn token_file_is_reloaded_and_invalid_content_is_ignored() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let path = directory.path().join("token");
         let write = |text: &str| std::fs::write(&path, text).expect("written");
         for bad in ["", " \n", "two words", "t\u{e9}"] {
             write(bad);

@@ -41,7 +41,7 @@ impl fmt::Display for Visible<'_> {
                     write!(f, "{}", c.escape_unicode())
                 }
                 '\\' => write!(f, "\\\\"),
-                c => write_seen(f, c),
+                c => write_escaped(f, c),
             }
         })
     }
@@ -59,10 +59,10 @@ pub fn is_misleading(c: char) -> bool {
 }
 
 /// More spaces than this in a row are shown as a number.
-const LONG: usize = 40;
+const MAX_SPACE_RUN: usize = 40;
 
 /// More empty lines than this in a row are shown as a number.
-const EMPTY_LINES: usize = 3;
+const MAX_EMPTY_LINES: usize = 3;
 
 /// Whether a character of [`exact`] or [`quoted`] stands for one that is hard to see. Such a
 /// character of the text itself is escaped. Show it more faintly than the text, if you can.
@@ -88,14 +88,14 @@ fn push_visible(c: char, shown: &mut String) {
 pub fn prose(text: &str) -> String {
     let text = text.replace('\t', "    ");
     let lines = text.split('\n').map(|line| line.trim_end_matches([' ', '\u{3000}', '\r']));
-    shown(&lines.collect::<Vec<_>>().join("\n"), is_misleading)
+    escape_lines(&lines.collect::<Vec<_>>().join("\n"), is_misleading)
 }
 
 /// A value with its lines and indentation. Two different values never look the same.
 pub fn exact(text: &str) -> String {
     match text.contains('\n') {
-        true => shown(text, is_inexact),
-        false => shown_line(text, is_inexact, true),
+        true => escape_lines(text, is_inexact),
+        false => escape_line(text, is_inexact, true),
     }
 }
 
@@ -104,10 +104,10 @@ fn is_inexact(c: char) -> bool {
     c.is_control() || is_invisible(c) || is_mark(c) || c == '⟨'
 }
 
-fn shown(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
+fn escape_lines(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
     let (mut lines, mut empty) = (Vec::new(), 0);
     let count_empty = |empty: usize, lines: &mut Vec<String>| match empty {
-        0..=EMPTY_LINES => lines.extend(std::iter::repeat_n(String::new(), empty)),
+        0..=MAX_EMPTY_LINES => lines.extend(std::iter::repeat_n(String::new(), empty)),
         _ => lines.push(format!("⟨{empty} empty lines⟩")),
     };
     for line in text.split('\n') {
@@ -116,21 +116,21 @@ fn shown(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
             continue;
         }
         count_empty(mem::take(&mut empty), &mut lines);
-        lines.push(shown_line(line, &is_hidden, false));
+        lines.push(escape_line(line, &is_hidden, false));
     }
     count_empty(empty, &mut lines);
     lines.join("\n")
 }
 
-/// With `alone`, the text has one line only. Its first spaces are no indentation, and the place
-/// where it is wrapped could hide a repeated one.
-fn shown_line(line: &str, is_hidden: impl Fn(char) -> bool, alone: bool) -> String {
+/// With `is_single_line`, the text has one line only. Its first spaces are no indentation, and the
+/// place where it is wrapped could hide a repeated one.
+fn escape_line(line: &str, is_hidden: impl Fn(char) -> bool, is_single_line: bool) -> String {
     let end = line.trim_end_matches(SPACES).len();
     let mut shown = String::with_capacity(line.len());
-    let (mut rest, mut follows_space) = (line, alone);
+    let (mut rest, mut follows_space) = (line, is_single_line);
     while let Some(c) = rest.chars().next() {
         let spaces = rest.len() - rest.trim_start_matches(' ').len();
-        if spaces > LONG {
+        if spaces > MAX_SPACE_RUN {
             shown += &format!("⟨{spaces} spaces⟩");
             rest = &rest[spaces..];
             continue;
@@ -146,7 +146,7 @@ fn shown_line(line: &str, is_hidden: impl Fn(char) -> bool, alone: bool) -> Stri
             '\\' if rest.starts_with("u{") => shown.push_str("\\\\"),
             c => shown.push(c),
         }
-        follows_space = alone && is_space;
+        follows_space = is_single_line && is_space;
     }
     shown
 }
@@ -158,21 +158,21 @@ pub struct Sentence<'a>(pub &'a str);
 
 impl fmt::Display for Sentence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| write_seen(f, c))
+        self.0.chars().try_for_each(|c| write_escaped(f, c))
     }
 }
 
 /// A name within a sentence. It is quoted if it could look like a part of the sentence. Two
 /// different names never look the same.
 pub fn quoted(name: &str) -> String {
-    let seen = shown_line(name, is_inexact, true);
-    if seen.contains(|c: char| c.is_whitespace() || ",;?\"".contains(c)) {
-        return format!("\"{}\"", seen.replace('"', "\\\""));
+    let escaped = escape_line(name, is_inexact, true);
+    if escaped.contains(|c: char| c.is_whitespace() || ",;?\"".contains(c)) {
+        return format!("\"{}\"", escaped.replace('"', "\\\""));
     }
-    seen
+    escaped
 }
 
-fn write_seen(f: &mut fmt::Formatter<'_>, c: char) -> fmt::Result {
+fn write_escaped(f: &mut fmt::Formatter<'_>, c: char) -> fmt::Result {
     match c {
         c if c.is_control() || is_invisible(c) => write!(f, "{}", c.escape_default()),
         c => write!(f, "{c}"),
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_unicode_says_cannot_be_seen_is_known() {
+    fn is_invisible_matches_unicode_properties() {
         let ignorable = CodePointSetData::new::<DefaultIgnorableCodePoint>();
         let categories = CodePointMapData::<GeneralCategory>::new();
         for c in '\0'..=char::MAX {
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_escaped_once_and_quoted_if_it_could_be_more() {
+    fn name_is_escaped_once_and_quoted_if_ambiguous() {
         for (name, shown) in [
             ("CORP\\sam", "CORP\\sam"),
             ("Sam S", "\"Sam S\""),
@@ -240,12 +240,12 @@ mod tests {
         ] {
             assert_eq!((prose(text).as_str(), exact(text).as_str()), (in_prose, as_value));
         }
-        let far = format!("a{}b{}c", " ".repeat(50), "\n".repeat(10));
-        assert_eq!(exact(&far), "a⟨50 spaces⟩b\n⟨9 empty lines⟩\nc");
+        let padded = format!("a{}b{}c", " ".repeat(50), "\n".repeat(10));
+        assert_eq!(exact(&padded), "a⟨50 spaces⟩b\n⟨9 empty lines⟩\nc");
     }
 
     #[test]
-    fn what_cannot_be_seen_is_spelt_out_and_the_rest_is_left_alone() {
+    fn only_invisible_characters_are_escaped() {
         for (text, shown) in [
             ("Löscht “alles”, 削除　する", "Löscht “alles”, 削除　する"),
             ("a\nb\tc\r", "a\\nb\\tc\\r"),

@@ -15,7 +15,7 @@ use serde_json::{Value, value::RawValue};
 use crate::digest::check_name;
 
 /// Deepest value that [`written`] returns. Its readers parse each level again.
-const LEVELS: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// Reads JSON. A duplicate member is an error of the category `Data`.
 pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
@@ -23,12 +23,12 @@ pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
     serde_json::from_slice(json)
 }
 
-/// Checks JSON and returns it as it was written. Fails if a member stands twice, or if there are
+/// Checks JSON and returns it as it was written. Fails if a key is duplicated, or if there are
 /// more than 32 levels.
 ///
 /// As written, a number keeps all its digits, and a value takes no more memory than its text.
 pub fn written(json: &[u8]) -> serde_json::Result<&RawValue> {
-    check(json, LEVELS)?;
+    check(json, MAX_DEPTH)?;
     serde_json::from_slice(json)
 }
 
@@ -72,24 +72,24 @@ pub fn compact(json: &RawValue) -> String {
 
 fn check(json: &[u8], levels: usize) -> serde_json::Result<()> {
     let mut reader = serde_json::Deserializer::from_slice(json);
-    Unique { levels }.deserialize(&mut reader)?;
+    UniqueKeys { levels }.deserialize(&mut reader)?;
     reader.end()
 }
 
 /// Passes over a value without duplicate members, and with at most so many levels.
 #[derive(Clone, Copy)]
-struct Unique {
+struct UniqueKeys {
     levels: usize,
 }
 
-impl Unique {
-    fn below<E: Error>(self) -> Result<Self, E> {
+impl UniqueKeys {
+    fn descend<E: Error>(self) -> Result<Self, E> {
         let levels = self.levels.checked_sub(1);
         levels.map(|levels| Self { levels }).ok_or_else(|| E::custom("has too many levels"))
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Unique {
+impl<'de> DeserializeSeed<'de> for UniqueKeys {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -97,7 +97,7 @@ impl<'de> DeserializeSeed<'de> for Unique {
     }
 }
 
-impl<'de> Visitor<'de> for Unique {
+impl<'de> Visitor<'de> for UniqueKeys {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
@@ -129,13 +129,13 @@ impl<'de> Visitor<'de> for Unique {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut given: A) -> Result<(), A::Error> {
-        let item = self.below()?;
+        let item = self.descend()?;
         while given.next_element_seed(item)?.is_some() {}
         Ok(())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut given: A) -> Result<(), A::Error> {
-        let member = self.below()?;
+        let member = self.descend()?;
         let mut names = HashSet::new();
         while let Some(name) = given.next_key::<String>()? {
             check_name(&name).map_err(A::Error::custom)?;
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_unambiguous_is_read_as_it_stands() {
+    fn json_without_duplicates_is_parsed_unchanged() {
         let text = r#"{"a":[null,true,-1,18446744073709551615,0.1,"x\n",{"a":{"a":[]}}],"b":{}}"#;
         let value = parse(text.as_bytes()).expect("JSON");
         assert_eq!(value, serde_json::from_str::<Value>(text).expect("JSON"));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_keeps_its_digits() {
+    fn raw_numbers_keep_their_digits() {
         let read = |text: &str| compact(written(text.as_bytes()).expect(text));
         let sent = r#" {"b" : [1.10, 725653563933458433, "\u0041"], "a": {} } "#;
         assert_eq!(read(sent), r#"{"a":{},"b":[1.10,725653563933458433,"A"]}"#);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_stands_twice_is_refused_however_deep() {
+    fn duplicate_key_is_refused_at_any_depth() {
         for text in [r#"{"a":1,"a":1}"#, r#"[{"x":{"a":1,"b":2,"\u0061":3}}]"#] {
             assert_eq!(parse(text.as_bytes()).expect_err(text).classify(), Category::Data);
         }

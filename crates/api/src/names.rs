@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 use crate::escape::{is_blank, is_invisible, is_ordinary};
 
 /// Longest workspace id, in bytes.
-const WORKSPACE_ID_BYTES: usize = 512;
+const MAX_WORKSPACE_ID_BYTES: usize = 512;
 /// Longest action, in characters, all of them ASCII.
-const ACTION_CHARACTERS: usize = 64;
+const MAX_ACTION_CHARS: usize = 64;
 /// Longest namespace, in characters, all of them ASCII.
-const NAMESPACE_CHARACTERS: usize = 63;
+const MAX_NAMESPACE_CHARS: usize = 63;
 /// Longest principal, in bytes: `<authenticator>:<subject>`.
-const PRINCIPAL_BYTES: usize = 512;
+const MAX_PRINCIPAL_BYTES: usize = 512;
 /// Longest name in `on_behalf_of`, in bytes.
-const ON_BEHALF_OF_BYTES: usize = 256;
+const MAX_ON_BEHALF_OF_BYTES: usize = 256;
 /// Longest idempotency key, in bytes.
-const IDEMPOTENCY_KEY_BYTES: usize = 128;
+const MAX_IDEMPOTENCY_KEY_BYTES: usize = 128;
 /// Longest reason, in characters.
-const TEXT_CHARACTERS: usize = 2_000;
+const MAX_TEXT_CHARS: usize = 2_000;
 
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $check:ident) => {
@@ -29,14 +29,14 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Checks the text. The error tells the caller the fault.
+            /// Validates the string. The error describes the problem to the caller.
             pub fn parse(text: impl AsRef<str>) -> Result<Self, String> {
                 let text = text.as_ref();
                 $check(text)?;
                 Ok(Self(text.into()))
             }
 
-            /// The name as text.
+            /// The name exactly as it was given.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -126,12 +126,12 @@ impl Principal {
         Self::parse(format!("{authenticator}:{subject}"))
     }
 
-    /// The authenticator.
+    /// The part before the first colon: `corp` in `corp:alice`.
     pub fn authenticator(&self) -> &str {
         self.0.split_once(':').map_or("", |(authenticator, _)| authenticator)
     }
 
-    /// The subject.
+    /// The part after the first colon: `alice` in `corp:alice`.
     pub fn subject(&self) -> &str {
         self.0.split_once(':').map_or(&self.0, |(_, subject)| subject)
     }
@@ -146,7 +146,7 @@ impl OnBehalfOf {
 }
 
 impl Text {
-    /// An empty text.
+    /// The empty string, for when no reason is given.
     pub fn empty() -> Self {
         Self("".into())
     }
@@ -159,29 +159,29 @@ impl Text {
 
 fn check_namespace(text: &str) -> Result<(), String> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    check_alphabet(text, NAMESPACE_CHARACTERS, "a-z, 0-9 and '-'", allowed)
+    check_alphabet(text, MAX_NAMESPACE_CHARS, "a-z, 0-9 and '-'", allowed)
 }
 
 fn check_action(text: &str) -> Result<(), String> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
-    check_alphabet(text, ACTION_CHARACTERS, "a-z, 0-9, '_', '.' and '-'", allowed)
+    check_alphabet(text, MAX_ACTION_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
 }
 
 fn check_workspace_id(text: &str) -> Result<(), String> {
-    check_printable(text, WORKSPACE_ID_BYTES)
+    check_printable(text, MAX_WORKSPACE_ID_BYTES)
 }
 
 fn check_on_behalf_of(text: &str) -> Result<(), String> {
-    check_printable(text, ON_BEHALF_OF_BYTES)?;
+    check_printable(text, MAX_ON_BEHALF_OF_BYTES)?;
     check_visible(text)
 }
 
 fn check_idempotency_key(text: &str) -> Result<(), String> {
-    check_printable(text, IDEMPOTENCY_KEY_BYTES)
+    check_printable(text, MAX_IDEMPOTENCY_KEY_BYTES)
 }
 
 fn check_principal(text: &str) -> Result<(), String> {
-    check_printable(text, PRINCIPAL_BYTES)?;
+    check_printable(text, MAX_PRINCIPAL_BYTES)?;
     check_visible(text)?;
     match text.split_once(':') {
         Some((authenticator, subject)) if !authenticator.is_empty() && !subject.is_empty() => {
@@ -193,8 +193,8 @@ fn check_principal(text: &str) -> Result<(), String> {
 
 fn check_text(text: &str) -> Result<(), String> {
     let characters = text.chars().count();
-    if characters > TEXT_CHARACTERS {
-        return Err(format!("has {characters} characters; at most {TEXT_CHARACTERS} are allowed"));
+    if characters > MAX_TEXT_CHARS {
+        return Err(format!("has {characters} characters; at most {MAX_TEXT_CHARS} are allowed"));
     }
     if text.contains('\0') {
         return Err("contains the character U+0000".to_owned());
@@ -204,19 +204,19 @@ fn check_text(text: &str) -> Result<(), String> {
 
 fn check_alphabet(
     text: &str,
-    most: usize,
+    max_len: usize,
     alphabet: &str,
     allowed: impl Fn(char) -> bool,
 ) -> Result<(), String> {
-    if text.is_empty() || text.len() > most || !text.chars().all(allowed) {
-        return Err(format!("must be 1 to {most} characters of {alphabet}"));
+    if text.is_empty() || text.len() > max_len || !text.chars().all(allowed) {
+        return Err(format!("must be 1 to {max_len} characters of {alphabet}"));
     }
     Ok(())
 }
 
-fn check_printable(text: &str, most: usize) -> Result<(), String> {
-    if text.is_empty() || text.len() > most {
-        return Err(format!("must be 1 to {most} bytes"));
+fn check_printable(text: &str, max_len: usize) -> Result<(), String> {
+    if text.is_empty() || text.len() > max_len {
+        return Err(format!("must be 1 to {max_len} bytes"));
     }
     if text.chars().any(char::is_control) {
         return Err("must not contain control characters".to_owned());
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_hold_at_their_edges() {
+    fn limits_are_enforced_at_the_boundary() {
         assert!(Namespace::parse("a".repeat(63)).is_ok());
         assert!(Namespace::parse("a".repeat(64)).is_err());
         assert!(Namespace::parse("").is_err());
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_a_person_is_what_can_be_seen_of_it() {
+    fn person_name_rejects_invisible_characters_and_padding() {
         for name in
             ["alice ", " alice", "alice\u{200b}", "al\u{ad}ice", "alice\u{1d173}", "sam\u{202e}"]
         {
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_principal_names_its_source() {
+    fn principal_has_an_authenticator_and_a_subject() {
         let principal = Principal::new("tokens", "spiffe://a:b").expect("well-formed");
         assert_eq!((principal.authenticator(), principal.subject()), ("tokens", "spiffe://a:b"));
         assert!(Principal::parse("alice").is_err());

@@ -1,4 +1,4 @@
-//! Errors in the words of the domain. One table has the message, the kind and the reason of each.
+//! Domain errors. One table has the message, the kind and the reason of each.
 
 use approval_api::names::{Principal, Text};
 
@@ -7,15 +7,15 @@ use crate::approval::{OperationResult, State, stop::Stop};
 /// A field of a request that is missing, malformed or over its limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The path of the field, as in the contract: `context`, `workspace.id`.
+    /// The path of the field, as in the API: `context`, `workspace.id`.
     pub field: String,
-    /// The fault.
+    /// What is wrong with it.
     pub description: String,
 }
 
 /// The kinds of errors. They have the names and meanings of gRPC's status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ErrorKind {
     InvalidArgument,
     Unauthenticated,
     PermissionDenied,
@@ -37,10 +37,10 @@ macro_rules! errors {
         }
 
         impl Error {
-            /// The kind, and the word of `ErrorReason` in the contract.
-            pub fn kind_and_reason(&self) -> (Kind, &'static str) {
+            /// The kind, and the name of the `ErrorReason` in the proto.
+            pub fn kind_and_reason(&self) -> (ErrorKind, &'static str) {
                 match self {
-                    $(Self::$name { .. } => (Kind::$kind, $reason)),+
+                    $(Self::$name { .. } => (ErrorKind::$kind, $reason)),+
                 }
             }
         }
@@ -105,18 +105,14 @@ errors! {
     /// Somebody has stopped the operation.
     #[error("stopped by {by}: {reason}")]
     Stopped {
-        /// Who.
         by: Principal,
-        /// Why.
         reason: Text,
     } => FailedPrecondition, "STOPPED";
     /// The call's idempotency key was allowed once, and a stop keeps it from being replayed. The
     /// operation may have run.
     #[error("stopped by {by}: {reason}")]
     StoppedAfterUse {
-        /// Who.
         by: Principal,
-        /// Why.
         reason: Text,
     } => FailedPrecondition, "STOPPED";
     /// The caller is stopped itself.
@@ -125,7 +121,7 @@ errors! {
     /// No such stop, or it is not in force any more.
     #[error("no such stop is in force")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
-    /// A change of the stops still waits for the log. The server goes on with it for a while.
+    /// A change of the stops still waits for the log. The server keeps trying for a while.
     #[error(
         "this waits for the organisation's log, which another server may have locked; look at the stops, or repeat it"
     )]
@@ -187,7 +183,7 @@ errors! {
     /// The stream was read too slowly.
     #[error("the stream was read too slowly; resume from the last cursor")]
     SubscriberTooSlow => Unavailable, "SUBSCRIBER_TOO_SLOW";
-    /// A fault of this service. Only the log may show it. The contract has no reason for it, and
+    /// An internal error. Only the log may show it. The API has no reason for it, and
     /// this one also means that nothing was decided.
     #[error("internal error: {0}")]
     Internal(String) => Internal, "STORE_UNAVAILABLE";
@@ -212,7 +208,6 @@ impl Error {
         Self::Invalid(vec![Violation { field: field.to_owned(), description: description.into() }])
     }
 
-    /// A stop.
     pub fn stopped(stop: &Stop) -> Self {
         Self::Stopped { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
     }
@@ -222,9 +217,8 @@ impl Error {
         Self::StoppedAfterUse { by: stop.stopped_by.clone(), reason: stop.reason.clone() }
     }
 
-    /// A fault of this service.
-    pub fn internal(fault: impl std::fmt::Display) -> Self {
-        Self::Internal(fault.to_string())
+    pub fn internal(error: impl std::fmt::Display) -> Self {
+        Self::Internal(error.to_string())
     }
 }
 

@@ -14,73 +14,73 @@ use super::KeySet;
 use crate::{auth::http_client, telemetry::outage::Outage};
 
 /// Largest accepted set of keys.
-const SET_BYTES: usize = 256 * 1024;
+const MAX_JWKS_BYTES: usize = 256 * 1024;
 
 /// Most calls that can wait for a fetch. Further calls with unknown keys are refused at once.
-const WAITING: usize = 1000;
+const MAX_WAITING_CALLS: usize = 1000;
 
 /// How often keys are fetched.
 #[derive(Clone, Copy, Debug)]
 pub struct RefreshPolicy {
     /// Lifetime of keys if the issuer does not set one.
-    pub usual: Duration,
+    pub default_ttl: Duration,
     /// Shortest lifetime, whatever the issuer sets.
-    pub least: Duration,
+    pub min_ttl: Duration,
     /// Longest lifetime.
-    pub most: Duration,
-    /// Pause after a failed fetch.
-    pub retry: Duration,
-    /// Pause between two fetches for unknown keys. Anybody can invent the id of a key.
-    pub unknown_key: Duration,
+    pub max_ttl: Duration,
+    /// Delay after a failed fetch.
+    pub retry_delay: Duration,
+    /// Minimum interval between two fetches for unknown keys. Anybody can invent the id of a key.
+    pub unknown_key_interval: Duration,
 }
 
 impl Default for RefreshPolicy {
     fn default() -> Self {
         Self {
-            usual: Duration::from_hours(1),
-            least: Duration::from_mins(5),
-            most: Duration::from_hours(24),
-            retry: Duration::from_secs(10),
-            unknown_key: Duration::from_secs(60),
+            default_ttl: Duration::from_hours(1),
+            min_ttl: Duration::from_mins(5),
+            max_ttl: Duration::from_hours(24),
+            retry_delay: Duration::from_secs(10),
+            unknown_key_interval: Duration::from_secs(60),
         }
     }
 }
 
 /// Keys from a URL. A task refreshes them until this is dropped.
 #[derive(Clone)]
-pub struct Fetched {
+pub struct RemoteKeys {
     keys: watch::Receiver<Arc<KeySet>>,
-    wanted: mpsc::Sender<Done>,
+    unknown_keys: mpsc::Sender<Done>,
     refresh: mpsc::Sender<Done>,
 }
 
 /// Dropped at the end of a fetch.
 type Done = oneshot::Sender<()>;
 
-impl Fetched {
+impl RemoteKeys {
     /// Starts to fetch the keys of an issuer. There are none until the first fetch succeeds.
-    pub fn start(issuer: &str, url: Url, pace: RefreshPolicy) -> Result<Self> {
+    pub fn start(issuer: &str, url: Url, policy: RefreshPolicy) -> Result<Self> {
         let client =
             http_client::new(&url).with_context(|| format!("auth.jwt.{issuer}: no TLS"))?;
         let (publish, keys) = watch::channel(Arc::default());
-        let (wanted, asked) = mpsc::channel(WAITING);
+        let (unknown_keys, requests) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
         let outage = Outage::of(format!("fetching the keys of the issuer {issuer}").into());
-        let source = Source { issuer: issuer.to_owned(), client, url, pace, outage };
-        tokio::spawn(source.follow(publish, asked, refreshes));
-        Ok(Self { keys, wanted, refresh })
+        let refresher = Refresher { issuer: issuer.to_owned(), client, url, policy, outage };
+        tokio::spawn(refresher.run(publish, requests, refreshes));
+        Ok(Self { keys, unknown_keys, refresh })
     }
 
     /// The keys from the last successful fetch.
-    pub fn now(&self) -> Arc<KeySet> {
+    pub fn current(&self) -> Arc<KeySet> {
         self.keys.borrow().clone()
     }
 
-    /// Fetches the keys because a token names an unknown one, at most once in `unknown_key`. Joins
-    /// a fetch that is running.
-    pub async fn look_again(&self) {
+    /// Fetches the keys because a token names an unknown one, at most once in
+    /// `unknown_key_interval`. Joins a fetch that is running.
+    pub async fn refresh_for_unknown_key(&self) {
         let (done, answer) = oneshot::channel();
-        if self.wanted.try_send(done).is_ok() {
+        if self.unknown_keys.try_send(done).is_ok() {
             // The sender is dropped at the end of the fetch.
             let _ = answer.await;
         }
@@ -96,35 +96,35 @@ impl Fetched {
     }
 }
 
-impl fmt::Debug for Fetched {
+impl fmt::Debug for RemoteKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Fetched({:?})", self.now())
+        write!(f, "Fetched({:?})", self.current())
     }
 }
 
-struct Source {
+struct Refresher {
     issuer: String,
     client: Client,
     url: Url,
-    pace: RefreshPolicy,
+    policy: RefreshPolicy,
     outage: Outage,
 }
 
-impl Source {
-    async fn follow(
+impl Refresher {
+    async fn run(
         self,
         publish: watch::Sender<Arc<KeySet>>,
-        mut asked: mpsc::Receiver<Done>,
+        mut requests: mpsc::Receiver<Done>,
         mut refreshes: mpsc::Receiver<Done>,
     ) {
-        let mut last_asked: Option<Instant> = None;
+        let mut last_request: Option<Instant> = None;
         // The call that caused the next fetch.
         let mut waiting = None;
         loop {
             let due = self.renew(&publish).await;
             // The calls that asked during this fetch share its result.
             drop(waiting.take());
-            while asked.try_recv().is_ok() {}
+            while requests.try_recv().is_ok() {}
             while waiting.is_none() {
                 tokio::select! {
                     () = sleep_until(due) => break,
@@ -134,10 +134,10 @@ impl Source {
                         Some(done) => waiting = Some(done),
                         None => return,
                     },
-                    one = asked.recv() => {
+                    one = requests.recv() => {
                         let Some(one) = one else { return };
-                        if last_asked.is_none_or(|at| at.elapsed() >= self.pace.unknown_key) {
-                            last_asked = Some(Instant::now());
+                        if last_request.is_none_or(|at| at.elapsed() >= self.policy.unknown_key_interval) {
+                            last_request = Some(Instant::now());
                             waiting = Some(one);
                         }
                     }
@@ -159,14 +159,18 @@ impl Source {
                 }
                 publish.send_replace(Arc::new(keys));
                 // Before they expire, so that there is time for retries.
-                lifetime.unwrap_or(self.pace.usual).clamp(self.pace.least, self.pace.most) * 4 / 5
+                lifetime
+                    .unwrap_or(self.policy.default_ttl)
+                    .clamp(self.policy.min_ttl, self.policy.max_ttl)
+                    * 4
+                    / 5
             }
             Err(error) => {
                 match publish.borrow().is_empty() {
                     true => self.outage.refuses(format!("{error:#}; nobody can use its tokens")),
                     false => self.outage.fails(format!("{error:#}; the known keys stay")),
                 }
-                self.pace.retry
+                self.policy.retry_delay
             }
         };
         Instant::now() + next
@@ -183,8 +187,8 @@ impl Source {
         let mut json = Vec::new();
         while let Some(chunk) = response.chunk().await? {
             json.extend_from_slice(&chunk);
-            if json.len() > SET_BYTES {
-                bail!("{} answered with more than {SET_BYTES} bytes", self.url);
+            if json.len() > MAX_JWKS_BYTES {
+                bail!("{} answered with more than {MAX_JWKS_BYTES} bytes", self.url);
             }
         }
         match KeySet::parse(&json) {
@@ -213,19 +217,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_says_how_long_it_is_good() {
-        let told = |values: &[&'static str]| {
+    fn lifetime_is_read_from_cache_control() {
+        let seconds = |values: &[&'static str]| {
             let mut headers = header::HeaderMap::new();
             for value in values {
                 headers.append(header::CACHE_CONTROL, header::HeaderValue::from_static(value));
             }
             lifetime(&headers).map(|lifetime| lifetime.as_secs())
         };
-        assert_eq!(told(&[]), None);
-        assert_eq!(told(&["public"]), None);
-        assert_eq!(told(&["public, Max-Age=600, s-maxage=7"]), Some(600));
-        assert_eq!(told(&["max-age=\"600\""]), Some(600));
-        assert_eq!(told(&["public", "max-age=600, no-cache"]), Some(0));
-        assert_eq!(told(&["max-age=soon"]), None);
+        assert_eq!(seconds(&[]), None);
+        assert_eq!(seconds(&["public"]), None);
+        assert_eq!(seconds(&["public, Max-Age=600, s-maxage=7"]), Some(600));
+        assert_eq!(seconds(&["max-age=\"600\""]), Some(600));
+        assert_eq!(seconds(&["public", "max-age=600, no-cache"]), Some(0));
+        assert_eq!(seconds(&["max-age=soon"]), None);
     }
 }

@@ -13,16 +13,16 @@ use jsonwebtoken::{
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use self::fetch::{Fetched, RefreshPolicy};
+pub use self::fetch::{RefreshPolicy, RemoteKeys};
 
 mod fetch;
 
 /// Shortest accepted RSA key.
-const RSA_BITS: usize = 2048;
+const MIN_RSA_BITS: usize = 2048;
 
 /// A key that verifies tokens.
 #[derive(Clone)]
-pub struct Key {
+pub struct VerifyingKey {
     id: Option<String>,
     algorithm: Algorithm,
     key: DecodingKey,
@@ -32,7 +32,7 @@ pub struct Key {
 /// Identifies a key whatever its issuer calls it (RFC 7638).
 pub type Thumbprint = Arc<str>;
 
-impl Key {
+impl VerifyingKey {
     /// Reads a JWK. The error says why the key is not used.
     fn read(jwk: Value) -> Result<Self, String> {
         let jwk = Jwk::deserialize(jwk).map_err(|_| "is of no kind that is known")?;
@@ -47,8 +47,8 @@ impl Key {
         let (algorithm, stated) = match &jwk.algorithm {
             AlgorithmParameters::RSA(rsa) => {
                 let bits = bits(&rsa.n);
-                if bits < RSA_BITS {
-                    return Err(format!("has {bits} bits, of {RSA_BITS} at least"));
+                if bits < MIN_RSA_BITS {
+                    return Err(format!("has {bits} bits, of {MIN_RSA_BITS} at least"));
                 }
                 (Algorithm::RS256, KeyAlgorithm::RS256)
             }
@@ -68,7 +68,6 @@ impl Key {
         Ok(Self { id: jwk.common.key_id, algorithm, key, thumbprint })
     }
 
-    /// The key's thumbprint.
     pub fn thumbprint(&self) -> &Thumbprint {
         &self.thumbprint
     }
@@ -88,7 +87,7 @@ impl Key {
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for VerifyingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({:?}, {})", self.id, self.algorithm())
     }
@@ -104,7 +103,7 @@ fn bits(number: &str) -> usize {
 
 /// The usable keys of an issuer.
 #[derive(Clone, Debug, Default)]
-pub struct KeySet(Vec<Key>);
+pub struct KeySet(Vec<VerifyingKey>);
 
 impl KeySet {
     /// Reads a JWK set. Skips keys for other purposes, as RFC 7517 requires.
@@ -117,7 +116,7 @@ impl KeySet {
             serde_json::from_slice(json).map_err(|error| format!("is no JWK set: {error}"))?;
         let mut keys = Vec::new();
         for (at, jwk) in document.keys.into_iter().enumerate() {
-            match Key::read(jwk) {
+            match VerifyingKey::read(jwk) {
                 Ok(key) => keys.push(key),
                 Err(why) => tracing::info!("key {} of a JWK set is not used: it {why}", at + 1),
             }
@@ -125,23 +124,21 @@ impl KeySet {
         Ok(Self(keys))
     }
 
-    /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a key is in the set.
     pub fn contains(&self, thumbprint: &Thumbprint) -> bool {
         self.0.iter().any(|key| key.thumbprint == *thumbprint)
     }
 
     /// The keys with an id. Several keys can share one.
-    pub fn named(&self, id: &str) -> Vec<&Key> {
+    pub fn named(&self, id: &str) -> Vec<&VerifyingKey> {
         self.0.iter().filter(|key| key.id.as_deref() == Some(id)).collect()
     }
 
     /// The only key. Empty if there are several.
-    pub fn only(&self) -> Vec<&Key> {
+    pub fn only(&self) -> Vec<&VerifyingKey> {
         if let [key] = &self.0[..] { vec![key] } else { Vec::new() }
     }
 }
@@ -150,25 +147,25 @@ impl KeySet {
 #[derive(Clone, Debug)]
 pub enum Keys {
     /// A file, read together with the policy.
-    Read(Arc<KeySet>),
+    Static(Arc<KeySet>),
     /// A URL.
-    Fetched(Fetched),
+    Remote(RemoteKeys),
 }
 
 impl Keys {
     /// The known keys.
-    pub fn now(&self) -> Arc<KeySet> {
+    pub fn current(&self) -> Arc<KeySet> {
         match self {
-            Self::Read(keys) => keys.clone(),
-            Self::Fetched(fetched) => fetched.now(),
+            Self::Static(keys) => keys.clone(),
+            Self::Remote(fetched) => fetched.current(),
         }
     }
 
     /// Fetches the keys from a URL again, unless that happened a moment ago.
-    pub async fn look_again(&self) {
+    pub async fn refresh_for_unknown_key(&self) {
         match self {
-            Self::Read(_) => {}
-            Self::Fetched(fetched) => fetched.look_again().await,
+            Self::Static(_) => {}
+            Self::Remote(fetched) => fetched.refresh_for_unknown_key().await,
         }
     }
 }

@@ -16,21 +16,23 @@ use super::*;
 const NOW: i64 = 1_780_000_000;
 
 /// The last second that a time can be.
-const LAST: f64 = 253_402_207_200.0;
+const MAX_TIMESTAMP_SECONDS: f64 = 253_402_207_200.0;
 
-static ED: LazyLock<Ed25519KeyPair> = LazyLock::new(|| Ed25519KeyPair::generate().unwrap());
-static EC: LazyLock<EcdsaKeyPair> =
+static ED25519_KEY: LazyLock<Ed25519KeyPair> =
+    LazyLock::new(|| Ed25519KeyPair::generate().unwrap());
+static P256_KEY: LazyLock<EcdsaKeyPair> =
     LazyLock::new(|| EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap());
-static STRANGER: LazyLock<Ed25519KeyPair> = LazyLock::new(|| Ed25519KeyPair::generate().unwrap());
+static UNTRUSTED_KEY: LazyLock<Ed25519KeyPair> =
+    LazyLock::new(|| Ed25519KeyPair::generate().unwrap());
 
 fn encoded(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
 fn published() -> String {
-    let (x, y) = EC.public_key().as_ref()[1..].split_at(32);
+    let (x, y) = P256_KEY.public_key().as_ref()[1..].split_at(32);
     json!({"keys": [
-        {"kty": "OKP", "crv": "Ed25519", "kid": "ed", "x": encoded(ED.public_key())},
+        {"kty": "OKP", "crv": "Ed25519", "kid": "ed", "x": encoded(ED25519_KEY.public_key())},
         {"kty": "EC", "crv": "P-256", "kid": "ec", "x": encoded(x), "y": encoded(y)},
     ]})
     .to_string()
@@ -46,7 +48,7 @@ fn issuers(keys: &[u8]) -> Result<Issuers, String> {
         audience_claim: None,
         subject_claim: "sub".to_owned(),
         max_lifetime: SignedDuration::from_hours(24),
-        keys: Keys::Read(Arc::new(KeySet::parse(keys)?)),
+        keys: Keys::Static(Arc::new(KeySet::parse(keys)?)),
     };
     Ok([corp].into_iter().collect())
 }
@@ -65,56 +67,56 @@ fn signed_by(key: &Ed25519KeyPair, header: &str, claims: &str) -> String {
 }
 
 /// Good ones, of either key and for two people.
-fn good() -> Vec<String> {
+fn valid() -> Vec<String> {
     let claims = |sub: &str| {
         json!({"iss": "https://corp", "aud": "us", "exp": NOW + 60, "sub": sub, "groups": ["g"]})
             .to_string()
     };
     let ec = format!("{}.{}", encoded(r#"{"alg":"ES256","kid":"ec"}"#), encoded(claims("alice")));
-    let signature = EC.sign(&SystemRandom::new(), ec.as_bytes()).unwrap();
+    let signature = P256_KEY.sign(&SystemRandom::new(), ec.as_bytes()).unwrap();
     vec![
-        signed_by(&ED, r#"{"alg":"EdDSA","kid":"ed"}"#, &claims("alice")),
-        signed_by(&ED, r#"{"alg":"EdDSA","kid":"ed"}"#, &claims("root")),
+        signed_by(&ED25519_KEY, r#"{"alg":"EdDSA","kid":"ed"}"#, &claims("alice")),
+        signed_by(&ED25519_KEY, r#"{"alg":"EdDSA","kid":"ed"}"#, &claims("root")),
         format!("{ec}.{}", encoded(signature)),
     ]
 }
 
 /// A part of a token: a good one's, bytes that are encoded as they should be, or a text.
 #[derive(Clone, Debug)]
-enum Part {
+enum TokenPart {
     Of(usize),
     Bytes(Vec<u8>),
     Text(String),
 }
 
-fn parts() -> impl Strategy<Value = Part> {
+fn parts() -> impl Strategy<Value = TokenPart> {
     prop_oneof![
-        12 => (0..3usize).prop_map(Part::Of),
-        1 => vec(any::<u8>(), 0..100).prop_map(Part::Bytes),
-        1 => json().prop_map(|json| Part::Bytes(json.to_string().into_bytes())),
+        12 => (0..3usize).prop_map(TokenPart::Of),
+        1 => vec(any::<u8>(), 0..100).prop_map(TokenPart::Bytes),
+        1 => json().prop_map(|json| TokenPart::Bytes(json.to_string().into_bytes())),
         // Deeper than is read.
-        1 => (0..400usize).prop_map(|levels| Part::Bytes(b"{\"a\":[".repeat(levels))),
-        1 => texts().prop_map(Part::Text),
+        1 => (0..400usize).prop_map(|levels| TokenPart::Bytes(b"{\"a\":[".repeat(levels))),
+        1 => texts().prop_map(TokenPart::Text),
     ]
 }
 
 #[test]
-fn a_token_is_taken_as_it_was_signed_or_not_at_all() {
-    let (good, issuers) = (good(), issuers(published().as_bytes()).unwrap());
-    for token in &good {
+fn modified_token_is_refused() {
+    let (valid, issuers) = (valid(), issuers(published().as_bytes()).unwrap());
+    for token in &valid {
         assert!(authenticated(&issuers, token).is_some());
     }
     let cases = ([parts(), parts(), parts()], few_mutations());
     run("tokens", &["admitted", "refused"], cases, |(parts, mutations)| {
-        let part = |(at, part): (usize, Part)| match part {
-            Part::Of(token) => good[token].split('.').nth(at).unwrap().to_owned(),
-            Part::Bytes(bytes) => encoded(bytes),
-            Part::Text(text) => text,
+        let part = |(at, part): (usize, TokenPart)| match part {
+            TokenPart::Of(token) => valid[token].split('.').nth(at).unwrap().to_owned(),
+            TokenPart::Bytes(bytes) => encoded(bytes),
+            TokenPart::Text(text) => text,
         };
         let parts: Vec<String> = parts.into_iter().enumerate().map(part).collect();
         let token = mutate_text(&parts.join("."), &mutations);
         let authenticated = authenticated(&issuers, &token).is_some();
-        prop_assert_eq!(authenticated, good.contains(&token), "{}", token);
+        prop_assert_eq!(authenticated, valid.contains(&token), "{}", token);
         Ok(if authenticated { "admitted" } else { "refused" })
     });
 }
@@ -131,8 +133,8 @@ fn odd() -> impl Strategy<Value = Value> {
         json!(NOW as f64 - 29.5),
         json!(NOW + 30),
         json!(NOW + 31),
-        json!(LAST - 31.0),
-        json!(LAST),
+        json!(MAX_TIMESTAMP_SECONDS - 31.0),
+        json!(MAX_TIMESTAMP_SECONDS),
         json!(i64::MAX),
         json!(u64::MAX),
         json!(1e308),
@@ -151,14 +153,14 @@ fn odd() -> impl Strategy<Value = Value> {
 }
 
 /// Members as they are written: in order, some changed, left out or twice.
-fn members(good: Vec<(&'static str, Value)>) -> impl Strategy<Value = Vec<(&'static str, Value)>> {
-    let given = good.into_iter().map(|(name, value)| {
-        let good = Just(vec![(name, value)]);
+fn members(valid: Vec<(&'static str, Value)>) -> impl Strategy<Value = Vec<(&'static str, Value)>> {
+    let given = valid.into_iter().map(|(name, value)| {
+        let valid = Just(vec![(name, value)]);
         prop_oneof![
-            40 => good.clone(),
+            40 => valid.clone(),
             2 => Just(Vec::new()),
             4 => odd().prop_map(move |value| vec![(name, value)]),
-            1 => (good, odd()).prop_map(move |(good, odd)| [good, vec![(name, odd)]].concat()),
+            1 => (valid, odd()).prop_map(move |(valid, odd)| [valid, vec![(name, odd)]].concat()),
         ]
     });
     given.collect::<Vec<_>>().prop_map(|members| members.concat())
@@ -191,9 +193,10 @@ fn should_be_admitted(header: &[(&str, Value)], claims: &[(&str, Value)]) -> boo
             .and_then(Value::as_array)
             .is_some_and(|all| all.contains(&json!("us")));
     let now = NOW as f64;
-    let lasts = one(claims, "exp").and_then(Value::as_f64);
-    let lasts = lasts.is_some_and(|end| now < end + 30.0 && end - 30.0 <= now + 24.0 * 3600.0);
-    let begun = one(claims, "nbf").is_none_or(|begin| {
+    let is_unexpired = one(claims, "exp").and_then(Value::as_f64);
+    let is_unexpired =
+        is_unexpired.is_some_and(|end| now < end + 30.0 && end - 30.0 <= now + 24.0 * 3600.0);
+    let has_started = one(claims, "nbf").is_none_or(|begin| {
         begin.as_f64().is_some_and(|begin| begin - 30.0 <= now && begin > -1e11)
     });
     let subject = one(claims, "sub").and_then(Value::as_str);
@@ -205,13 +208,13 @@ fn should_be_admitted(header: &[(&str, Value)], claims: &[(&str, Value)]) -> boo
         && one(header, "kid") == Some(&json!("ed"))
         && is("iss", "https://corp")
         && audience
-        && lasts
-        && begun
+        && is_unexpired
+        && has_started
         && subject
 }
 
 #[test]
-fn a_signed_token_is_taken_if_all_it_says_is_right_and_no_other_is() {
+fn signed_token_is_accepted_only_with_valid_header_and_claims() {
     let issuers = issuers(published().as_bytes()).unwrap();
     let header = (
         members(vec![("alg", json!("EdDSA")), ("kid", json!("ed")), ("typ", json!("JWT"))]),
@@ -227,12 +230,12 @@ fn a_signed_token_is_taken_if_all_it_says_is_right_and_no_other_is() {
     ]);
     run("signed tokens", &["admitted", "refused"], (header, claims), |((header, crit), claims)| {
         let header = [header, crit.map(|crit| ("crit", crit)).into_iter().collect()].concat();
-        let token = signed_by(&ED, &object(&header), &object(&claims));
-        let fits = token.len() <= TOKEN_BYTES;
+        let token = signed_by(&ED25519_KEY, &object(&header), &object(&claims));
+        let is_short_enough = token.len() <= MAX_TOKEN_BYTES;
         let identity = authenticated(&issuers, &token);
-        let should = fits && should_be_admitted(&header, &claims);
+        let should = is_short_enough && should_be_admitted(&header, &claims);
         prop_assert_eq!(identity.is_some(), should, "{:?} {:?}", header, claims);
-        let forged = signed_by(&STRANGER, &object(&header), &object(&claims));
+        let forged = signed_by(&UNTRUSTED_KEY, &object(&header), &object(&claims));
         prop_assert_eq!(authenticated(&issuers, &forged), None, "a stranger's");
         let Some(identity) = identity else { return Ok("refused") };
         let subject = one(&claims, "sub").and_then(Value::as_str).unwrap();
@@ -251,21 +254,21 @@ fn a_signed_token_is_taken_if_all_it_says_is_right_and_no_other_is() {
     });
 }
 
-/// However a set of keys is spoilt, it verifies nothing that its issuer has not signed.
+/// However a set of keys is corrupted, it verifies nothing that its issuer has not signed.
 #[test]
-fn spoilt_keys_admit_nobody_new() {
-    let (published, good) = (published(), good());
+fn corrupted_key_set_accepts_no_forged_token() {
+    let (published, valid) = (published(), valid());
     let claims =
         json!({"iss": "https://corp", "aud": "us", "exp": NOW + 60, "sub": "alice"}).to_string();
     let forged: Vec<String> = [r#"{"alg":"EdDSA","kid":"ed"}"#, r#"{"alg":"EdDSA"}"#]
         .into_iter()
-        .map(|header| signed_by(&STRANGER, header, &claims))
+        .map(|header| signed_by(&UNTRUSTED_KEY, header, &claims))
         .collect();
     run("sets of keys", &["read", "refused"], mutations(), |mutations| {
         let Ok(issuers) = issuers(&mutate(published.as_bytes(), &mutations)) else {
             return Ok("refused");
         };
-        for token in &good {
+        for token in &valid {
             authenticated(&issuers, token);
         }
         for token in &forged {

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, error::Category};
 
 use super::TokenError;
 
-/// The members of an object.
-pub(super) struct Members(Map<String, Value>);
+/// The header or the claims of a token, or a userinfo response.
+pub(super) struct JsonObject(Map<String, Value>);
 
-impl Members {
+impl JsonObject {
     /// Reads an object. The error does not repeat the text.
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
         match json::parse(json) {
@@ -26,10 +26,9 @@ impl Members {
         self.0.get(name)
     }
 
-    /// A text.
     pub(super) fn text(&self, name: &str) -> Result<Option<&str>, TokenError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
-        value.as_str().map(Some).ok_or_else(|| wrong(name, "text"))
+        value.as_str().map(Some).ok_or_else(|| wrong_type(name, "text"))
     }
 
     /// A list of texts. Some issuers write a list of one as a plain text.
@@ -40,7 +39,7 @@ impl Members {
             Value::Array(list) => list.iter().map(Value::as_str).collect(),
             _ => None,
         };
-        texts.map(Some).ok_or_else(|| wrong(name, "a list of texts"))
+        texts.map(Some).ok_or_else(|| wrong_type(name, "a list of texts"))
     }
 
     /// A time in seconds since 1970, moved by a duration.
@@ -51,11 +50,11 @@ impl Members {
     ) -> Result<Option<Timestamp>, TokenError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let time = value.as_f64().and_then(|seconds| time(seconds, by));
-        time.map(Some).ok_or_else(|| wrong(name, "a time"))
+        time.map(Some).ok_or_else(|| wrong_type(name, "a time"))
     }
 }
 
-impl Members {
+impl JsonObject {
     /// The groups in a claim. The error says why there are none, and what to change.
     pub(super) fn groups(&self, claim: &str) -> Result<Vec<&str>, String> {
         match self.texts(claim) {
@@ -89,7 +88,7 @@ impl Members {
         }
         // Keycloak has roles in `realm_access`.
         let name = claim.rsplit('.').next().unwrap_or(claim);
-        if let Some((parent, _)) = self.0.iter().find(|(_, value)| holds(value, name)) {
+        if let Some((parent, _)) = self.0.iter().find(|(_, value)| contains_field(value, name)) {
             return format!(
                 "the claim {name:?} is nested in {parent:?}: let the provider send it at the top level"
             );
@@ -108,10 +107,10 @@ impl Members {
     }
 }
 
-/// Whether an object has a member of this name, at any depth.
-fn holds(value: &Value, name: &str) -> bool {
+/// Whether an object has a field of this name, at any depth.
+fn contains_field(value: &Value, name: &str) -> bool {
     let Value::Object(members) = value else { return false };
-    members.contains_key(name) || members.values().any(|value| holds(value, name))
+    members.contains_key(name) || members.values().any(|value| contains_field(value, name))
 }
 
 fn time(seconds: f64, by: SignedDuration) -> Option<Timestamp> {
@@ -119,6 +118,6 @@ fn time(seconds: f64, by: SignedDuration) -> Option<Timestamp> {
     Timestamp::from_duration(since_1970.checked_add(by)?).ok()
 }
 
-fn wrong(name: &str, expected: &str) -> TokenError {
+fn wrong_type(name: &str, expected: &str) -> TokenError {
     TokenError::Malformed(format!("{name} is not {expected}"))
 }

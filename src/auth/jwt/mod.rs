@@ -14,7 +14,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-use self::members::Members;
+use self::members::JsonObject;
 use super::{
     Identity,
     jwks::{KeySet, Keys, Thumbprint},
@@ -23,13 +23,13 @@ use super::{
 mod members;
 
 /// Longer tokens are refused before they are decoded.
-const TOKEN_BYTES: usize = 16 * 1024;
+const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
 /// Tolerated difference between an issuer's clock and ours, for `exp` and `nbf`.
 pub(super) const LEEWAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// Longer names from unverified tokens are cut off in the log.
-const LOGGED_CHARACTERS: usize = 100;
+const MAX_LOGGED_CHARS: usize = 100;
 
 /// Why a token is refused. Only the log says so, not the response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +37,7 @@ pub enum TokenError {
     /// It was not decoded.
     #[error("it has {0} bytes, more than are looked at")]
     TooLong(usize),
-    /// Wrong parts, base64url or JSON, or a member of a wrong type.
+    /// Wrong parts, base64url or JSON, or a field of a wrong type.
     #[error("it is malformed: {0}")]
     Malformed(String),
     /// The header requires an extension. We support none.
@@ -91,7 +91,7 @@ pub enum TokenError {
 const ALGORITHMS: [&str; 3] = ["RS256", "ES256", "EdDSA"];
 
 /// Whether a bearer token looks like a JWT: it has three parts.
-pub fn is_meant(bearer: &str) -> bool {
+pub fn looks_like_jwt(bearer: &str) -> bool {
     bearer.bytes().filter(|byte| *byte == b'.').count() == 2
 }
 
@@ -100,14 +100,14 @@ pub struct Unverified<'t> {
     /// Header and claims, encoded, as the issuer signed them.
     signed: &'t str,
     signature: &'t str,
-    header: Members,
-    claims: Members,
+    header: JsonObject,
+    claims: JsonObject,
 }
 
 impl<'t> Unverified<'t> {
     /// Decodes a token. Checks only its form.
     pub fn parse(token: &'t str) -> Result<Self, TokenError> {
-        if token.len() > TOKEN_BYTES {
+        if token.len() > MAX_TOKEN_BYTES {
             return Err(TokenError::TooLong(token.len()));
         }
         let parts = token.rsplit_once('.').and_then(|(signed, signature)| {
@@ -125,13 +125,12 @@ impl<'t> Unverified<'t> {
     }
 }
 
-fn decode(part: &str, what: &str) -> Result<Members, TokenError> {
+fn decode(part: &str, what: &str) -> Result<JsonObject, TokenError> {
     let malformed = |why: String| TokenError::Malformed(format!("{what}: {why}"));
     let json = URL_SAFE_NO_PAD.decode(part).map_err(|error| malformed(error.to_string()))?;
-    Members::parse(&json).map_err(malformed)
+    JsonObject::parse(&json).map_err(malformed)
 }
 
-/// An issuer of tokens.
 #[derive(Clone, Debug)]
 pub struct Issuer {
     /// Prefixes the principals and groups of this issuer.
@@ -150,11 +149,9 @@ pub struct Issuer {
     pub alias_claim: Option<String>,
     /// Longest time from now to `exp`.
     pub max_lifetime: SignedDuration,
-    /// Its keys.
     pub keys: Keys,
 }
 
-/// A verified token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
     /// Its holder.
@@ -171,10 +168,10 @@ impl Issuer {
         token: &Unverified<'_>,
         now: Timestamp,
     ) -> Result<Verified, TokenError> {
-        let key = match verify(token, &self.keys.now()) {
+        let key = match verify(token, &self.keys.current()) {
             Err(TokenError::UnknownKey(_) | TokenError::NoKeys) => {
-                self.keys.look_again().await;
-                verify(token, &self.keys.now())
+                self.keys.refresh_for_unknown_key().await;
+                verify(token, &self.keys.current())
             }
             key => key,
         }?;
@@ -182,13 +179,15 @@ impl Issuer {
     }
 
     /// Checks the claims of a token with a good signature.
-    fn read(&self, claims: &Members, now: Timestamp) -> Result<Identity, TokenError> {
+    fn read(&self, claims: &JsonObject, now: Timestamp) -> Result<Identity, TokenError> {
         // The caller found this issuer by `iss`. Do not rely on it.
         if claims.text("iss")? != Some(&self.issuer) {
-            return Err(TokenError::UnknownIssuer(logged(claims.text("iss")?.unwrap_or_default())));
+            return Err(TokenError::UnknownIssuer(truncate_for_log(
+                claims.text("iss")?.unwrap_or_default(),
+            )));
         }
         let instead = self.audience_claim.as_deref().filter(|_| claims.get("aud").is_none());
-        if !is_for(claims, instead.unwrap_or("aud"), &self.audiences)? {
+        if !has_audience(claims, instead.unwrap_or("aud"), &self.audiences)? {
             return Err(TokenError::Audience);
         }
         let expires = claims.time("exp", LEEWAY)?.ok_or_else(|| missing("exp"))?;
@@ -218,7 +217,7 @@ impl Issuer {
     }
 
     /// The name that the issuer vouches for, and whether it is enough to approve.
-    fn alias(&self, claims: &Members) -> (Option<Alias>, bool) {
+    fn alias(&self, claims: &JsonObject) -> (Option<Alias>, bool) {
         let aliases = self.alias_claim.as_ref().and_then(|claim| claims.texts(claim).ok()?);
         let aliases = aliases.unwrap_or_default();
         let alias = join_aliases(&aliases);
@@ -228,7 +227,7 @@ impl Issuer {
     }
 
     /// Adds what the ID token lacks and the provider says about the same person elsewhere.
-    fn complete(&self, identity: &mut Identity, userinfo: &Members) -> Result<(), TokenError> {
+    fn complete(&self, identity: &mut Identity, userinfo: &JsonObject) -> Result<(), TokenError> {
         // It could be about somebody else (OpenID Connect Core 1.0, section 5.3.2).
         let is_theirs = userinfo.text("sub")? == Some(identity.principal.subject());
         if !is_theirs || self.subject_claim != "sub" {
@@ -249,7 +248,7 @@ impl Issuer {
     }
 
     /// The groups, or why there are none. Groups only give rights, so a token without them is good.
-    fn groups(&self, claims: &Members) -> Result<Vec<Principal>, String> {
+    fn groups(&self, claims: &JsonObject) -> Result<Vec<Principal>, String> {
         let Some(claim) = &self.groups_claim else { return Ok(Vec::new()) };
         let groups = claims.groups(claim)?;
         // No policy can name an invalid group, so leaving it out takes no rights away.
@@ -262,7 +261,11 @@ fn missing(claim: &str) -> TokenError {
 }
 
 /// Whether a token has one of these audiences in a claim.
-fn is_for(claims: &Members, claim: &str, audiences: &[String]) -> Result<bool, TokenError> {
+fn has_audience(
+    claims: &JsonObject,
+    claim: &str,
+    audiences: &[String],
+) -> Result<bool, TokenError> {
     let accepted = |audience: &Value| audiences.iter().any(|one| audience == one);
     match claims.get(claim).ok_or_else(|| missing(claim))? {
         audience @ Value::String(_) => Ok(accepted(audience)),
@@ -276,13 +279,13 @@ fn verify(token: &Unverified, keys: &KeySet) -> Result<Thumbprint, TokenError> {
     let header = &token.header;
     let algorithm = header.text("alg")?.ok_or_else(|| missing("alg"))?;
     if !ALGORITHMS.contains(&algorithm) {
-        return Err(TokenError::UnknownAlgorithm(logged(algorithm)));
+        return Err(TokenError::UnknownAlgorithm(truncate_for_log(algorithm)));
     }
     if keys.is_empty() {
         return Err(TokenError::NoKeys);
     }
     let (keys, none) = match header.text("kid")? {
-        Some(id) => (keys.named(id), TokenError::UnknownKey(logged(id))),
+        Some(id) => (keys.named(id), TokenError::UnknownKey(truncate_for_log(id))),
         None => (keys.only(), TokenError::NoKeyNamed),
     };
     if keys.is_empty() {
@@ -290,20 +293,20 @@ fn verify(token: &Unverified, keys: &KeySet) -> Result<Thumbprint, TokenError> {
     }
     let mut keys = keys.into_iter().filter(|key| key.algorithm() == algorithm).peekable();
     if keys.peek().is_none() {
-        return Err(TokenError::Algorithm(logged(algorithm)));
+        return Err(TokenError::Algorithm(truncate_for_log(algorithm)));
     }
     let signer = keys.find(|key| key.verifies(token.signed, token.signature));
     signer.map(|key| key.thumbprint().clone()).ok_or(TokenError::Signature)
 }
 
 /// The beginning of a text from an unknown caller, for the log.
-fn logged(text: &str) -> String {
-    text.chars().take(LOGGED_CHARACTERS).collect()
+fn truncate_for_log(text: &str) -> String {
+    text.chars().take(MAX_LOGGED_CHARS).collect()
 }
 
 /// A login that an ID token must belong to.
 #[derive(Clone, Copy, Debug)]
-pub struct Login<'a> {
+pub struct ExpectedLogin<'a> {
     /// The `iss` of the issuer.
     pub issuer: &'a str,
     /// Our client id there.
@@ -312,15 +315,15 @@ pub struct Login<'a> {
     pub nonce: &'a str,
 }
 
-impl Login<'_> {
+impl ExpectedLogin<'_> {
     fn check(&self, token: &str) -> Result<(), TokenError> {
         let Unverified { claims, .. } = Unverified::parse(token)?;
         let issuer = claims.text("iss")?.unwrap_or_default();
         if issuer != self.issuer {
-            return Err(TokenError::UnknownIssuer(logged(issuer)));
+            return Err(TokenError::UnknownIssuer(truncate_for_log(issuer)));
         }
         let azp = claims.text("azp")?;
-        if !is_for(&claims, "aud", &[self.client_id.to_owned()])?
+        if !has_audience(&claims, "aud", &[self.client_id.to_owned()])?
             || azp.is_some_and(|azp| azp != self.client_id)
         {
             return Err(TokenError::Audience);
@@ -336,37 +339,37 @@ impl Login<'_> {
 #[derive(Clone, Debug, Default)]
 pub struct Issuers {
     by_issuer: HashMap<String, Arc<Issuer>>,
-    refusals: Arc<Refusals>,
+    refusals: Arc<RefusalLogLimiter>,
 }
 
 /// Refusals logged per second. Attackers must not fill the log.
-const SAID: u32 = 10;
+const MAX_REFUSAL_LOGS_PER_SECOND: u32 = 10;
 
 /// Limits the refusals in the log.
 #[derive(Debug, Default)]
-struct Refusals(Mutex<LoggedRefusals>);
+struct RefusalLogLimiter(Mutex<LogWindow>);
 
 #[derive(Debug, Default)]
-struct LoggedRefusals {
+struct LogWindow {
     since: Option<Instant>,
-    said: u32,
-    unsaid: u64,
+    logged: u32,
+    suppressed: u64,
 }
 
-impl Refusals {
+impl RefusalLogLimiter {
     /// `None` if this refusal must not be logged. Otherwise the number of refusals that were left
     /// out since the last logged one.
-    fn unsaid(&self, now: Instant) -> Option<u64> {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.since.is_none_or(|since| now >= since + Duration::from_secs(1)) {
-            (told.since, told.said) = (Some(now), 0);
+    fn try_log(&self, now: Instant) -> Option<u64> {
+        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if window.since.is_none_or(|since| now >= since + Duration::from_secs(1)) {
+            (window.since, window.logged) = (Some(now), 0);
         }
-        if told.said == SAID {
-            told.unsaid += 1;
+        if window.logged == MAX_REFUSAL_LOGS_PER_SECOND {
+            window.suppressed += 1;
             return None;
         }
-        told.said += 1;
-        Some(mem::take(&mut told.unsaid))
+        window.logged += 1;
+        Some(mem::take(&mut window.suppressed))
     }
 }
 
@@ -383,7 +386,7 @@ impl Issuers {
     pub fn of(&self, token: &Unverified) -> Result<&Issuer, TokenError> {
         let issuer = token.claims.text("iss")?.ok_or_else(|| missing("iss"))?;
         let known = self.by_issuer.get(issuer);
-        known.map(Arc::as_ref).ok_or_else(|| TokenError::UnknownIssuer(logged(issuer)))
+        known.map(Arc::as_ref).ok_or_else(|| TokenError::UnknownIssuer(truncate_for_log(issuer)))
     }
 
     /// Whether an issuer has this name.
@@ -393,10 +396,10 @@ impl Issuers {
 
     /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), besides the
     /// checks of [`authenticate`](Self::authenticate).
-    pub async fn admit_login(
+    pub async fn verify_login(
         &self,
         token: &str,
-        login: &Login<'_>,
+        login: &ExpectedLogin<'_>,
         now: Timestamp,
     ) -> Result<Identity, Error> {
         let verified = self.authenticate(token, now).await?;
@@ -419,7 +422,7 @@ impl Issuers {
     /// Adds the groups and the name from an issuer's userinfo, where the ID token lacks them.
     pub fn complete(&self, identity: &mut Identity, issuer: &str, userinfo: &[u8]) {
         let Some(known) = self.by_issuer.get(issuer) else { return };
-        let userinfo = Members::parse(userinfo).map_err(TokenError::Malformed);
+        let userinfo = JsonObject::parse(userinfo).map_err(TokenError::Malformed);
         if let Err(why) = userinfo.and_then(|userinfo| known.complete(identity, &userinfo)) {
             tracing::warn!(issuer, %why, "ignored the userinfo of a login");
         }
@@ -431,7 +434,7 @@ impl Issuers {
             return Err(Error::Unauthenticated);
         }
         let refused = |issuer: Option<&str>, why: TokenError| {
-            if let Some(unsaid) = self.refusals.unsaid(Instant::now()) {
+            if let Some(unsaid) = self.refusals.try_log(Instant::now()) {
                 tracing::info!(issuer, %why, unsaid, "refused a JWT");
             }
             Error::Unauthenticated
@@ -444,11 +447,11 @@ impl Issuers {
 
     /// The holder of a verified token, if it is still valid: the token expires, and its issuer or
     /// key can be removed.
-    pub fn still_good(&self, verified: &Verified, now: Timestamp) -> Result<Identity, Error> {
+    pub fn revalidate(&self, verified: &Verified, now: Timestamp) -> Result<Identity, Error> {
         let Verified { identity, key } = verified;
         let authenticator = identity.principal.authenticator();
         let issuer = self.by_issuer.values().find(|issuer| issuer.name == authenticator);
-        let is_signed = issuer.is_some_and(|issuer| issuer.keys.now().contains(key));
+        let is_signed = issuer.is_some_and(|issuer| issuer.keys.current().contains(key));
         if is_signed && identity.expires.is_some_and(|expires| now < expires) {
             Ok(identity.clone())
         } else {
@@ -466,11 +469,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_logged_now_and_then_and_counted_meanwhile() {
-        let (refusals, now) = (Refusals::default(), Instant::now());
-        let at = |milliseconds| refusals.unsaid(now + Duration::from_millis(milliseconds));
-        let said: Vec<Option<u64>> = (0..13).map(|_| at(999)).collect();
-        assert_eq!(said, [[Some(0); 10].as_slice(), &[None; 3]].concat());
+    fn refusal_logs_are_rate_limited_and_suppressed_ones_counted() {
+        let (refusals, now) = (RefusalLogLimiter::default(), Instant::now());
+        let at = |milliseconds| refusals.try_log(now + Duration::from_millis(milliseconds));
+        let logged: Vec<Option<u64>> = (0..13).map(|_| at(999)).collect();
+        assert_eq!(logged, [[Some(0); 10].as_slice(), &[None; 3]].concat());
         assert_eq!([at(1_998), at(1_999), at(2_000)], [None, Some(4), Some(0)]);
     }
 }

@@ -22,42 +22,42 @@ use crate::{
 };
 
 /// The interval between two checks of the files.
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The server's TLS configuration. New connections use new files as soon as all files are valid and
 /// match. Until then, nothing changes. An expired certificate does not replace one that ends later.
 pub(super) async fn watched(files: TlsConfig) -> anyhow::Result<Tls> {
-    let mut seen = Texts::read(&files).await;
+    let mut seen = PemFiles::read(&files).await;
     let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("server.tls: {why}"))?;
     let (config, mut end) = first;
-    let (shown, tls) = watch::channel(Arc::new(config));
+    let (sender, tls) = watch::channel(Arc::new(config));
     tokio::spawn(async move {
-        let note = |end| {
-            expiry::note("certificate", [("server.tls.cert", end)].into_iter());
+        let report = |end| {
+            expiry::report("certificate", [("server.tls.cert", end)].into_iter());
             Instant::now()
         };
-        let mut noted = note(end);
+        let mut last_report = report(end);
         loop {
-            sleep(INTERVAL).await;
-            if noted.elapsed() >= expiry::REMINDER {
-                noted = note(end);
+            sleep(POLL_INTERVAL).await;
+            if last_report.elapsed() >= expiry::REMINDER_INTERVAL {
+                last_report = report(end);
             }
-            let texts = Texts::read(&files).await;
-            if texts == seen {
+            let contents = PemFiles::read(&files).await;
+            if contents == seen {
                 continue;
             }
-            let parsed = texts.parse(end);
+            let parsed = contents.parse(end);
             failing("reloading the certificates").set(parsed.is_err().into());
             match parsed {
                 Ok((config, its_end)) => {
-                    shown.send_replace(Arc::new(config));
+                    sender.send_replace(Arc::new(config));
                     tracing::info!("reloaded the certificates");
                     end = its_end;
-                    noted = note(end);
+                    last_report = report(end);
                 }
                 Err(why) => tracing::error!("server.tls: {why}; kept the old certificates"),
             }
-            seen = texts;
+            seen = contents;
         }
     });
     Ok(tls)
@@ -65,13 +65,13 @@ pub(super) async fn watched(files: TlsConfig) -> anyhow::Result<Tls> {
 
 /// The content of each file, or why it cannot be read.
 #[derive(PartialEq)]
-struct Texts {
+struct PemFiles {
     cert: Result<Vec<u8>, String>,
     key: Result<Vec<u8>, String>,
     client_ca: Option<Result<Vec<u8>, String>>,
 }
 
-impl Texts {
+impl PemFiles {
     async fn read(files: &TlsConfig) -> Self {
         Self {
             cert: read(&files.cert).await,
@@ -90,7 +90,7 @@ impl Texts {
         let cert = self.cert.as_ref()?;
         let config = tls::server(cert, self.key.as_ref()?, client_ca?.map(Vec::as_slice))?;
         let first = certificates(cert)?.into_iter().next();
-        let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.end());
+        let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.not_after());
         let end = end.ok_or("cert cannot be read")?;
         if end < before && end <= Timestamp::now() {
             return Err(format!("cert has expired at {end}"));
@@ -100,6 +100,6 @@ impl Texts {
 }
 
 async fn read(path: &Path) -> Result<Vec<u8>, String> {
-    let told = |error: io::Error| format!("{} cannot be read: {error}", path.display());
-    fs::read(path).await.map_err(told)
+    let describe = |error: io::Error| format!("{} cannot be read: {error}", path.display());
+    fs::read(path).await.map_err(describe)
 }

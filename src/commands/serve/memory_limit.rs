@@ -8,7 +8,7 @@ use std::{
 use nix::sys::resource::{Resource, getrlimit};
 
 /// The files with a control group's memory limit, in cgroup v2 and v1.
-const FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+const CGROUP_LIMIT_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 
 /// The lowest limit, in bytes: that of the process (`ulimit -d`), those of its control group and
 /// the groups above it, and the machine's memory.
@@ -21,16 +21,17 @@ pub(super) fn allowed() -> usize {
 fn allowed_below(root: &Path) -> Option<usize> {
     let read = |file: PathBuf| fs::read_to_string(file).ok();
     let groups = read(root.join("proc/self/cgroup")).unwrap_or_default();
-    let limits = groups.lines().flat_map(|group| folders(group, &root.join("sys/fs/cgroup")));
-    let limits = limits.flat_map(|folder| FILES.map(|file| read(folder.join(file))));
+    let limits = groups.lines().flat_map(|group| cgroup_dirs(group, &root.join("sys/fs/cgroup")));
+    let limits = limits.flat_map(|dir| CGROUP_LIMIT_FILES.map(|file| read(dir.join(file))));
     // A group without a limit says "max", or a number that no machine has.
     let limits = limits.filter_map(|limit| limit?.trim().parse().ok());
     limits.chain(machine(&read(root.join("proc/meminfo"))?)).min()
 }
 
-/// The folders of a control group and of those above it. `group` is a line of `/proc/self/cgroup`:
-/// `0::/system.slice/a.service` in cgroup v2, `7:cpu,memory:/system.slice/a.service` in v1.
-fn folders(group: &str, mounted: &Path) -> Vec<PathBuf> {
+/// The directories of a control group and of those above it. `group` is a line of
+/// `/proc/self/cgroup`: `0::/system.slice/a.service` in cgroup v2,
+/// `7:cpu,memory:/system.slice/a.service` in v1.
+fn cgroup_dirs(group: &str, mounted: &Path) -> Vec<PathBuf> {
     let mut parts = group.splitn(3, ':').skip(1);
     let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { return Vec::new() };
     let mounted = match controllers {
@@ -38,8 +39,8 @@ fn folders(group: &str, mounted: &Path) -> Vec<PathBuf> {
         some if some.split(',').any(|one| one == "memory") => mounted.join("memory"),
         _ => return Vec::new(),
     };
-    // In a container, the path can be that on the host. The mounted folder is then the container's
-    // own group.
+    // In a container, the path can be that on the host. The mounted directory is then the
+    // container's own group.
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
     groups.map(|group| mounted.join(group)).collect()
 }
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_counts() {
+    fn lowest_memory_limit_applies() {
         let machine = ("proc/meminfo", "MemTotal:        2097152 kB\nMemFree: 1 kB\n");
         assert_eq!(allowed(&[machine]), Some(2048 * MIB));
         let unlimited = ("sys/fs/cgroup/system.slice/memory.max", "max\n");
@@ -81,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_version_of_control_groups_counts_too() {
+    fn cgroup_v1_limits_apply() {
         let machine = ("proc/meminfo", "MemTotal:        2097152 kB\n");
         let groups = ("proc/self/cgroup", "3:cpu,cpuacct:/a\n2:memory:/docker/0123\n0::/\n");
         let unlimited =
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_that_does_not_say_allows_anything() {
+    fn no_limit_without_proc_files() {
         assert_eq!(allowed(&[]), None);
     }
 }

@@ -19,17 +19,17 @@ use crate::{
     config::{Config, InboxConfig, LimitsConfig, UserSource},
     inbox::{
         self,
-        auth::{login::Login, oidc::Provider},
+        auth::{login::LoginMethod, oidc::OidcProvider},
     },
     notify::Endpoint,
     proxy::Proxy,
     server::Server,
     store::{
         Store, StoreError,
-        client::pooler::Sessions,
+        client::pooler::SessionMode,
         schema::{
             SchemaStatus,
-            role::{ROLE, Rights},
+            role::{LogPrivileges, ROLE},
         },
     },
     telemetry::outage::failing,
@@ -46,36 +46,36 @@ mod service_manager;
 mod signing;
 mod trace_export;
 
-use trace_export::Export;
+use trace_export::TraceExporter;
 
 /// The pause between two attempts to reach the database.
-const RETRY: Duration = Duration::from_secs(1);
+const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Files for other purposes than connections: logs, configuration files, requests for keys.
-const OTHER_FILES: usize = 32;
+const RESERVED_FILE_DESCRIPTORS: usize = 32;
 
 /// The share of the process's memory for connections, and for requests, unread responses and
 /// subscriptions: one part in this many for each. The rest is for the calls, the database and the
 /// allocator.
-const MEMORY_SHARE: usize = 5;
+const MEMORY_SHARE_DIVISOR: usize = 5;
 
 /// Most memory for requests, unread responses and subscriptions.
-const LARGEST_SHARE: usize = 1024 * 1024 * 1024;
+const MAX_MEMORY_SHARE_BYTES: usize = 1024 * 1024 * 1024;
 
 /// Memory of a connection and its buffers. With TLS, 52 KiB were measured.
 const CONNECTION_BYTES: usize = 64 * 1024;
 
 /// Longest time for a client to read a message. After it, a subscription ends and can resume with
 /// its cursor. For a response, the connection is closed.
-const UNREAD: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time without data before a connection is pinged. Otherwise the stream of a client whose
 /// machine has failed would stay for ever.
-const SILENT: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(config: PathBuf) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
-    logs::begin(config.log.format);
+    logs::init(config.log.format);
     let stop = stop_signal()?;
     tokio::pin!(stop);
     let readiness = Readiness::default();
@@ -86,27 +86,27 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
         () = &mut stop => return Ok(()),
     };
     let _signing = match &config.evidence {
-        Some(evidence) => Some(signing::begin(evidence, &server.store).await?),
+        Some(evidence) => Some(signing::start(evidence, &server.store).await?),
         None => None,
     };
-    let traces = config.telemetry.otlp_endpoint.as_deref().map(Export::begin).transpose()?;
+    let traces = config.telemetry.otlp_endpoint.as_deref().map(TraceExporter::start).transpose()?;
     let grace = server.drain_grace;
     let listen = config.server.listen;
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
     println!("listening on {}", listener.local_addr()?);
-    let mut until = Instant::now();
+    let mut deadline = Instant::now();
     let stop = async {
         // A unit that starts after this one may ask `/readyz` at once.
         readiness.started().await;
         service_manager::ready();
         stop.await;
         service_manager::stopping();
-        until = Instant::now() + grace;
+        deadline = Instant::now() + grace;
     };
     server.run(listener, stop).await;
     if let Some(traces) = traces {
-        traces.end(until.saturating_duration_since(Instant::now())).await;
+        traces.shutdown(deadline.saturating_duration_since(Instant::now())).await;
     }
     Ok(())
 }
@@ -135,7 +135,7 @@ pub(super) async fn prepare(config: &Config, readiness: Readiness) -> Result<Ser
     store.register_metrics()?;
     while let Err(failure) = check_schema(&store, config.database.migrate_on_start).await? {
         failure.log("waiting for the database");
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(DATABASE_RETRY_DELAY).await;
     }
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
@@ -174,26 +174,30 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
     let listener = listener.with_context(|| format!("cannot listen on inbox.listen = {listen}"))?;
     // The configuration was checked: the issuer exists.
     let issuer = config.auth.jwt.get(&inbox.login).context("inbox.login is no issuer")?;
-    let provider = Provider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
+    let provider = OidcProvider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
     tracing::info!("the inbox page is on {}", inbox.public_url.join("/"));
     let public_url = inbox.public_url.clone();
-    Ok(inbox::Settings { listener, public_url, login: Login::Provider(Box::new(provider)) })
+    Ok(inbox::Settings {
+        listener,
+        public_url,
+        login: LoginMethod::OidcProvider(Box::new(provider)),
+    })
 }
 
 /// The configured limits, or less if the process has too few files or too little memory.
 fn limits(config: &Config) -> Result<Limits> {
     let LimitsConfig { connections, calls, calls_per_principal } = config.limits;
-    let share = memory_limit::allowed() / MEMORY_SHARE;
-    let browsers = if config.inbox.is_some() { inbox::CONNECTIONS } else { 0 };
+    let share = memory_limit::allowed() / MEMORY_SHARE_DIVISOR;
+    let browsers = if config.inbox.is_some() { inbox::MAX_CONNECTIONS } else { 0 };
     let files = open_files(config.database.pool_size + browsers)?;
     let connections = connections.min(files).min(share / CONNECTION_BYTES);
     let limits = Limits {
         connections,
         calls: calls.min(connections),
         calls_per_principal,
-        memory: share.min(LARGEST_SHARE),
-        unread: UNREAD,
-        silent: SILENT,
+        memory: share.min(MAX_MEMORY_SHARE_BYTES),
+        write_timeout: WRITE_TIMEOUT,
+        ping_interval: KEEPALIVE_INTERVAL,
     };
     tracing::info!(
         "accepts {connections} connections, {} calls, and {} MiB of requests and unread responses",
@@ -208,7 +212,7 @@ fn limits(config: &Config) -> Result<Limits> {
 fn open_files(others: usize) -> Result<usize> {
     let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit).context("cannot open more files")?;
-    let others = OTHER_FILES + others;
+    let others = RESERVED_FILE_DESCRIPTORS + others;
     Ok(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(others).max(1))
 }
 
@@ -224,10 +228,10 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-type Checked = std::result::Result<(), StoreError>;
+type CheckResult = std::result::Result<(), StoreError>;
 
 /// Checks the schema. The inner error may pass, for example if the database is down.
-async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
+async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
     let status = match store.schema_status().await {
         Ok(SchemaStatus::TooOld(needed)) if migrate => match store.migrate().await {
             Ok(applied) => {
@@ -243,7 +247,7 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
         status => status,
     };
     match status {
-        Ok(SchemaStatus::Fits) => check_login(store).await,
+        Ok(SchemaStatus::Compatible) => check_login(store).await,
         Ok(SchemaStatus::TooOld(needed)) => {
             bail!("the schema lacks migrations up to V{needed}: run `approval-authority migrate`")
         }
@@ -258,7 +262,7 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
             "`migrate --new-history` is under way, or was interrupted: run it again and let it end; until then, \
              approvals from before the restore could be used twice"
         ),
-        Err(failure) => later(failure),
+        Err(failure) => retry_if_unavailable(failure),
     }
 }
 
@@ -266,34 +270,34 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<Checked> {
 ///
 /// Warns if a thief of the database password could change events. We don't refuse:
 /// `migrate_on_start` needs such a login.
-async fn check_login(store: &Store) -> Result<Checked> {
-    match store.sessions().await {
-        Ok(Sessions::Whole | Sessions::Pooled) => {}
-        Ok(Sessions::WithoutSettings(statements)) => {
+async fn check_login(store: &Store) -> Result<CheckResult> {
+    match store.session_mode().await {
+        Ok(SessionMode::Dedicated | SessionMode::Pooled) => {}
+        Ok(SessionMode::WithoutSettings(statements)) => {
             failing("keeping settings behind the pooler").set(1);
             tracing::warn!("the pooler loses settings, so give them to the login: {statements}");
         }
-        Ok(Sessions::WithoutNotifications) => bail!(
+        Ok(SessionMode::WithoutNotifications) => bail!(
             "the server hears no notifications from the database: set database.notify_url to a URL that leads past \
              the pooler"
         ),
-        Ok(Sessions::WithoutStatements) => bail!(
+        Ok(SessionMode::WithoutStatements) => bail!(
             "the pooler loses prepared statements: use PgBouncer 1.21 or newer, with max_prepared_statements, or \
              pool_mode = session"
         ),
-        Err(failure) => return later(failure),
+        Err(failure) => return retry_if_unavailable(failure),
     }
     match store.rights().await {
-        Ok(Rights::Rewrite(name)) => tracing::warn!(
+        Ok(LogPrivileges::Rewrite(name)) => tracing::warn!(
             "the database role {name} can change events; give the service a login that is only a member of {ROLE}"
         ),
-        Ok(Rights::Append | Rights::TooFew(_)) => {}
-        Err(failure) => return later(failure),
+        Ok(LogPrivileges::Append | LogPrivileges::Insufficient(_)) => {}
+        Err(failure) => return retry_if_unavailable(failure),
     }
     Ok(Ok(()))
 }
 
-fn later(failure: StoreError) -> Result<Checked> {
+fn retry_if_unavailable(failure: StoreError) -> Result<CheckResult> {
     match failure {
         StoreError::Unavailable(_) => Ok(Err(failure)),
         failure => Err(failure.into()),

@@ -1,9 +1,9 @@
-//! Starts to sign the heads of the logs, if the configuration says so.
+//! Starts to sign checkpoints of the logs, if the configuration says so.
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::RETRY;
+use super::DATABASE_RETRY_DELAY;
 use crate::{
     background::signer::{Signer, SignerError},
     config::EvidenceConfig,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Checks that the database was not restored from a backup, then signs until the result is dropped.
-pub(super) async fn begin(config: &EvidenceConfig, store: &Store) -> Result<AbortOnDropHandle<()>> {
+pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<AbortOnDropHandle<()>> {
     let key = config.private_key().map_err(Error::msg)?;
     tracing::info!("signs the heads of the logs; the public key is {}", key.public());
     let file = config.heads_file();
@@ -23,7 +23,7 @@ pub(super) async fn begin(config: &EvidenceConfig, store: &Store) -> Result<Abor
             Err(SignerError::Restored(why)) => bail!(why),
             Err(SignerError::Store(failure)) => {
                 failure.log("waiting for the database");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(DATABASE_RETRY_DELAY).await;
             }
         }
     }

@@ -17,14 +17,12 @@ use tonic::transport::ClientTlsConfig;
 use crate::telemetry::{outage::Outage, traces};
 
 /// The longest time that a collector can delay the end of a shutdown.
-const FLUSH: Duration = Duration::from_secs(3);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The exporter.
-pub(super) struct Export(SdkTracerProvider);
+pub(super) struct TraceExporter(SdkTracerProvider);
 
-impl Export {
-    /// Starts to export spans.
-    pub(super) fn begin(endpoint: &str) -> Result<Self> {
+impl TraceExporter {
+    pub(super) fn start(endpoint: &str) -> Result<Self> {
         let mut exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint);
         if endpoint.starts_with("https:") {
             exporter = exporter.with_tls_config(ClientTlsConfig::new().with_native_roots());
@@ -52,9 +50,9 @@ impl Export {
     }
 
     /// Sends the remaining spans.
-    pub(super) async fn end(self, within: Duration) {
-        let within = within.min(FLUSH);
-        let ended = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(within));
+    pub(super) async fn shutdown(self, timeout: Duration) {
+        let timeout = timeout.min(FLUSH_TIMEOUT);
+        let ended = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(timeout));
         if let Ok(Err(error)) = ended.await {
             tracing::warn!(%error, "cannot export the last spans");
         }

@@ -11,8 +11,8 @@ fn page(path: impl AsRef<Path>) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("a page")
 }
 
-fn in_words(faults: Vec<impl ToString>) -> String {
-    faults.iter().map(|fault| fault.to_string() + "\n").collect()
+fn join_errors(errors: Vec<impl ToString>) -> String {
+    errors.iter().map(|error| error.to_string() + "\n").collect()
 }
 
 /// The keys that an error offers instead of an unknown one; none if the error is about something
@@ -61,7 +61,7 @@ fn every_key_is_documented() {
     let documented = page("docs/policy.md");
     for section in ["", "[defaults]\n", "[actions.deploy]\n", "[[bindings]]\n"] {
         let text = format!("{section}surely_none = 1\n");
-        let error = in_words(policy::file::parse(&text).expect_err("an unknown key"));
+        let error = join_errors(policy::file::parse(&text).expect_err("an unknown key"));
         let keys = offered(&error);
         assert!(!keys.is_empty(), "{error}");
         for key in keys {
@@ -77,7 +77,7 @@ fn warnings(text: &str) -> Vec<FileError> {
 }
 
 #[test]
-fn no_policy_that_people_copy_gets_a_warning() {
+fn example_policies_have_no_warnings() {
     for file in ["examples/envoy/policy.toml", "deploy/compose/config/policy.toml"] {
         let text = page(file);
         assert!(policy::file::parse(&text).is_ok(), "{file}");
@@ -98,8 +98,8 @@ fn every_example_is_valid() {
             let (text, _) = text.split_once("```").expect("its end");
             let errors = [
                 read(text, &[]).err(),
-                policy::file::parse(text).err().map(in_words),
-                Tokens::parse(text).err().map(in_words),
+                policy::file::parse(text).err().map(join_errors),
+                Tokens::parse(text).err().map(join_errors),
             ];
             let valid = errors.iter().any(Option::is_none);
             assert_eq!(valid, mark != " refused", "{}:\n{text}{errors:#?}", path.display());

@@ -2,22 +2,22 @@ use super::*;
 
 mod documented;
 
-const LEAST: &str =
+const MINIMAL_CONFIG: &str =
     "[database]\nurl = \"postgres://u:secret@h/d\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
 fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("a.toml");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("a.toml");
     std::fs::write(&file, text).expect("written");
     // The examples name it.
-    std::fs::write(folder.path().join("database_url"), "postgres://h/d\n").expect("written");
+    std::fs::write(dir.path().join("database_url"), "postgres://h/d\n").expect("written");
     let overrides = overrides.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
     Config::read(&file, overrides.collect())
 }
 
 #[test]
-fn the_rest_has_defaults() {
-    let config = read(LEAST, &[]).expect("enough");
+fn minimal_config_uses_defaults() {
+    let config = read(MINIMAL_CONFIG, &[]).expect("enough");
     assert_eq!(config.server.listen.to_string(), "127.0.0.1:50051");
     assert_eq!(config.database.pool_size, 8);
     let tokens = config.auth.tokens.expect("as in the file");
@@ -25,18 +25,18 @@ fn the_rest_has_defaults() {
 }
 
 #[test]
-fn unknown_keys_are_refused_and_what_is_needed_is_named() {
-    assert!(read(&format!("{LEAST}[server]\nlissten = \"x\"\n"), &[]).is_err());
+fn unknown_keys_are_rejected_and_missing_keys_are_named() {
+    assert!(read(&format!("{MINIMAL_CONFIG}[server]\nlissten = \"x\"\n"), &[]).is_err());
     let missing = read("[auth.tokens]\nfile = \"t\"\n", &[]).expect_err("no database");
     assert!(missing.contains("database"), "{missing}");
     for nobody in ["", "[auth]\n", "[auth.jwt]\n"] {
-        let fault = read(&format!("[database]\nurl = \"x\"\n{nobody}"), &[]);
-        assert!(fault.expect_err("nobody can call").contains("no authenticator"));
+        let error = read(&format!("[database]\nurl = \"x\"\n{nobody}"), &[]);
+        assert!(error.expect_err("nobody can call").contains("no authenticator"));
     }
 }
 
 #[test]
-fn a_file_of_keys_is_found_beside_the_configuration() {
+fn jwks_file_is_relative_to_the_config() {
     let issuer =
         "[database]\nurl = \"x\"\n[auth.jwt.corp]\nissuer = \"https://a\"\naudience = \"b\"\n";
     let keys = |jwks: &str, overrides: &[_]| {
@@ -60,17 +60,18 @@ fn a_policy_that_hides_values_needs_a_key() {
     let missing = |keys: &str, proxy: &str| {
         let policy =
             approval_core::policy::file::parse(&format!("{text}{keys}")).expect("a policy");
-        let config = read(&format!("{LEAST}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
+        let config =
+            read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
-        missing(&config.proxy, &config.mcp, policy.routes())
+        missing_settings(&config.proxy, &config.mcp, policy.routes())
     };
     let hide = "hide = [\"body:/value\"]\n";
     assert!(missing(hide, "")[0].contains("set proxy.hiding_key_file"));
     assert_eq!(missing(hide, "hiding_key_file = \"key\"\n"), [] as [&str; 0]);
     assert_eq!(missing("", ""), [] as [&str; 0]);
 
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("key");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("key");
     let proxy = ProxyConfig { hiding_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
         std::fs::write(&file, format!("{key}\n")).expect("written");
@@ -79,44 +80,45 @@ fn a_policy_that_hides_values_needs_a_key() {
 }
 
 #[test]
-fn a_variable_is_read_as_in_the_file_or_as_text() {
+fn environment_value_is_parsed_as_toml_or_as_a_string() {
     let issuer = "[auth.jwt.corp]\nissuer = \"https://a\"\njwks = \"k\"\n";
     let audience = |value: &str| {
-        let config = read(&format!("{LEAST}{issuer}"), &[("AUTH__JWT__CORP__AUDIENCE", value)])?;
+        let config =
+            read(&format!("{MINIMAL_CONFIG}{issuer}"), &[("AUTH__JWT__CORP__AUDIENCE", value)])?;
         Ok::<_, String>(config.auth.jwt["corp"].audience.clone())
     };
     assert_eq!(audience("https://us"), Ok("https://us".to_owned()));
     assert_eq!(audience("'123'"), Ok("123".to_owned()));
-    let fault = audience("123").expect_err("a number");
-    assert!(fault.ends_with("a.toml: auth.jwt.corp.audience: expected a string"), "{fault}");
+    let error = audience("123").expect_err("a number");
+    assert!(error.ends_with("a.toml: auth.jwt.corp.audience: expected a string"), "{error}");
 }
 
 #[test]
 fn the_environment_overrides_the_file() {
     let overrides = [("SERVER__DRAIN_GRACE", "3s"), ("DATABASE__POOL_SIZE", "2")];
-    let config = read(LEAST, &overrides).expect("well-formed");
+    let config = read(MINIMAL_CONFIG, &overrides).expect("well-formed");
     assert_eq!(config.server.drain_grace, SignedDuration::from_secs(3));
     assert_eq!(config.database.pool_size, 2);
-    let unknown = read(LEAST, &[("SERVER__LISSTEN", "x")]);
+    let unknown = read(MINIMAL_CONFIG, &[("SERVER__LISSTEN", "x")]);
     assert!(unknown.is_err());
 }
 
 #[test]
-fn nothing_is_deleted_that_still_counts() {
+fn short_retention_and_zero_limits_are_rejected() {
     let days = |days: i64| SignedDuration::from_hours(24 * days);
-    let kept = |text: &str| read(&format!("{LEAST}[retention]\n{text}"), &[]);
+    let kept = |text: &str| read(&format!("{MINIMAL_CONFIG}[retention]\n{text}"), &[]);
     assert_eq!(kept("").expect("defaults").retention.events, days(90));
     assert_eq!(kept("events = \"2d\"\n").expect("well-formed").retention.events, days(2));
     for wrong in ["events = \"23h\"\n", "events = \"0s\"\n", "events = \"1y\"\n"] {
         assert!(kept(wrong).is_err(), "{wrong}");
     }
-    assert!(read(&format!("{LEAST}[limits]\ncalls = 0\n"), &[]).is_err());
+    assert!(read(&format!("{MINIMAL_CONFIG}[limits]\ncalls = 0\n"), &[]).is_err());
 }
 
 #[test]
-fn what_is_for_people_is_no_override_and_a_slip_is_refused() {
+fn client_variables_are_ignored_and_malformed_ones_rejected() {
     let variable = |name: &str| override_of(OsStr::new(name), OsStr::new("x"));
-    for name in FOR_PEOPLE {
+    for name in CLIENT_ENV_VARS {
         assert_eq!(variable(&format!("APPROVAL_AUTHORITY_{name}")), Ok(None));
     }
     assert_eq!(variable("PATH"), Ok(None));
@@ -128,35 +130,35 @@ fn what_is_for_people_is_no_override_and_a_slip_is_refused() {
 }
 
 #[test]
-fn a_fault_is_named_without_what_stands_there() {
+fn file_errors_do_not_include_values() {
     for text in [
         "[database]\nurl = \"postgres://u:secret@h/d\n",
         "database = \"postgres://u:secret@h/d\"\n[auth.tokens]\nfile = \"t\"\n",
         "[database]\nurl = [\"postgres://u:secret@h/d\"]\n[auth.tokens]\nfile = \"t\"\n",
         "[database]\nurl = \"x\"\npool_size = \"secret\"\n[auth.tokens]\nfile = \"t\"\n",
     ] {
-        let fault = read(text, &[]).expect_err("a fault");
-        assert!(!fault.contains("secret"), "{fault}");
+        let error = read(text, &[]).expect_err("a fault");
+        assert!(!error.contains("secret"), "{error}");
     }
 }
 
 #[test]
 fn plaintext_stays_on_this_machine_unless_allowed() {
-    let open = format!("{LEAST}[server]\nlisten = \"0.0.0.0:50051\"\n");
+    let open = format!("{MINIMAL_CONFIG}[server]\nlisten = \"0.0.0.0:50051\"\n");
     assert!(read(&open, &[]).is_err());
     assert!(read(&format!("{open}allow_plaintext = true\n"), &[]).is_ok());
 }
 
 #[test]
 fn no_password_is_printed() {
-    let config = read(LEAST, &[]).expect("enough");
+    let config = read(MINIMAL_CONFIG, &[]).expect("enough");
     assert!(!format!("{config:?}").contains("secret"));
 }
 
 /// A password that was put under the wrong key, or a URL with a slip in it, is not told to whoever
 /// reads the log.
 #[test]
-fn no_fault_repeats_what_was_given() {
+fn override_and_syntax_errors_do_not_include_values() {
     for key in [
         "SERVER__LISTEN",
         "SERVER__ALLOW_PLAINTEXT",
@@ -175,12 +177,12 @@ fn no_fault_repeats_what_was_given() {
         "RETENTION__EVENTS",
     ] {
         for value in ["s3cret", "postgres://u:s3cret@h/d", "https://u:s3cret@h/d", "-7s3cret"] {
-            let fault = read(LEAST, &[(key, value)]).expect_err(key);
-            assert!(!fault.contains("s3cret"), "{fault}");
+            let error = read(MINIMAL_CONFIG, &[(key, value)]).expect_err(key);
+            assert!(!error.contains("s3cret"), "{error}");
         }
     }
     for line in ["url = s3cret", "url = 's3cret", "[s3cret", "pool_size = 's3cret'"] {
-        let fault = read(&format!("[database]\n{line}\n"), &[]).expect_err(line);
-        assert!(!fault.contains("s3cret"), "{fault}");
+        let error = read(&format!("[database]\n{line}\n"), &[]).expect_err(line);
+        assert!(!error.contains("s3cret"), "{error}");
     }
 }

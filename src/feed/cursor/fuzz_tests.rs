@@ -42,7 +42,7 @@ fn logs() -> impl Strategy<Value = Log> {
 }
 
 #[test]
-fn a_cursor_comes_back_as_it_was_given_or_is_refused() {
+fn mutated_cursor_is_unchanged_or_invalid() {
     run("cursors", &["the same", "refused"], (cursors(), mutations()), |(cursor, mutations)| {
         let text = cursor.encode();
         prop_assert_eq!(Cursor::decode(&text, &cursor.namespace), Ok(cursor.clone()));
@@ -62,11 +62,11 @@ fn a_cursor_comes_back_as_it_was_given_or_is_refused() {
 
 /// The checksum is not secret. Anybody can compute a valid one.
 #[test]
-fn a_cursor_that_was_made_up_has_one_text_and_opens_no_more_than_a_log_holds() {
+fn forged_cursor_is_canonical_and_stays_within_the_log() {
     let made_up = prop_oneof![
         3 => (cursors(), few_mutations()).prop_map(|(cursor, mutations)| {
             let bytes = URL_SAFE_NO_PAD.decode(cursor.encode()).unwrap();
-            mutate(&bytes[..bytes.len() - CHECKSUM], &mutations)
+            mutate(&bytes[..bytes.len() - CHECKSUM_BYTES], &mutations)
         }),
         1 => vec(any::<u8>(), 0..120),
     ];

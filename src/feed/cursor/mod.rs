@@ -11,16 +11,14 @@ use crate::store::{
     log::{Log, Position},
 };
 
-/// The version of the format.
-const FORMAT: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 
 /// The length of the checksum. It tells a damaged cursor from one of another history.
-const CHECKSUM: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 
 /// A position that a subscriber has reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The namespace of the log.
     pub namespace: Namespace,
     /// The history of the log.
     pub epoch: Uuid,
@@ -40,7 +38,7 @@ impl Cursor {
     /// base64url (RFC 4648, section 5) of the version, epoch, revision, tag, namespace and
     /// checksum.
     pub fn encode(&self) -> String {
-        let mut bytes = vec![FORMAT];
+        let mut bytes = vec![FORMAT_VERSION];
         bytes.extend(self.epoch.as_bytes());
         bytes.extend(self.revision.to_be_bytes());
         bytes.extend(self.tag.to_be_bytes());
@@ -49,7 +47,7 @@ impl Cursor {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// Parses a cursor of this namespace. Any other text is [`Error::CursorInvalid`].
+    /// Parses a cursor of this namespace. Any other string is [`Error::CursorInvalid`].
     pub fn decode(text: &str, namespace: &Namespace) -> Result<Self, Error> {
         let cursor = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| parse(&bytes));
         cursor.filter(|cursor| cursor.namespace == *namespace).ok_or(Error::CursorInvalid)
@@ -60,8 +58,8 @@ impl Cursor {
     /// [`Error::CursorExpired`] if retention has deleted the next event. [`Error::HistoryChanged`]
     /// if the log has a new history, has lost its end, or has another event at this revision.
     pub async fn check(self, store: &Store) -> Result<Self, Error> {
-        let judge = |log: &Log, tag_there| self.check_against(log, tag_there);
-        let log = store.judge(&self.namespace, self.revision, judge).await?;
+        let validate = |log: &Log, stored_tag| self.check_against(log, stored_tag);
+        let log = store.validate_position(&self.namespace, self.revision, validate).await?;
         Ok(Self { epoch: log.epoch, ..self })
     }
 
@@ -70,7 +68,7 @@ impl Cursor {
         Position { revision: self.revision, tag: self.tag }
     }
 
-    fn check_against(&self, log: &Log, tag_there: Option<i64>) -> Result<(), Error> {
+    fn check_against(&self, log: &Log, stored_tag: Option<i64>) -> Result<(), Error> {
         if self.epoch == Log::NONE.epoch && self.revision == 0 {
             // The cursor is older than the log, so it is before the first event.
             return if log.floor == 0 { Ok(()) } else { Err(Error::CursorExpired) };
@@ -81,7 +79,7 @@ impl Cursor {
         if self.revision < log.floor {
             return Err(Error::CursorExpired);
         }
-        let expected = if self.revision == log.floor { Some(log.floor_tag) } else { tag_there };
+        let expected = if self.revision == log.floor { Some(log.floor_tag) } else { stored_tag };
         if expected != Some(self.tag) {
             return Err(Error::HistoryChanged);
         }
@@ -90,11 +88,11 @@ impl Cursor {
 }
 
 fn parse(bytes: &[u8]) -> Option<Cursor> {
-    let (content, sum) = bytes.split_last_chunk::<CHECKSUM>()?;
+    let (content, sum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
     if checksum(content) != *sum {
         return None;
     }
-    let (&[FORMAT], rest) = content.split_first_chunk::<1>()? else {
+    let (&[FORMAT_VERSION], rest) = content.split_first_chunk::<1>()? else {
         return None;
     };
     let (epoch, rest) = rest.split_first_chunk::<16>()?;
@@ -108,7 +106,7 @@ fn parse(bytes: &[u8]) -> Option<Cursor> {
     })
 }
 
-fn checksum(bytes: &[u8]) -> [u8; CHECKSUM] {
+fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = Sha256::digest(bytes);
     [digest[0], digest[1], digest[2], digest[3]]
 }
@@ -133,12 +131,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_is_read_back() {
+    fn cursor_round_trips() {
         assert_eq!(Cursor::decode(&cursor().encode(), &cursor().namespace), Ok(cursor()));
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_noticed() {
+    fn corrupted_or_truncated_cursor_is_invalid() {
         let text = cursor().encode();
         let bytes = URL_SAFE_NO_PAD.decode(&text).expect("own encoding");
         for bit in 0..bytes.len() * 8 {
@@ -154,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_opens_nothing_in_another_namespace() {
+    fn cursor_is_invalid_in_another_namespace() {
         let other = Namespace::parse("globex").expect("well-formed");
         assert_eq!(Cursor::decode(&cursor().encode(), &other), Err(Error::CursorInvalid));
     }
 
     #[test]
-    fn a_place_that_is_gone_or_was_never_there_is_told_apart() {
+    fn expired_cursor_is_distinguished_from_changed_history() {
         let at = |revision, tag| Cursor { revision, tag, ..cursor() };
         assert_eq!(at(10, -5).check_against(&log(), Some(-5)), Ok(()));
         assert_eq!(at(10, -5).check_against(&log(), Some(6)), Err(Error::HistoryChanged));

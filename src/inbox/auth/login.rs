@@ -19,64 +19,67 @@ use axum::{
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    oidc::{LoginError, Provider, challenge},
-    session::{SESSION, key_hash, new_key, no_database, no_role},
+    oidc::{LoginError, OidcProvider, challenge},
+    session::{SESSION_COOKIE, database_problem, key_hash, new_key, no_role},
 };
 use crate::{
     auth::{Credentials, Identity, permissions::ANYBODY},
     inbox::{
         Inbox,
-        form::{Fields, Form},
-        view::layout::{Layout, Problem, add_cookies, redirect, see_with, show},
+        form::{FormFields, PostedForm},
+        view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render},
     },
     store::sessions::{KeyHash, LIFETIME, Session},
 };
 
 /// Begins the names of the cookies of logins that have begun. Each has its own, so that people can
 /// open several links before they log in.
-const LOGIN: &str = "login-";
+const LOGIN_COOKIE_PREFIX: &str = "login-";
 
 /// Most bytes of these cookies in a request. Servers and proxies limit its header.
-const LOGINS: usize = 6_000;
+const MAX_LOGIN_COOKIE_BYTES: usize = 6_000;
 
 /// Tolerated difference between the provider's clock and ours.
-const LEEWAY: SignedDuration = SignedDuration::from_secs(30);
+const CLOCK_LEEWAY: SignedDuration = SignedDuration::from_secs(30);
 
 /// Longest time for a login, in seconds.
-const LOGIN_SECONDS: u64 = 600;
+const LOGIN_TIMEOUT_SECS: u64 = 600;
 
 /// Longest way back after a login, in bytes. It stands in the login's cookie, where each byte can
 /// take three of the 4,096 (RFC 6265 section 6.1).
-const WAY_BACK: usize = 1_300;
+const MAX_RETURN_PATH_BYTES: usize = 1_300;
 
 /// How people sign in.
-pub enum Login {
+pub enum LoginMethod {
     /// At an OpenID provider.
-    Provider(Box<Provider>),
+    OidcProvider(Box<OidcProvider>),
     /// By a link that `dev` prints.
-    Link(Link),
+    OneTimeLink(OneTimeLink),
 }
 
 /// A link that signs in the holder of a token, once.
-pub struct Link {
+pub struct OneTimeLink {
     /// The hash of the link's key, until it is used.
     key: Mutex<Option<KeyHash>>,
-    until: Instant,
+    deadline: Instant,
     token: String,
 }
 
-impl Link {
+impl OneTimeLink {
     /// Makes a link for the holder of a token, and returns its path.
-    pub fn new(token: String, life: Duration) -> (Self, String) {
+    pub fn new(token: String, ttl: Duration) -> (Self, String) {
         let key = new_key();
         let path = format!("/open?key={key}");
-        (Self { key: Mutex::new(Some(key_hash(&key))), until: Instant::now() + life, token }, path)
+        (
+            Self { key: Mutex::new(Some(key_hash(&key))), deadline: Instant::now() + ttl, token },
+            path,
+        )
     }
 
     /// Whether the key is right. It is right once.
     fn take(&self, key: &str) -> bool {
         let mut known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_right = *known == Some(key_hash(key)) && Instant::now() < self.until;
+        let is_right = *known == Some(key_hash(key)) && Instant::now() < self.deadline;
         if is_right {
             *known = None;
         }
@@ -85,17 +88,16 @@ impl Link {
 }
 
 /// A login that has begun, in the browser's cookie.
-struct Begun<'a> {
+struct PendingLogin<'a> {
     state: &'a str,
     /// The verifier, or the port of a terminal that has it, and the challenge.
     verifier: &'a str,
-    /// When it began.
     time: Timestamp,
     /// The page to show then.
     next: &'a str,
 }
 
-impl<'a> Begun<'a> {
+impl<'a> PendingLogin<'a> {
     fn parse(cookie: &'a str) -> Option<Self> {
         let mut parts = cookie.splitn(4, '.');
         let (state, verifier) = (parts.next()?, parts.next()?);
@@ -105,25 +107,25 @@ impl<'a> Begun<'a> {
 }
 
 /// Starts the verifier's part of the cookie if a terminal has the verifier.
-const PORT: &str = "port-";
+const TERMINAL_PREFIX: &str = "port-";
 
-pub(in crate::inbox) async fn begin(
+pub(in crate::inbox) async fn start_login(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: Fields,
+    query: FormFields,
 ) -> Result<Response, Problem> {
-    let (verifier, next) = (new_key(), here(query.get("next")));
-    let again = !query.get("again").is_empty();
-    if !again && inbox.is_signed_in(&headers).await? {
+    let (verifier, next) = (new_key(), local_path(query.get("next")));
+    let force_login = !query.get("again").is_empty();
+    if !force_login && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
     }
-    inbox.send_to_provider(&headers, &verifier, &challenge(&verifier), next, again).await
+    inbox.redirect_to_provider(&headers, &verifier, &challenge(&verifier), next, force_login).await
 }
 
-pub(in crate::inbox) async fn begin_terminal(
+pub(in crate::inbox) async fn start_terminal_login(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: Fields,
+    query: FormFields,
 ) -> Result<Response, Problem> {
     let (port, challenge) = (query.get("port").parse::<u16>(), query.get("challenge"));
     let is_challenge = challenge.len() == 43
@@ -132,59 +134,68 @@ pub(in crate::inbox) async fn begin_terminal(
         let text = "Run approval-authority login again, and open the address that it prints.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This address is incomplete", text));
     };
-    let again = !query.get("again").is_empty();
-    let verifier = format!("{PORT}{port}-{challenge}");
-    inbox.send_to_provider(&headers, &verifier, challenge, "/", again).await
+    let force_login = !query.get("again").is_empty();
+    let verifier = format!("{TERMINAL_PREFIX}{port}-{challenge}");
+    inbox.redirect_to_provider(&headers, &verifier, challenge, "/", force_login).await
 }
 
 impl Inbox {
-    async fn send_to_provider(
+    async fn redirect_to_provider(
         &self,
         headers: &HeaderMap,
         verifier: &str,
         challenge: &str,
         next: &str,
-        again: bool,
+        force_login: bool,
     ) -> Result<Response, Problem> {
         let provider = self.provider()?;
         let state = new_key();
         let access = self.service.access.borrow().clone();
-        let url = provider.login_url(&state, challenge, again, &access).await.map_err(failed)?;
+        let url = provider
+            .login_url(&state, challenge, force_login, &access)
+            .await
+            .map_err(login_problem)?;
         let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
         let time = Timestamp::now().as_second();
         let login = format!("{state}.{verifier}.{time}.{next}");
-        let mut cookies = vec![self.set_cookie(&cookie_of(&state), &login, LOGIN_SECONDS)];
-        cookies.extend(self.old_logins(headers, LOGINS.saturating_sub(login.len())));
-        Ok(see_with(url.as_str(), &cookies))
+        let mut cookies =
+            vec![self.set_cookie(&login_cookie_name(&state), &login, LOGIN_TIMEOUT_SECS)];
+        cookies.extend(
+            self.evict_old_logins(headers, MAX_LOGIN_COOKIE_BYTES.saturating_sub(login.len())),
+        );
+        Ok(redirect_with_cookies(url.as_str(), &cookies))
     }
 
     /// Deletes the cookies of the oldest logins, so that the others have at most so many bytes.
-    fn old_logins(&self, headers: &HeaderMap, mut bytes: usize) -> Vec<String> {
-        let mut logins = self.cookies(headers, LOGIN);
-        logins.sort_by_key(|(_, login)| std::cmp::Reverse(Begun::parse(login).map(|one| one.time)));
+    fn evict_old_logins(&self, headers: &HeaderMap, mut bytes: usize) -> Vec<String> {
+        let mut logins = self.cookies(headers, LOGIN_COOKIE_PREFIX);
+        logins.sort_by_key(|(_, login)| {
+            std::cmp::Reverse(PendingLogin::parse(login).map(|one| one.time))
+        });
         let is_old = |(_, login): &(&str, &str)| {
             bytes = bytes.saturating_sub(login.len());
             bytes == 0
         };
         let old = logins.into_iter().filter(is_old);
-        old.map(|(name, _)| self.set_cookie(&format!("{LOGIN}{name}"), "", 0)).collect()
+        old.map(|(name, _)| self.set_cookie(&format!("{LOGIN_COOKIE_PREFIX}{name}"), "", 0))
+            .collect()
     }
 
     async fn is_signed_in(&self, headers: &HeaderMap) -> Result<bool, Problem> {
-        let Some(key) = self.cookie(headers, SESSION) else { return Ok(false) };
+        let Some(key) = self.cookie(headers, SESSION_COOKIE) else { return Ok(false) };
         let session = self.sessions.session(&key_hash(key), false).await;
-        Ok(session.map_err(no_database)?.is_some())
+        Ok(session.map_err(database_problem)?.is_some())
     }
 
-    fn provider(&self) -> Result<&Provider, Problem> {
+    fn provider(&self) -> Result<&OidcProvider, Problem> {
         match &self.login {
-            Login::Provider(provider) => Ok(provider),
-            Login::Link(_) => Err(no_link()),
+            LoginMethod::OidcProvider(provider) => Ok(provider),
+            LoginMethod::OneTimeLink(_) => Err(link_required()),
         }
     }
 }
 
-fn no_link() -> Problem {
+fn link_required() -> Problem {
     let text = "Open the link that approval-authority dev has printed. It works once, within an hour. \
         Start dev again to get another.";
     Problem::new(StatusCode::UNAUTHORIZED, "You are not signed in", text)
@@ -192,7 +203,7 @@ fn no_link() -> Problem {
 
 #[derive(Template)]
 #[template(path = "terminal.html")]
-struct ForTerminal {
+struct TerminalPage {
     layout: Layout,
     /// Where the terminal listens, with the code.
     link: String,
@@ -201,14 +212,16 @@ struct ForTerminal {
 }
 
 /// The provider leads people back here.
-pub(in crate::inbox) async fn end(
+pub(in crate::inbox) async fn callback(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: Fields,
+    query: FormFields,
 ) -> Result<Response, Problem> {
     let provider = inbox.provider()?;
-    let begun = inbox.cookie(&headers, &cookie_of(query.get("state"))).and_then(Begun::parse);
-    let Some(begun) = begun.filter(|begun| begun.state == query.get("state")) else {
+    let pending = inbox
+        .cookie(&headers, &login_cookie_name(query.get("state")))
+        .and_then(PendingLogin::parse);
+    let Some(pending) = pending.filter(|pending| pending.state == query.get("state")) else {
         if inbox.is_signed_in(&headers).await? {
             return Ok(redirect("/"));
         }
@@ -216,53 +229,58 @@ pub(in crate::inbox) async fn end(
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This login has ended", text));
     };
     let next =
-        form_urlencoded::parse(begun.next.as_bytes()).next().map(|(next, _)| next.into_owned());
+        form_urlencoded::parse(pending.next.as_bytes()).next().map(|(next, _)| next.into_owned());
     let next = next.unwrap_or_default();
     let code = query.get("code");
     if code.is_empty() {
         // Some providers refuse a second login in the same browser.
         if inbox.is_signed_in(&headers).await? {
-            return Ok(redirect(here(&next)));
+            return Ok(redirect(local_path(&next)));
         }
         // Such as access_denied (RFC 6749, section 4.1.2.1).
         let why = approval_api::escape::Visible(query.get("error")).to_string();
         return Err(Problem::new(StatusCode::FORBIDDEN, "The login was refused", why));
     }
-    let terminal = begun.verifier.strip_prefix(PORT).and_then(|terminal| terminal.split_once('-'));
+    let terminal = pending
+        .verifier
+        .strip_prefix(TERMINAL_PREFIX)
+        .and_then(|terminal| terminal.split_once('-'));
     if let Some((port, challenge)) = terminal {
-        let code = provider.sealed(code).await.map_err(failed)?;
+        let code = provider.sign_code(code).await.map_err(login_problem)?;
         let code: String = form_urlencoded::byte_serialize(code.as_bytes()).collect();
         let link = format!("http://127.0.0.1:{port}/?code={code}");
-        let page = ForTerminal {
+        let page = TerminalPage {
             layout: Layout::signed_out("Sign in a terminal"),
             link,
             letters: letters(challenge),
         };
-        return Ok(show(StatusCode::OK, &page));
+        return Ok(render(StatusCode::OK, &page));
     }
     let access = inbox.service.access.borrow().clone();
-    let logged_in = provider.redeem(code, begun.verifier, &access).await.map_err(failed)?;
+    let logged_in =
+        provider.redeem(code, pending.verifier, &access).await.map_err(login_problem)?;
     // The provider may have led back somebody who logged in there long ago.
-    let is_fresh = logged_in.identity.login_time.is_some_and(|time| time >= begun.time - LEEWAY);
-    let mut response = inbox.sign_in(logged_in.identity, here(&next), is_fresh, &headers).await?;
-    add_cookies(&mut response, &[inbox.set_cookie(&cookie_of(begun.state), "", 0)]);
+    let is_fresh =
+        logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
+    let mut response =
+        inbox.sign_in(logged_in.identity, local_path(&next), is_fresh, &headers).await?;
+    add_cookies(&mut response, &[inbox.set_cookie(&login_cookie_name(pending.state), "", 0)]);
     Ok(response)
 }
 
-/// The name of the cookie of a login.
-fn cookie_of(state: &str) -> String {
+fn login_cookie_name(state: &str) -> String {
     let letters = state.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
-    format!("{LOGIN}{}", letters.take(8).collect::<String>())
+    format!("{LOGIN_COOKIE_PREFIX}{}", letters.take(8).collect::<String>())
 }
 
 /// Gives a terminal the ID token for its code.
-pub(in crate::inbox) async fn end_terminal(
+pub(in crate::inbox) async fn issue_terminal_token(
     State(inbox): State<Arc<Inbox>>,
-    Form(form): Form,
+    PostedForm(form): PostedForm,
 ) -> Result<Response, Response> {
     let provider = inbox.provider().map_err(IntoResponse::into_response)?;
     let access = inbox.service.access.borrow().clone();
-    let logged_in = match provider.unsealed(form.get("code")).await {
+    let logged_in = match provider.verify_code(form.get("code")).await {
         Ok(code) => provider.redeem(code, form.get("verifier"), &access).await,
         Err(failure) => Err(failure),
     };
@@ -276,17 +294,17 @@ pub(in crate::inbox) async fn end_terminal(
 pub(in crate::inbox) async fn open_link(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
-    query: Fields,
+    query: FormFields,
 ) -> Result<Response, Problem> {
-    let Login::Link(link) = &inbox.login else {
+    let LoginMethod::OneTimeLink(link) = &inbox.login else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "There is no such page", ""));
     };
     if !link.take(query.get("key")) {
-        return Err(no_link());
+        return Err(link_required());
     }
     let (access, now) = (inbox.service.access.borrow().clone(), Timestamp::now());
-    let shown = Credentials { bearer: Some(&link.token), certificate: None };
-    let caller = access.authenticate(shown, ANYBODY, now).await.map_err(|error| {
+    let credentials = Credentials { bearer: Some(&link.token), certificate: None };
+    let caller = access.authenticate(credentials, ANYBODY, now).await.map_err(|error| {
         Problem::new(StatusCode::UNAUTHORIZED, "You are not signed in", error.to_string())
     })?;
     let identity = Identity {
@@ -302,7 +320,7 @@ pub(in crate::inbox) async fn logout(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     inbox.end_session(&headers).await?;
-    let cookie = inbox.set_cookie(SESSION, "", 0);
+    let cookie = inbox.set_cookie(SESSION_COOKIE, "", 0);
     let page = Problem::new(StatusCode::OK, "You are signed out", "You can close this page.");
     let mut response = page.into_response();
     add_cookies(&mut response, &[cookie]);
@@ -325,7 +343,7 @@ impl Inbox {
         let Identity { principal, groups, alias, may_approve, login_time, no_groups, .. } =
             identity;
         // The page of an approval may be for them all the same.
-        let lacks_role = caller.is_ok_and(|caller| !caller.holds_any());
+        let lacks_role = caller.is_ok_and(|caller| !caller.has_any_role());
         if lacks_role && !next.starts_with("/approvals/") {
             tracing::info!(%principal, groups = groups.len(), no_groups, "no role on the inbox page");
             return Err(no_role(&principal, no_groups.as_deref()));
@@ -335,15 +353,18 @@ impl Inbox {
         let expire_time = Timestamp::now() + LIFETIME;
         let session =
             Session { principal, groups, alias, may_approve, login_time, login_for, expire_time };
-        self.sessions.begin_session(&key_hash(&key), &session).await.map_err(no_database)?;
+        self.sessions.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
         let Session { principal, groups, .. } = &session;
         tracing::info!(%principal, groups = groups.len(), no_groups, "signed in to the inbox page");
-        Ok(see_with(next, &[self.set_cookie(SESSION, &key, LIFETIME.as_secs())]))
+        Ok(redirect_with_cookies(
+            next,
+            &[self.set_cookie(SESSION_COOKIE, &key, LIFETIME.as_secs())],
+        ))
     }
 
     async fn end_session(&self, headers: &HeaderMap) -> Result<(), Problem> {
-        match self.cookie(headers, SESSION) {
-            Some(key) => self.sessions.end_session(&key_hash(key)).await.map_err(no_database),
+        match self.cookie(headers, SESSION_COOKIE) {
+            Some(key) => self.sessions.end_session(&key_hash(key)).await.map_err(database_problem),
             None => Ok(()),
         }
     }
@@ -351,15 +372,15 @@ impl Inbox {
 
 /// A path of this page that the login can remember. Others could lead people from the login to
 /// another site.
-fn here(next: &str) -> &str {
-    let is_here = next.len() <= WAY_BACK
+fn local_path(next: &str) -> &str {
+    let is_local = next.len() <= MAX_RETURN_PATH_BYTES
         && next.starts_with('/')
         && !next.starts_with("//")
         && !next.contains(['\\', '\r', '\n', '\t']);
-    if is_here { next } else { "/" }
+    if is_local { next } else { "/" }
 }
 
-fn failed(failure: LoginError) -> Problem {
+fn login_problem(failure: LoginError) -> Problem {
     // At `debug`, because anybody can cause it.
     tracing::debug!(%failure, "a login failed");
     Problem::new(StatusCode::BAD_GATEWAY, "The login did not work", format!("{failure}."))
@@ -370,26 +391,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_leads_to_pages_of_this_site_only() {
-        assert_eq!(here("/approvals/1?namespace=acme"), "/approvals/1?namespace=acme");
+    fn login_redirects_only_to_local_paths() {
+        assert_eq!(local_path("/approvals/1?namespace=acme"), "/approvals/1?namespace=acme");
         for elsewhere in
             ["", "https://evil.example", "//evil.example", "/\\evil.example", "/\t/evil.example"]
         {
-            assert_eq!(here(elsewhere), "/", "{elsewhere:?}");
+            assert_eq!(local_path(elsewhere), "/", "{elsewhere:?}");
         }
         let many =
             format!("/review?{}", "approval=01a28571-6b3e-71c5-b7fe-506124a39a90&".repeat(99));
-        assert_eq!(here(&many), "/", "no cookie has room for it");
+        assert_eq!(local_path(&many), "/", "no cookie has room for it");
     }
 
     #[test]
-    fn a_link_works_once_and_not_for_ever() {
-        let (link, path) = Link::new("token".to_owned(), Duration::from_secs(60));
+    fn login_link_is_single_use_and_expires() {
+        let (link, path) = OneTimeLink::new("token".to_owned(), Duration::from_secs(60));
         let key = path.strip_prefix("/open?key=").expect("a path");
         assert!(!link.take("another"));
         assert!(link.take(key));
         assert!(!link.take(key));
-        let (late, path) = Link::new("token".to_owned(), Duration::ZERO);
+        let (late, path) = OneTimeLink::new("token".to_owned(), Duration::ZERO);
         assert!(!late.take(path.strip_prefix("/open?key=").expect("a path")));
     }
 }

@@ -25,31 +25,31 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
-use super::token_response::{OAuthClient, Tokens};
+use super::token_response::{OAuthClient, OidcTokens};
 use crate::{
-    auth::{Access, Identity, http_client, jwt::Login},
-    config::{InboxConfig, is_safe},
+    auth::{Access, Identity, http_client, jwt::ExpectedLogin},
+    config::{InboxConfig, is_secure_url},
     telemetry::outage::Outage,
 };
 
 /// How long the provider's addresses are kept.
-const KEPT: Duration = Duration::from_hours(1);
+const DISCOVERY_TTL: Duration = Duration::from_hours(1);
 
 /// How long nobody asks for them again after a failure.
-const PAUSE: Duration = Duration::from_secs(5);
+const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Codes that are redeemed at once. Anybody can send a code.
-const CODES: usize = 8;
+const MAX_CONCURRENT_EXCHANGES: usize = 8;
 
 /// The oldest login that a provider may count as a new one, in seconds. With 0, some ask for the
 /// password again and again.
-const FRESH: &str = "10";
+const MAX_LOGIN_AGE_SECS: &str = "10";
 
 /// Largest response of a provider.
-const BYTES: usize = 64 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// An OpenID provider at which the page is a client.
-pub struct Provider {
+pub struct OidcProvider {
     /// Its name in `[auth.jwt]`.
     name: String,
     /// Its `iss`.
@@ -61,7 +61,7 @@ pub struct Provider {
     redirect_uri: RedirectUrl,
     client: Client,
     /// The last answer, or the failure. Everybody waits for the same one.
-    endpoints: Mutex<Option<(Instant, Result<Endpoints, LoginError>)>>,
+    endpoints: Mutex<Option<(Instant, Result<ProviderMetadata, LoginError>)>>,
     codes: Semaphore,
     outage: Outage,
     /// Client secrets expire, and only people who try to log in would notice.
@@ -70,7 +70,7 @@ pub struct Provider {
 
 /// The provider's addresses (OpenID Connect Discovery 1.0, section 3).
 #[derive(Clone, Deserialize)]
-struct Endpoints {
+struct ProviderMetadata {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
@@ -110,7 +110,7 @@ pub(super) fn challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
 }
 
-impl Provider {
+impl OidcProvider {
     /// The provider from the configuration. `issuer` is its `iss`.
     pub fn new(config: &InboxConfig, issuer: String) -> anyhow::Result<Self> {
         let client = http_client::new(&Url::parse(&issuer)?)?;
@@ -123,23 +123,24 @@ impl Provider {
             redirect_uri: RedirectUrl::new(config.public_url.join("/callback"))?,
             client,
             endpoints: Mutex::default(),
-            codes: Semaphore::new(CODES),
+            codes: Semaphore::new(MAX_CONCURRENT_EXCHANGES),
             outage: Outage::of("the login to the inbox page".into()),
             secret_outage: Outage::of("the client secret of the inbox page".into()),
         })
     }
 
-    /// The address at which a person logs in. With `again`, they must do so even if they are still
-    /// logged in there.
+    /// The address at which a person logs in. With `force_login`, they must do so even if they are
+    /// still logged in there.
     pub(super) async fn login_url(
         &self,
         state: &str,
         challenge: &str,
-        again: bool,
+        force_login: bool,
         access: &Access,
     ) -> Result<Url, LoginError> {
-        let Endpoints { authorization_endpoint: endpoint, claims_parameter_supported, .. } =
-            self.endpoints().await?;
+        let ProviderMetadata {
+            authorization_endpoint: endpoint, claims_parameter_supported, ..
+        } = self.endpoints().await?;
         let mut url = Url::parse(&endpoint)
             .map_err(|error| LoginError::Refused(self.name.clone(), error.to_string()))?;
         url.query_pairs_mut()
@@ -151,10 +152,12 @@ impl Provider {
             .append_pair("nonce", challenge)
             .append_pair("code_challenge", challenge)
             .append_pair("code_challenge_method", "S256");
-        if again {
+        if force_login {
             // Either alone is ignored by some providers. With max_age, the ID token must have
             // auth_time.
-            url.query_pairs_mut().append_pair("prompt", "login").append_pair("max_age", FRESH);
+            url.query_pairs_mut()
+                .append_pair("prompt", "login")
+                .append_pair("max_age", MAX_LOGIN_AGE_SECS);
         }
         let claims = access.issuers.claims(&self.issuer);
         if claims_parameter_supported && !claims.is_empty() {
@@ -175,7 +178,8 @@ impl Provider {
         verifier: &str,
         access: &Access,
     ) -> Result<LoggedIn, LoginError> {
-        let Endpoints { token_endpoint: url, userinfo_endpoint, .. } = self.endpoints().await?;
+        let ProviderMetadata { token_endpoint: url, userinfo_endpoint, .. } =
+            self.endpoints().await?;
         let tokens = self.exchange_code(url, code, verifier).await;
         match &tokens {
             Ok(_) => self.secret_outage.works(),
@@ -185,10 +189,11 @@ impl Provider {
             // Anybody can bring a wrong code.
             Err(_) => {}
         }
-        let Tokens { id_token, access_token } = tokens?;
+        let OidcTokens { id_token, access_token } = tokens?;
         let nonce = challenge(verifier);
-        let login = Login { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
-        let identity = access.issuers.admit_login(&id_token, &login, Timestamp::now()).await;
+        let login =
+            ExpectedLogin { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
+        let identity = access.issuers.verify_login(&id_token, &login, Timestamp::now()).await;
         let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
         let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
@@ -208,7 +213,7 @@ impl Provider {
         url: String,
         code: &str,
         verifier: &str,
-    ) -> Result<Tokens, LoginError> {
+    ) -> Result<OidcTokens, LoginError> {
         let refused = |why| LoginError::Refused(self.name.clone(), why);
         let mut client = OAuthClient::new(ClientId::new(self.client_id.clone()))
             .set_token_uri(TokenUrl::new(url).map_err(|error| refused(error.to_string()))?)
@@ -230,23 +235,23 @@ impl Provider {
 
     /// The code for a terminal, with proof that the person has pressed the link on our page. The
     /// code alone is also in the browser's address, and so in logs.
-    pub(super) async fn sealed(&self, code: &str) -> Result<String, LoginError> {
-        let seal = hmac::sign(&self.seal_key().await?, &seal_input(code));
-        Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(seal)))
+    pub(super) async fn sign_code(&self, code: &str) -> Result<String, LoginError> {
+        let signature = hmac::sign(&self.signing_key().await?, &signing_input(code));
+        Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// The code in a sealed one.
-    pub(super) async fn unsealed<'a>(&self, sealed: &'a str) -> Result<&'a str, LoginError> {
-        let (code, seal) = sealed.rsplit_once('.').ok_or(LoginError::Code)?;
-        let seal = URL_SAFE_NO_PAD.decode(seal).map_err(|_| LoginError::Code)?;
-        hmac::verify(&self.seal_key().await?, &seal_input(code), &seal)
+    /// Verifies the signature from `sign_code`, and returns the code.
+    pub(super) async fn verify_code<'a>(&self, signed: &'a str) -> Result<&'a str, LoginError> {
+        let (code, signature) = signed.rsplit_once('.').ok_or(LoginError::Code)?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| LoginError::Code)?;
+        hmac::verify(&self.signing_key().await?, &signing_input(code), &signature)
             .map_err(|_| LoginError::Code)?;
         Ok(code)
     }
 
-    /// Without a client secret, anybody can redeem a code at the provider, and the seal protects
-    /// nothing.
-    async fn seal_key(&self) -> Result<hmac::Key, LoginError> {
+    /// Without a client secret, anybody can redeem a code at the provider, and the signature
+    /// protects nothing.
+    async fn signing_key(&self) -> Result<hmac::Key, LoginError> {
         let secret = self.secret().await?.unwrap_or_default();
         Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
     }
@@ -260,10 +265,10 @@ impl Provider {
         }
     }
 
-    async fn endpoints(&self) -> Result<Endpoints, LoginError> {
-        let mut known = self.endpoints.lock().await;
-        if let Some((since, answer)) = &*known
-            && since.elapsed() < if answer.is_ok() { KEPT } else { PAUSE }
+    async fn endpoints(&self) -> Result<ProviderMetadata, LoginError> {
+        let mut cached = self.endpoints.lock().await;
+        if let Some((since, answer)) = &*cached
+            && since.elapsed() < if answer.is_ok() { DISCOVERY_TTL } else { DISCOVERY_RETRY_DELAY }
         {
             return answer.clone();
         }
@@ -272,20 +277,20 @@ impl Provider {
             Ok(_) => self.outage.works(),
             Err(failure) => self.outage.fails(failure),
         }
-        *known = Some((Instant::now(), answer.clone()));
+        *cached = Some((Instant::now(), answer.clone()));
         answer
     }
 
-    async fn discover(&self) -> Result<Endpoints, LoginError> {
+    async fn discover(&self) -> Result<ProviderMetadata, LoginError> {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
-        let endpoints: Endpoints = self.fetch(self.client.get(url)).await?;
+        let endpoints: ProviderMetadata = self.fetch(self.client.get(url)).await?;
         let refused = |why: String| Err(LoginError::Refused(self.name.clone(), why));
         if endpoints.issuer != self.issuer {
             return refused(format!("as another issuer: {}", endpoints.issuer));
         }
         let urls = [&endpoints.authorization_endpoint, &endpoints.token_endpoint];
         let mut urls = urls.into_iter().chain(&endpoints.userinfo_endpoint);
-        let are_safe = urls.all(|url| Url::parse(url).is_ok_and(|url| is_safe(&url)));
+        let are_safe = urls.all(|url| Url::parse(url).is_ok_and(|url| is_secure_url(&url)));
         drop(urls);
         if !are_safe {
             return refused("with an address that is no https URL".to_owned());
@@ -324,7 +329,7 @@ impl Provider {
 }
 
 /// Token requests get the same timeout, size limit and errors as the other requests.
-impl<'c> AsyncHttpClient<'c> for Provider {
+impl<'c> AsyncHttpClient<'c> for OidcProvider {
     type Error = LoginError;
     type Future = BoxFuture<'c, Result<HttpResponse, LoginError>>;
 
@@ -346,20 +351,20 @@ async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         bytes.extend_from_slice(&chunk);
-        if bytes.len() > BYTES {
+        if bytes.len() > MAX_RESPONSE_BYTES {
             // Too long to be JSON that we know.
-            bytes.truncate(BYTES);
+            bytes.truncate(MAX_RESPONSE_BYTES);
             break;
         }
     }
     Ok(bytes)
 }
 
-fn seal_input(code: &str) -> Vec<u8> {
+fn signing_input(code: &str) -> Vec<u8> {
     format!("terminal {code}").into_bytes()
 }
 
-impl fmt::Debug for Provider {
+impl fmt::Debug for OidcProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Provider({} at {})", self.client_id, self.issuer)
     }
@@ -370,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_challenge_is_that_of_the_standard() {
+    fn pkce_challenge_matches_rfc_7636() {
         let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
         assert_eq!(
             challenge(verifier),

@@ -16,18 +16,18 @@ use tower_http::csrf::CsrfLayer;
 
 use crate::{
     config::PublicUrl,
-    inbox::{Inbox, form::FORM_BYTES, pages::resubmit::keep_form, view::layout::Problem},
+    inbox::{Inbox, form::MAX_FORM_BYTES, pages::resubmit::preserve_form, view::layout::Problem},
 };
 
 /// Longest time for a page, with the body of its request.
-const PATIENCE: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// No scripts, styles or frames of others, and no inline ones: a requester's words could hold some.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-const HEADERS: [(HeaderName, HeaderValue); 6] = [
-    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
+    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CONTENT_SECURITY_POLICY)),
     (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
     // With `no-referrer`, browsers hide the origin of our own forms, too.
@@ -42,52 +42,56 @@ const HEADERS: [(HeaderName, HeaderValue); 6] = [
 
 /// Limits the time of all requests, and the pages that are made at once. Forms arrive slowly, and
 /// logins wait for the provider, so they do not count.
-pub(in crate::inbox) fn limited(
+pub(in crate::inbox) fn with_limits(
     pages: Router<Arc<Inbox>>,
     others: Router<Arc<Inbox>>,
     inbox: &Arc<Inbox>,
 ) -> Router<Arc<Inbox>> {
     pages
-        .layer(middleware::from_fn_with_state(inbox.clone(), wait_for_turn))
-        .merge(others.layer(DefaultBodyLimit::max(FORM_BYTES)))
+        .layer(middleware::from_fn_with_state(inbox.clone(), limit_concurrency))
+        .merge(others.layer(DefaultBodyLimit::max(MAX_FORM_BYTES)))
         .layer(middleware::from_fn(limit_time))
-        .layer(middleware::from_fn(keep_form))
+        .layer(middleware::from_fn(preserve_form))
 }
 
-async fn wait_for_turn(State(inbox): State<Arc<Inbox>>, request: Request, next: Next) -> Response {
+async fn limit_concurrency(
+    State(inbox): State<Arc<Inbox>>,
+    request: Request,
+    next: Next,
+) -> Response {
     // Never closed.
-    let _turn = inbox.pages.acquire().await;
+    let _permit = inbox.pages.acquire().await;
     next.run(request).await
 }
 
 async fn limit_time(request: Request, next: Next) -> Response {
-    let late = |_| {
+    let timed_out = |_| {
         let text = "Look whether your decision was recorded before you try again.";
         let next = ("Show what is waiting", "/".to_owned());
         let status = StatusCode::SERVICE_UNAVAILABLE;
         Problem { next, ..Problem::new(status, "This took too long", text) }.into_response()
     };
-    timeout(PATIENCE, next.run(request)).await.unwrap_or_else(late)
+    timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(timed_out)
 }
 
 /// The checks and headers of all responses.
-pub(in crate::inbox) fn protected(
+pub(in crate::inbox) fn with_security_checks(
     app: Router<Arc<Inbox>>,
     public_url: &PublicUrl,
 ) -> Router<Arc<Inbox>> {
-    let names = Arc::new(Names::of(public_url.url()));
-    app.layer(CsrfLayer::new()).layer(middleware::from_fn_with_state(names, check_host)).layer(
+    let allowed = Arc::new(AllowedHosts::of(public_url.url()));
+    app.layer(CsrfLayer::new()).layer(middleware::from_fn_with_state(allowed, check_host)).layer(
         middleware::map_response(async |mut response: Response| {
-            response.headers_mut().extend(HEADERS);
+            response.headers_mut().extend(SECURITY_HEADERS);
             response
         }),
     )
 }
 
 /// The values of `Host` to which the page answers.
-struct Names(Vec<String>);
+struct AllowedHosts(Vec<String>);
 
-impl Names {
+impl AllowedHosts {
     fn of(url: &Url) -> Self {
         let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
         let mut hosts = vec![url.host_str().unwrap_or_default()];
@@ -98,7 +102,7 @@ impl Names {
         Self(hosts.into_iter().map(|host| format!("{host}{port}")).collect())
     }
 
-    fn have(&self, headers: &HeaderMap) -> bool {
+    fn matches(&self, headers: &HeaderMap) -> bool {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
         host.is_some_and(|host| self.0.iter().any(|name| name.eq_ignore_ascii_case(host)))
     }
@@ -106,11 +110,15 @@ impl Names {
 
 /// Refuses requests for other hosts. A website could point a name of its own at this machine, and
 /// read the page by it.
-async fn check_host(State(names): State<Arc<Names>>, request: Request, next: Next) -> Response {
-    if names.have(request.headers()) {
+async fn check_host(
+    State(allowed): State<Arc<AllowedHosts>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if allowed.matches(request.headers()) {
         return next.run(request).await;
     }
-    let host = names.0.join(" or ");
+    let host = allowed.0.join(" or ");
     let message = format!("This page answers only to {host}: see inbox.public_url.\n");
     (StatusCode::MISDIRECTED_REQUEST, message).into_response()
 }
@@ -120,10 +128,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_has_few_names() {
+    fn only_the_public_host_is_allowed() {
         let answers = |url: &str, host: &'static str| {
             let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
-            Names::of(&Url::parse(url).expect("a URL")).have(&headers)
+            AllowedHosts::of(&Url::parse(url).expect("a URL")).matches(&headers)
         };
         assert!(answers("https://approvals.example.com", "approvals.example.com"));
         assert!(answers("https://approvals.example.com", "Approvals.example.com"));

@@ -26,10 +26,10 @@ use crate::{
     auth::{Caller, Identity, permissions::Rpc},
     inbox::{
         Inbox,
-        form::Fields,
+        form::FormFields,
         view::{
-            card::MOST,
-            layout::{Layout, Problem, Stopped},
+            card::MAX_REVIEW_REQUESTS,
+            layout::{ActiveStop, Layout, Problem},
         },
     },
     proto::{
@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// Somebody who is signed in, and the namespace that the page is about.
-pub(in crate::inbox) struct Visitor {
+pub(in crate::inbox) struct CurrentUser {
     /// The person, with the rights of now.
     pub(in crate::inbox) caller: Caller,
     pub(in crate::inbox) namespace: Namespace,
@@ -54,9 +54,9 @@ pub(in crate::inbox) struct Visitor {
     stops: Vec<proto::Stop>,
 }
 
-impl Visitor {
+impl CurrentUser {
     /// The same person, in the namespace of a form.
-    pub(in crate::inbox) fn about(self, form: &Fields) -> Result<Self, Problem> {
+    pub(in crate::inbox) fn in_namespace_of(self, form: &FormFields) -> Result<Self, Problem> {
         match form.namespace() {
             Ok(namespace) => Ok(Self { namespace, ..self }),
             Err(why) => Err(self.problem(&Error::invalid("namespace", why))),
@@ -64,7 +64,11 @@ impl Visitor {
     }
 
     /// The header of a page for this person.
-    pub(in crate::inbox) fn layout(&self, title: impl Into<String>, here: &'static str) -> Layout {
+    pub(in crate::inbox) fn layout(
+        &self,
+        title: impl Into<String>,
+        current_path: &'static str,
+    ) -> Layout {
         let can_stop = self.caller.calling(Rpc::Stop).scope(&self.namespace).is_some();
         let stop = match can_stop {
             true => link("/stop", &self.namespace, &[]),
@@ -72,8 +76,12 @@ impl Visitor {
         };
         let here_stopped =
             self.stops.iter().filter(|stop| stop.namespace == self.namespace.as_str());
-        let stops = here_stopped.map(Stopped::new).collect();
-        Layout { stop, stops, ..Layout::new(title.into(), here, self.name(), &self.namespace) }
+        let stops = here_stopped.map(ActiveStop::new).collect();
+        Layout {
+            stop,
+            stops,
+            ..Layout::new(title.into(), current_path, self.name(), &self.namespace)
+        }
     }
 
     /// The page for an error of a call.
@@ -125,17 +133,17 @@ impl Visitor {
 }
 
 /// Somebody who is signed in, also without any role.
-pub(in crate::inbox) struct SignedIn(pub(in crate::inbox) Visitor);
+pub(in crate::inbox) struct SignedIn(pub(in crate::inbox) CurrentUser);
 
 impl FromRequestParts<Arc<Inbox>> for SignedIn {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
-        Visitor::read(parts, inbox, false).await.map(Self)
+        CurrentUser::read(parts, inbox, false).await.map(Self)
     }
 }
 
-impl FromRequestParts<Arc<Inbox>> for Visitor {
+impl FromRequestParts<Arc<Inbox>> for CurrentUser {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, inbox: &Arc<Inbox>) -> Result<Self, Response> {
@@ -143,14 +151,14 @@ impl FromRequestParts<Arc<Inbox>> for Visitor {
     }
 }
 
-impl Visitor {
+impl CurrentUser {
     async fn read(
         parts: &mut Parts,
         inbox: &Arc<Inbox>,
         needs_role: bool,
     ) -> Result<Self, Response> {
-        let failed = |failure| no_database(failure).into_response();
-        let key = inbox.cookie(&parts.headers, SESSION).map(key_hash);
+        let failed = |failure| database_problem(failure).into_response();
+        let key = inbox.cookie(&parts.headers, SESSION_COOKIE).map(key_hash);
         // A page that refreshes itself does not show that somebody is there.
         let is_use = is_navigation(parts);
         let session = match key {
@@ -162,7 +170,7 @@ impl Visitor {
         };
         let access = inbox.service.access.borrow().clone();
         let caller = match access.signed_in(identity(&session), now) {
-            Ok(caller) if caller.holds_any() || !needs_role => caller,
+            Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
                 // The rights may come back, but the session does not.
                 inbox.sessions.end_session(&key).await.map_err(failed)?;
@@ -172,7 +180,7 @@ impl Visitor {
                 });
             }
         };
-        let Ok(fields) = Fields::from_request_parts(parts, &()).await;
+        let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
         let namespace = fields.namespace().map_err(|why| {
             let text = format!("The organisation's name {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Something in this address is wrong", text)
@@ -191,7 +199,7 @@ fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
     let (_, query) = page.split_once('?').unwrap_or_default();
     let selected = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "approval");
     let selected = selected.filter_map(|(_, id)| Uuid::try_parse(&id).ok());
-    let selected: Vec<Uuid> = selected.take(MOST).collect();
+    let selected: Vec<Uuid> = selected.take(MAX_REVIEW_REQUESTS).collect();
     page == page_of(namespace, ids)
         || page == page_of(namespace, &selected) && ids.iter().all(|id| selected.contains(id))
 }
@@ -204,7 +212,7 @@ fn identity(session: &Session) -> Identity {
 }
 
 /// The page for a failure of the database.
-pub(super) fn no_database(failure: StoreError) -> Problem {
+pub(super) fn database_problem(failure: StoreError) -> Problem {
     let text = grpc_status::message(&failure.into());
     let next = ("Show what is waiting", "/".to_owned());
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "This did not work", text) }
@@ -229,7 +237,7 @@ fn is_navigation(parts: &Parts) -> bool {
 
 /// Pages lead to the login and back. Forms that change something, and scripts, get an error.
 fn sign_in_first(parts: &Parts) -> Response {
-    // For a form, `again` knows the page.
+    // For a form, `resubmit` knows the page.
     let back = match parts.method {
         Method::GET => parts.uri.path_and_query().map(|path| path.as_str()),
         _ => None,
@@ -260,8 +268,7 @@ pub(in crate::inbox) fn login_again_path(back: &str) -> String {
     format!("{}&again=1", login_path(back))
 }
 
-/// The cookie of the session.
-pub(super) const SESSION: &str = "session";
+pub(super) const SESSION_COOKIE: &str = "session";
 
 /// A new key with 244 random bits from the operating system.
 pub(super) fn new_key() -> String {
@@ -286,7 +293,6 @@ impl Inbox {
         self.public_url.url().scheme() == "http"
     }
 
-    /// The value of a cookie.
     pub(in crate::inbox) fn cookie<'a>(
         &self,
         headers: &'a HeaderMap,
@@ -330,7 +336,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_is_for_one_request_or_one_summary_page() {
+    fn fresh_login_covers_one_approval_or_one_review_page() {
         let [one, two, three] = [1, 2, 3].map(Uuid::from_u128);
         let [usual, acme] = ["default", "acme"].map(|name| Namespace::parse(name).unwrap());
         let review = |ids: &[Uuid]| page_of(&usual, ids);
@@ -353,7 +359,7 @@ mod tests {
             assert_eq!(is_page_of(&page, &usual, ids), is_for_them, "{page} {ids:?}");
         }
         assert!(is_page_of(&page_of(&acme, &[one]), &acme, &[one]));
-        let many: Vec<Uuid> = (1..=MOST as u128 + 1).map(Uuid::from_u128).collect();
+        let many: Vec<Uuid> = (1..=MAX_REVIEW_REQUESTS as u128 + 1).map(Uuid::from_u128).collect();
         assert!(!is_page_of(&page_of(&usual, &many), &usual, &[one]), "more than the page shows");
     }
 }

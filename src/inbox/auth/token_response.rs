@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub(in crate::inbox) type OAuthClient = oauth2::Client<
     BasicErrorResponse,
-    Tokens,
+    OidcTokens,
     BasicTokenIntrospectionResponse,
     StandardRevocableToken,
     BasicRevocationErrorResponse,
@@ -22,13 +22,13 @@ pub(in crate::inbox) type OAuthClient = oauth2::Client<
 /// Only the fields that a login uses. `oauth2::StandardTokenResponse` would fail the login if a
 /// provider omits the access token or deviates from RFC 6749 in an unused field: see the test.
 #[derive(Deserialize, Serialize)]
-pub(in crate::inbox) struct Tokens {
+pub(in crate::inbox) struct OidcTokens {
     pub(in crate::inbox) id_token: String,
     pub(in crate::inbox) access_token: Option<AccessToken>,
 }
 
 /// `oauth2` requires these methods, but does not call them during a code exchange.
-impl TokenResponse for Tokens {
+impl TokenResponse for OidcTokens {
     type TokenType = BasicTokenType;
 
     fn access_token(&self) -> &AccessToken {
@@ -53,7 +53,7 @@ impl TokenResponse for Tokens {
     }
 }
 
-impl fmt::Debug for Tokens {
+impl fmt::Debug for OidcTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tokens").finish_non_exhaustive()
     }
@@ -74,7 +74,7 @@ mod tests {
             r#"{"id_token":"i","access_token":"a","token_type":"Bearer","scope":["openid"]}"#,
         ] {
             assert!(serde_json::from_str::<BasicTokenResponse>(json).is_err(), "{json}");
-            assert_eq!(serde_json::from_str::<Tokens>(json).expect(json).id_token, "i");
+            assert_eq!(serde_json::from_str::<OidcTokens>(json).expect(json).id_token, "i");
         }
     }
 }

@@ -15,11 +15,11 @@ use uuid::Uuid;
 use crate::{
     inbox::{
         Inbox,
-        auth::session::{SignedIn, Visitor, login_again_path, no_role},
+        auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
         view::{
             buttons::Buttons,
-            card::{Card, Details},
-            layout::{Layout, Problem, show},
+            card::{Card, OperationDetails},
+            layout::{Layout, Problem, render},
         },
     },
     proto::links::{link, page_of},
@@ -27,10 +27,10 @@ use crate::{
 
 #[derive(Template)]
 #[template(path = "approval.html")]
-struct Page {
+struct ApprovalPage {
     layout: Layout,
     card: Card,
-    details: Details,
+    details: OperationDetails,
     /// Why the last decision was not recorded. Empty: it was, or there was none.
     notice: String,
     /// What the person typed before.
@@ -45,51 +45,51 @@ struct Page {
 /// The page for the person who wants the operation, and has no role that shows approvals.
 #[derive(Template)]
 #[template(path = "for_you.html")]
-struct ForYou {
+struct BeneficiaryPage {
     layout: Layout,
     state: String,
 }
 
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
-    SignedIn(visitor): SignedIn,
+    SignedIn(user): SignedIn,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
-    let id = Uuid::try_parse(&id).map_err(|_| visitor.problem(&Error::ApprovalNotFound))?;
-    let shown = one(&inbox, &visitor, id, String::new(), String::new()).await;
-    if !matches!(&shown, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
-        return shown;
+    let id = Uuid::try_parse(&id).map_err(|_| user.problem(&Error::ApprovalNotFound))?;
+    let response = render_page(&inbox, &user, id, String::new(), String::new()).await;
+    if !matches!(&response, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
+        return response;
     }
-    let state = inbox.state_for_its_user(&visitor, id).await;
-    match state.map_err(|error| visitor.problem(&error))? {
+    let state = inbox.state_for_beneficiary(&user, id).await;
+    match state.map_err(|error| user.problem(&error))? {
         Some((title, state)) => {
-            let layout = Layout::without_links(title, visitor.name());
-            Ok(show(StatusCode::OK, &ForYou { layout, state }))
+            let layout = Layout::without_links(title, user.name());
+            Ok(render(StatusCode::OK, &BeneficiaryPage { layout, state }))
         }
-        None if visitor.caller.holds_any() => shown,
-        None => Err(no_role(&visitor.caller.principal, None)),
+        None if user.caller.has_any_role() => response,
+        None => Err(no_role(&user.caller.principal, None)),
     }
 }
 
 /// The page, with a notice if a decision was refused.
-pub(in crate::inbox) async fn one(
+pub(in crate::inbox) async fn render_page(
     inbox: &Inbox,
-    visitor: &Visitor,
+    user: &CurrentUser,
     id: Uuid,
     notice: String,
     reason: String,
 ) -> Result<Response, Problem> {
-    let namespace = &visitor.namespace;
+    let namespace = &user.namespace;
     let this = page_of(namespace, &[id]);
-    let read = inbox.read(visitor, id).await;
-    let (card, details) = read.map_err(|error| visitor.problem(&error))?;
+    let read = inbox.read(user, id).await;
+    let (card, details) = read.map_err(|error| user.problem(&error))?;
     let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
     let receipt = match details.has_receipt {
         true => link(&format!("/approvals/{id}/receipt"), namespace, &[]),
         false => String::new(),
     };
-    let page = Page {
-        layout: visitor.layout(card.title.clone(), ""),
+    let page = ApprovalPage {
+        layout: user.layout(card.title.clone(), ""),
         card,
         details,
         notice,
@@ -98,5 +98,5 @@ pub(in crate::inbox) async fn one(
         changes: link("/changes", namespace, &[]),
         receipt,
     };
-    Ok(show(status, &page))
+    Ok(render(status, &page))
 }

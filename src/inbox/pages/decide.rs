@@ -17,19 +17,19 @@ use crate::{
     auth::permissions::Rpc,
     inbox::{
         Inbox,
-        auth::session::Visitor,
-        form::{Fields, Form},
+        auth::session::CurrentUser,
+        form::{FormFields, PostedForm},
         view::{
-            card::{Card, MOST},
+            card::{Card, MAX_REVIEW_REQUESTS},
             change,
-            layout::{Layout, Problem, redirect, show},
+            layout::{Layout, Problem, redirect, render},
         },
     },
     proto::{grpc_status, links::page_of},
 };
 
 /// An approval in a form, and the hash of the request that the person was shown.
-struct Chosen {
+struct SelectedApproval {
     id: Uuid,
     hash: String,
     /// The run that the page showed. Empty: none.
@@ -37,7 +37,7 @@ struct Chosen {
 }
 
 /// The result of one of several decisions.
-struct Outcome {
+struct DecisionOutcome {
     card: Card,
     /// Why it was not recorded. Empty: it was.
     refusal: String,
@@ -45,36 +45,36 @@ struct Outcome {
 
 #[derive(Template)]
 #[template(path = "outcomes.html")]
-struct Page {
+struct OutcomesPage {
     layout: Layout,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<DecisionOutcome>,
 }
 
 pub(in crate::inbox) async fn decide(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    Form(form): Form,
+    user: CurrentUser,
+    PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let visitor = visitor.about(&form)?;
-    let (chosen, decision) = (chosen(&form), decision(&form));
-    let (Some(chosen), Some(decision)) = (chosen, decision) else {
-        return Err(visitor.problem(&Error::invalid("form", "is incomplete")));
+    let user = user.in_namespace_of(&form)?;
+    let (selected, decision) = (selected(&form), decision(&form));
+    let (Some(selected), Some(decision)) = (selected, decision) else {
+        return Err(user.problem(&Error::invalid("form", "is incomplete")));
     };
     let reason = form.get("reason");
-    let ids: Vec<Uuid> = chosen.iter().map(|one| one.id).collect();
+    let ids: Vec<Uuid> = selected.iter().map(|one| one.id).collect();
     if decision == Decision::Deny && reason.is_empty() {
         let notice = "Say why, to deny.".to_owned();
         return match ids[..] {
-            [id] => approval::one(&inbox, &visitor, id, notice, String::new()).await,
-            _ => review::several(&inbox, &visitor, &ids, notice).await,
+            [id] => approval::render_page(&inbox, &user, id, notice, String::new()).await,
+            _ => review::render_page(&inbox, &user, &ids, notice).await,
         };
     }
-    let page = page_of(&visitor.namespace, &ids);
-    let caller = visitor.deciding_on(&ids).calling(Rpc::Decide);
+    let page = page_of(&user.namespace, &ids);
+    let caller = user.deciding_on(&ids).calling(Rpc::Decide);
     let mut refusals = Vec::new();
-    for Chosen { id, hash, last_run_id } in chosen {
+    for SelectedApproval { id, hash, last_run_id } in selected {
         let request = DecideRequest {
-            namespace: visitor.namespace.to_string(),
+            namespace: user.namespace.to_string(),
             approval_id: id.to_string(),
             decision: decision.into(),
             reason: reason.to_owned(),
@@ -84,24 +84,24 @@ pub(in crate::inbox) async fn decide(
         let decided = inbox.service.clone().decide(caller.clone(), request).await;
         refusals.push(decided.err().map(|error| refusal(&error)).unwrap_or_default());
     }
-    let shown = match (&ids[..], &refusals[..]) {
+    let response = match (&ids[..], &refusals[..]) {
         ([id], [refusal]) if !refusal.is_empty() => {
-            approval::one(&inbox, &visitor, *id, refusal.clone(), reason.to_owned()).await
+            approval::render_page(&inbox, &user, *id, refusal.clone(), reason.to_owned()).await
         }
         // A reload of the page must not decide again.
         ([_], _) => Ok(redirect(&page)),
-        _ => outcomes(&inbox, &visitor, &ids, refusals).await,
+        _ => outcomes(&inbox, &user, &ids, refusals).await,
     };
-    shown.map_err(|problem| after_decisions(&visitor, problem))
+    response.map_err(|problem| after_decisions(&user, problem))
 }
 
 /// The page for a problem that came after the decisions. A failure of the database says nothing
 /// about them.
-fn after_decisions(visitor: &Visitor, problem: Problem) -> Problem {
+fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
     if problem.status != StatusCode::SERVICE_UNAVAILABLE {
         return problem;
     }
-    let layout = Box::new(visitor.layout("The result cannot be shown now", ""));
+    let layout = Box::new(user.layout("The result cannot be shown now", ""));
     let text =
         "Some decisions may have been recorded. Look at the requests before you decide again.";
     Problem { layout, text: text.to_owned(), ..problem }
@@ -110,36 +110,42 @@ fn after_decisions(visitor: &Visitor, problem: Problem) -> Problem {
 /// Changes one approval, with a reason. The pressed button names the change.
 pub(in crate::inbox) async fn change(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    Form(form): Form,
+    user: CurrentUser,
+    PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let visitor = visitor.about(&form)?;
-    let incomplete = || visitor.problem(&Error::invalid("form", "is incomplete"));
-    let Some(&[Chosen { id, .. }]) = chosen(&form).as_deref() else { return Err(incomplete()) };
-    let (namespace, reason) = (&visitor.namespace, form.get("reason").to_owned());
-    let (service, caller) = (inbox.service.clone(), visitor.deciding_on(&[id]));
+    let user = user.in_namespace_of(&form)?;
+    let incomplete = || user.problem(&Error::invalid("form", "is incomplete"));
+    let Some(&[SelectedApproval { id, .. }]) = selected(&form).as_deref() else {
+        return Err(incomplete());
+    };
+    let (namespace, reason) = (&user.namespace, form.get("reason").to_owned());
+    let (service, caller) = (inbox.service.clone(), user.deciding_on(&[id]));
     let call = change::call(service, &caller, form.get("change"), (namespace, id), reason.clone());
     match call.await.ok_or_else(incomplete)? {
         Ok(()) => Ok(redirect(&page_of(namespace, &[id]))),
-        Err(error) => approval::one(&inbox, &visitor, id, refusal(&error), reason).await,
+        Err(error) => approval::render_page(&inbox, &user, id, refusal(&error), reason).await,
     }
 }
 
 /// The chosen approvals. None if one is malformed, or there are too many or none.
-fn chosen(form: &Fields) -> Option<Vec<Chosen>> {
-    let chosen = form.all("approval").map(|one| {
+fn selected(form: &FormFields) -> Option<Vec<SelectedApproval>> {
+    let selected = form.all("approval").map(|one| {
         let (id, hash) = one.split_once(' ')?;
         let (hash, last_run_id) = hash.split_once(' ').unwrap_or((hash, ""));
         // Decide accepts a call without a hash. The page always knows what it has shown.
         let hash = Some(hash.to_owned()).filter(|hash| !hash.is_empty())?;
-        Some(Chosen { id: Uuid::try_parse(id).ok()?, hash, last_run_id: last_run_id.to_owned() })
+        Some(SelectedApproval {
+            id: Uuid::try_parse(id).ok()?,
+            hash,
+            last_run_id: last_run_id.to_owned(),
+        })
     });
-    let chosen: Vec<Chosen> = chosen.collect::<Option<_>>()?;
-    (1..=MOST).contains(&chosen.len()).then_some(chosen)
+    let selected: Vec<SelectedApproval> = selected.collect::<Option<_>>()?;
+    (1..=MAX_REVIEW_REQUESTS).contains(&selected.len()).then_some(selected)
 }
 
 /// The decision. No button is preselected, and there is no default.
-fn decision(form: &Fields) -> Option<Decision> {
+fn decision(form: &FormFields) -> Option<Decision> {
     match form.get("decision") {
         "approve" => Some(Decision::Approve),
         "deny" => Some(Decision::Deny),
@@ -183,18 +189,18 @@ fn refusal(error: &Error) -> String {
 
 async fn outcomes(
     inbox: &Inbox,
-    visitor: &Visitor,
+    user: &CurrentUser,
     ids: &[Uuid],
     refusals: Vec<String>,
 ) -> Result<Response, Problem> {
     let mut outcomes = Vec::new();
     for (id, refusal) in ids.iter().zip(refusals) {
-        let read = inbox.read(visitor, *id).await;
-        let (card, _) = read.map_err(|error| visitor.problem(&error))?;
-        outcomes.push(Outcome { card, refusal });
+        let read = inbox.read(user, *id).await;
+        let (card, _) = read.map_err(|error| user.problem(&error))?;
+        outcomes.push(DecisionOutcome { card, refusal });
     }
     let recorded = outcomes.iter().filter(|one| one.refusal.is_empty()).count();
     let title = format!("{recorded} of {} decisions recorded", outcomes.len());
-    let page = Page { layout: visitor.layout(title, ""), outcomes };
-    Ok(show(StatusCode::OK, &page).into_response())
+    let page = OutcomesPage { layout: user.layout(title, ""), outcomes };
+    Ok(render(StatusCode::OK, &page).into_response())
 }

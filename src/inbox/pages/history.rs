@@ -13,20 +13,20 @@ use uuid::Uuid;
 use crate::{
     inbox::{
         Inbox,
-        auth::session::Visitor,
-        form::Fields,
+        auth::session::CurrentUser,
+        form::FormFields,
         view::{
             buttons::Buttons,
             card::Card,
-            layout::{Layout, Problem, show},
+            layout::{Layout, Problem, render},
         },
     },
     proto::links::link,
-    rpc::read::Search,
+    rpc::read::ApprovalQuery,
 };
 
 /// Approvals on a page.
-const SIZE: usize = 50;
+const PAGE_SIZE: usize = 50;
 
 /// The states to choose from. Pending requests are on the list.
 const STATES: [ApprovalState; 6] = [
@@ -40,7 +40,7 @@ const STATES: [ApprovalState; 6] = [
 
 #[derive(Template)]
 #[template(path = "history.html")]
-struct Page {
+struct HistoryPage {
     layout: Layout,
     namespace: String,
     /// Whether the person can choose an organisation.
@@ -60,7 +60,11 @@ pub(in crate::inbox) struct Choice {
     pub(in crate::inbox) is_chosen: bool,
 }
 
-fn choices<'a>(query: &Fields, field: &str, values: impl Iterator<Item = &'a str>) -> Vec<Choice> {
+fn choices<'a>(
+    query: &FormFields,
+    field: &str,
+    values: impl Iterator<Item = &'a str>,
+) -> Vec<Choice> {
     let chosen = query.get(field);
     values.map(|value| Choice { is_chosen: value == chosen, value: value.to_owned() }).collect()
 }
@@ -75,7 +79,7 @@ pub(in crate::inbox) struct Filters {
 
 impl Filters {
     /// As a query has set them.
-    pub(in crate::inbox) fn new(query: &Fields, policy: &Policy) -> Self {
+    pub(in crate::inbox) fn new(query: &FormFields, policy: &Policy) -> Self {
         Self {
             actions: choices(query, "action", policy.actions().keys().map(Action::as_str)),
             workspace: query.get("workspace").to_owned(),
@@ -87,44 +91,44 @@ impl Filters {
 
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    query: Fields,
+    user: CurrentUser,
+    query: FormFields,
 ) -> Result<Response, Problem> {
-    let problem = |error| visitor.problem(&error);
+    let problem = |error| user.problem(&error);
     let states = match query.get("state") {
         "" => Ok(STATES.to_vec()),
         state => ApprovalState::parse(state).map(|state| vec![state]),
     };
     let states = states.map_err(|why| problem(Error::invalid("state", why)))?;
     let (search, before) = search(&query, states).map_err(problem)?;
-    let found = inbox.find(&visitor, search, before, SIZE).await.map_err(problem)?;
-    let (policy, now) = (&visitor.caller.policy, visitor.now);
+    let found = inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?;
+    let (policy, now) = (&user.caller.policy, user.now);
     let card = |approval| Card::new(approval, Buttons::Nothing(""), policy, now);
     let older = found.rest.map(|last| {
         let last = last.to_string();
         let fields = ["state", "action", "workspace", "person"].map(|name| (name, query.get(name)));
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
         let fields: Vec<(&str, &str)> = fields.chain([("before", last.as_str())]).collect();
-        link("/history", &visitor.namespace, &fields)
+        link("/history", &user.namespace, &fields)
     });
-    let page = Page {
-        layout: visitor.layout("History", "/history"),
-        namespace: visitor.namespace.to_string(),
-        has_namespaces: visitor.caller.is_in_many_namespaces(),
+    let page = HistoryPage {
+        layout: user.layout("History", "/history"),
+        namespace: user.namespace.to_string(),
+        has_namespaces: user.caller.is_in_many_namespaces(),
         cards: found.approvals.iter().map(card).collect(),
         states: choices(&query, "state", STATES.iter().map(|state| state.as_str())),
         filters: Filters::new(&query, policy),
-        searched: found.rest.filter(|_| found.approvals.len() < SIZE).and_then(time_of),
+        searched: found.rest.filter(|_| found.approvals.len() < PAGE_SIZE).and_then(time_of),
         older,
     };
-    Ok(show(StatusCode::OK, &page))
+    Ok(render(StatusCode::OK, &page))
 }
 
 /// The filter of a query for approvals in some states, and the id before which the list begins.
 pub(in crate::inbox) fn search(
-    query: &Fields,
+    query: &FormFields,
     states: Vec<ApprovalState>,
-) -> Result<(Search, Option<Uuid>), Error> {
+) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
     let invalid = |field: &str, why: String| Error::invalid(field, why);
     let person = match query.get("person") {
         "" => None,
@@ -145,7 +149,7 @@ pub(in crate::inbox) fn search(
         }
         (id, _) => Some(Uuid::try_parse(id).map_err(|why| invalid("before", why.to_string()))?),
     };
-    Ok((Search { workspaces, include_descendants: true, states, actions, person }, before))
+    Ok((ApprovalQuery { workspaces, include_descendants: true, states, actions, person }, before))
 }
 
 /// The smallest id of an approval that was requested after a day: ids begin with the time in
@@ -167,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_day_ends_where_the_next_begins() {
+    fn first_id_after_a_date_is_at_the_next_midnight() {
         let id = first_id_after("2026-12-17").expect("a day");
         assert_eq!(id.to_string(), "01a28672-cc00-0000-0000-000000000000");
         assert_eq!(first_id_after("yesterday"), None);

@@ -16,28 +16,28 @@ use crate::{
     feed::cursor::Cursor,
     inbox::{
         Inbox,
-        auth::session::Visitor,
-        form::Fields,
+        auth::session::CurrentUser,
+        form::FormFields,
         view::{
             buttons::Buttons,
             card::Card,
-            group::{self, ON_BEHALF_OF, REQUESTER, Row},
-            layout::{Layout, Problem, redirect, show},
+            group::{self, ListRow, ON_BEHALF_OF, REQUESTER},
+            layout::{Layout, Problem, redirect, render},
         },
     },
     proto::links::link,
 };
 
 /// Most requests on a page. The oldest ones expire first, so the page should list all requests.
-const SIZE: usize = 1_000;
+const PAGE_SIZE: usize = 1_000;
 
 /// The fields of a query that the links of this page keep.
-const FIELDS: [&str; 7] =
+const FILTER_FIELDS: [&str; 7] =
     ["words", "action", "workspace", "person", "until", REQUESTER, ON_BEHALF_OF];
 
 #[derive(Template)]
 #[template(path = "waiting.html")]
-struct Page {
+struct PendingListPage {
     layout: Layout,
     /// What the reader searches for.
     words: String,
@@ -45,37 +45,39 @@ struct Page {
     /// Whether there is a search, so that the list may lack something.
     is_filtered: bool,
     /// This page.
-    here: String,
-    mine: Vec<Row>,
-    others: Vec<Row>,
+    current_url: String,
+    mine: Vec<ListRow>,
+    others: Vec<ListRow>,
     /// Whether there is more than one request to select.
     can_select: bool,
     /// The link to older requests, if there are more.
     older: Option<String>,
     /// Other organisations in which something is pending, with their lists.
-    elsewhere: Vec<(String, String)>,
+    other_namespaces: Vec<(String, String)>,
     /// What open pages listen to, from the time of this list on.
     changes: String,
 }
 
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    query: Fields,
+    user: CurrentUser,
+    query: FormFields,
 ) -> Result<Response, Problem> {
-    let problem = |error| visitor.problem(&error);
-    let (namespace, policy) = (&visitor.namespace, &visitor.caller.policy);
+    let problem = |error| user.problem(&error);
+    let (namespace, policy) = (&user.namespace, &user.caller.policy);
     let (search, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
-    let elsewhere = inbox.elsewhere(&visitor).await.map_err(problem)?;
-    let found = match inbox.find(&visitor, search, before, SIZE).await {
+    let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
+    let found = match inbox.find(&user, search, before, PAGE_SIZE).await {
         Ok(found) => found,
-        Err(Error::RoleMissing) if !elsewhere.is_empty() => return Ok(redirect(&elsewhere[0].1)),
+        Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
+            return Ok(redirect(&other_namespaces[0].1));
+        }
         Err(error) => return Err(problem(error)),
     };
     let cursor = Cursor::at_end(namespace, &found.log).encode();
     let mut approvals: Vec<&Approval> = found.approvals.iter().collect();
-    approvals.retain(|one| !one.has_expired(visitor.now) && is_of_requester(one, &query));
+    approvals.retain(|one| !one.has_expired(user.now) && is_of_requester(one, &query));
     let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
     let workspaces: Vec<_> = workspaces.collect();
     let paths = inbox.service.store.paths(namespace, &workspaces).await;
@@ -84,13 +86,13 @@ pub(in crate::inbox) async fn page(
     let cards = approvals.iter().map(|approval| {
         let path = paths.get(&approval.request.operation.workspace_id);
         let path = path.map_or(&[][..], |path| &path[..]);
-        let buttons = Buttons::of(&visitor.caller, approval, path, visitor.now);
-        (*approval, Card::new(approval, buttons, policy, visitor.now))
+        let buttons = Buttons::of(&user.caller, approval, path, user.now);
+        (*approval, Card::new(approval, buttons, policy, user.now))
     });
     let words = query.get("words").to_lowercase();
-    let cards = cards.filter(|(_, card)| words.split_whitespace().all(|word| card.has(word)));
+    let cards = cards.filter(|(_, card)| words.split_whitespace().all(|word| card.matches(word)));
     let (mut mine, others): (Vec<_>, Vec<_>) = cards.partition(|(_, card)| card.buttons.is_mine());
-    let is_filtered = FIELDS.iter().any(|field| !query.get(field).is_empty());
+    let is_filtered = FILTER_FIELDS.iter().any(|field| !query.get(field).is_empty());
     let title = match (mine.len(), found.rest) {
         (0, None) if is_filtered => "No request that waits for you fits".to_owned(),
         (0, None) => "Nothing waits for you".to_owned(),
@@ -98,10 +100,10 @@ pub(in crate::inbox) async fn page(
         (count, None) => format!("{count} requests wait for you"),
         (count, Some(_)) => format!("{count} or more requests wait for you"),
     };
-    let fields = FIELDS.map(|field| (field, query.get(field)));
+    let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
     let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
     let fields: Vec<(&str, &str)> = fields.collect();
-    let here = link("/", namespace, &fields);
+    let current_url = link("/", namespace, &fields);
     let older = found.rest.map(|last| {
         let last = last.to_string();
         link("/", namespace, &[&fields[..], &[("before", &last)]].concat())
@@ -113,27 +115,27 @@ pub(in crate::inbox) async fn page(
         mark_unusual(&mut mine);
     }
     let rows = |cards: Vec<(&Approval, Card)>| match is_group {
-        true => cards.into_iter().map(|(_, card)| Row::One(Box::new(card))).collect(),
+        true => cards.into_iter().map(|(_, card)| ListRow::One(Box::new(card))).collect(),
         false => group::rows(cards),
     };
-    let page = Page {
-        layout: visitor.layout(title, "/"),
+    let page = PendingListPage {
+        layout: user.layout(title, "/"),
         words: query.get("words").to_owned(),
         filters: Filters::new(&query, policy),
         is_filtered,
-        here,
+        current_url,
         mine: rows(mine),
         others: rows(others),
         can_select,
         older,
-        elsewhere,
+        other_namespaces,
         changes: link("/changes", namespace, &[("after", &cursor)]),
     };
-    Ok(show(StatusCode::OK, &page))
+    Ok(render(StatusCode::OK, &page))
 }
 
 /// Whether a request is of the requester that a query names, if it names one.
-fn is_of_requester(approval: &Approval, query: &Fields) -> bool {
+fn is_of_requester(approval: &Approval, query: &FormFields) -> bool {
     let operation = &approval.request.operation;
     let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", |name| name.as_str());
     match query.get(REQUESTER) {

@@ -10,20 +10,20 @@ use axum::{
 };
 use uuid::Uuid;
 
-use crate::inbox::{Inbox, auth::session::Visitor, view::layout::Problem};
+use crate::inbox::{Inbox, auth::session::CurrentUser, view::layout::Problem};
 
 pub(in crate::inbox) async fn download(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
+    user: CurrentUser,
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
-    let id = Uuid::try_parse(&id).map_err(|_| visitor.problem(&Error::ApprovalNotFound))?;
-    let receipt = inbox.receipt(&visitor, id).await.map_err(|error| visitor.problem(&error))?;
+    let id = Uuid::try_parse(&id).map_err(|_| user.problem(&Error::ApprovalNotFound))?;
+    let receipt = inbox.receipt(&user, id).await.map_err(|error| user.problem(&error))?;
     let Some(receipt) = receipt else {
-        let problem = visitor.problem(&Error::ApprovalNotFound);
+        let problem = user.problem(&Error::ApprovalNotFound);
         let title = "There is no receipt".to_owned();
         let text = "Its events are not signed yet, they are too old, or they name a workspace that you cannot see. New events are signed within two seconds.";
-        let layout = Box::new(visitor.layout(title, ""));
+        let layout = Box::new(user.layout(title, ""));
         return Err(Problem {
             layout,
             status: StatusCode::NOT_FOUND,
@@ -31,7 +31,7 @@ pub(in crate::inbox) async fn download(
             ..problem
         });
     };
-    let text = receipt.text().map_err(|why| visitor.problem(&Error::internal(why)))?;
+    let text = receipt.text().map_err(|why| user.problem(&Error::internal(why)))?;
     let name = format!("attachment; filename=\"receipt-{id}.json\"");
     let headers =
         [(header::CONTENT_TYPE, "application/json"), (header::CONTENT_DISPOSITION, &name)];
@@ -40,18 +40,19 @@ pub(in crate::inbox) async fn download(
 
 impl Inbox {
     /// The receipt of an approval, if the person can see all that it names.
-    async fn receipt(&self, visitor: &Visitor, id: Uuid) -> Result<Option<Receipt>, Error> {
-        let (_, details) = self.read(visitor, id).await?;
+    async fn receipt(&self, user: &CurrentUser, id: Uuid) -> Result<Option<Receipt>, Error> {
+        let (_, details) = self.read(user, id).await?;
         if !details.has_receipt {
             return Ok(None);
         }
-        let store = self.service.store.for_reader(&visitor.caller.principal);
-        match store.trees(Some(&visitor.namespace)).await?.first() {
+        let store = self.service.store.for_reader(&user.caller.principal);
+        match store.trees(Some(&user.namespace)).await?.first() {
             Some(tree) => {
-                let seen = details.seen;
+                let visible_workspaces = details.visible_workspaces;
                 let named = |workspace: &str| {
-                    seen.as_ref()
-                        .is_none_or(|seen| seen.iter().any(|one| one.as_str() == workspace))
+                    visible_workspaces.as_ref().is_none_or(|visible_workspaces| {
+                        visible_workspaces.iter().any(|one| one.as_str() == workspace)
+                    })
                 };
                 Ok(store.receipt(tree, id, named).await?)
             }

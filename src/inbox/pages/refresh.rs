@@ -20,36 +20,36 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     auth::permissions::Rpc,
-    inbox::{Inbox, auth::session::Visitor, form::Fields},
+    inbox::{Inbox, auth::session::CurrentUser, form::FormFields},
     rpc::watch::{self, Watch},
 };
 
 /// Most open pages of one person that listen. Hidden pages do not.
-const PAGES: usize = 10;
+const MAX_STREAMS_PER_PERSON: usize = 10;
 
-/// The shortest pause between two messages. Changes in a pause are told together.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The shortest interval between two messages. Changes within it are reported together.
+const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A message that the browser ignores. It shows whether the browser is still there.
-const NOTHING: &str = ":\n\n";
+const KEEP_ALIVE_MESSAGE: &str = ":\n\n";
 
 /// The header with the last id that the browser has seen, when it connects again.
-const LAST: &str = "last-event-id";
+const LAST_EVENT_ID_HEADER: &str = "last-event-id";
 
 pub(in crate::inbox) async fn stream(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
+    user: CurrentUser,
     headers: HeaderMap,
-    query: Fields,
+    query: FormFields,
 ) -> Response {
     let service = &inbox.service;
-    let caller = visitor.caller.calling(Rpc::WatchApprovals);
-    let Ok(place) = inbox.listening(&caller.principal).try_acquire_owned() else {
+    let caller = user.caller.calling(Rpc::WatchApprovals);
+    let Ok(permit) = inbox.refresh_streams(&caller.principal).try_acquire_owned() else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
-    let last = headers.get(LAST).and_then(|last| last.to_str().ok());
+    let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
     let request = WatchApprovalsRequest {
-        namespace: visitor.namespace.to_string(),
+        namespace: user.namespace.to_string(),
         after_cursor: last.unwrap_or_else(|| query.get("after")).to_owned(),
         ..Default::default()
     };
@@ -60,24 +60,24 @@ pub(in crate::inbox) async fn stream(
     };
     let draining = service.draining.clone();
     let messages =
-        stream::unfold((watch, draining, place), async |(mut watch, draining, place)| {
+        stream::unfold((watch, draining, permit), async |(mut watch, draining, permit)| {
             let message = next(&mut watch, &draining).await?;
-            Some((Ok::<_, Infallible>(message), (watch, draining, place)))
+            Some((Ok::<_, Infallible>(message), (watch, draining, permit)))
         });
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     (kind, Body::from_stream(messages)).into_response()
 }
 
 impl Inbox {
-    /// The places for the listening pages of a person.
-    fn listening(&self, principal: &Principal) -> Arc<Semaphore> {
-        let mut all = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, places| places.strong_count() > 0);
+    /// The semaphore that limits a person's open streams.
+    fn refresh_streams(&self, principal: &Principal) -> Arc<Semaphore> {
+        let mut all = self.refresh_streams.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, permits| permits.strong_count() > 0);
         let known = all.get(principal).and_then(Weak::upgrade);
         known.unwrap_or_else(|| {
-            let places = Arc::new(Semaphore::new(PAGES));
-            all.insert(principal.clone(), Arc::downgrade(&places));
-            places
+            let permits = Arc::new(Semaphore::new(MAX_STREAMS_PER_PERSON));
+            all.insert(principal.clone(), Arc::downgrade(&permits));
+            permits
         })
     }
 }
@@ -87,10 +87,10 @@ impl Inbox {
 async fn next(watch: &mut Watch, draining: &CancellationToken) -> Option<String> {
     let mut last = watch.next(draining).await.ok()?;
     if !last.is_event() {
-        return Some(NOTHING.to_owned());
+        return Some(KEEP_ALIVE_MESSAGE.to_owned());
     }
     let mut count = 1;
-    tokio::time::sleep(PAUSE).await;
+    tokio::time::sleep(MIN_MESSAGE_INTERVAL).await;
     while let Some(more) = watch.next(draining).now_or_never() {
         last = more.ok()?;
         count += u32::from(last.is_event());

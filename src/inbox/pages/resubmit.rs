@@ -16,17 +16,17 @@ use uuid::Uuid;
 use crate::{
     inbox::{
         auth::session::login_path,
-        form::{FORM_BYTES, Fields},
-        view::layout::{Layout, Problem, Retry, show},
+        form::{FormFields, MAX_FORM_BYTES},
+        view::layout::{Layout, Problem, Retry, render},
     },
     proto::links::page_of,
 };
 
 #[derive(Template)]
 #[template(path = "resubmit.html")]
-struct Page {
+struct ResubmitPage {
     layout: Box<Layout>,
-    /// The fault.
+    /// The error message.
     text: String,
     /// The remedy.
     next: (&'static str, String),
@@ -38,12 +38,12 @@ struct Page {
 }
 
 /// Keeps the form of a request, and shows it again if need be.
-pub(in crate::inbox) async fn keep_form(request: Request, next: Next) -> Response {
+pub(in crate::inbox) async fn preserve_form(request: Request, next: Next) -> Response {
     if request.method() != Method::POST {
         return next.run(request).await;
     }
     let (parts, body) = request.into_parts();
-    let Ok(form) = to_bytes(body, FORM_BYTES).await else {
+    let Ok(form) = to_bytes(body, MAX_FORM_BYTES).await else {
         return StatusCode::PAYLOAD_TOO_LARGE.into_response();
     };
     let path = parts.uri.path().to_owned();
@@ -54,7 +54,7 @@ pub(in crate::inbox) async fn keep_form(request: Request, next: Next) -> Respons
     else {
         return response;
     };
-    let form = Fields::parse(&form);
+    let form = FormFields::parse(&form);
     let next = match status {
         StatusCode::UNAUTHORIZED => ("Sign in", login_path(&page_of_form(&form))),
         _ => next,
@@ -62,11 +62,11 @@ pub(in crate::inbox) async fn keep_form(request: Request, next: Next) -> Respons
     let (reasons, fields): (Vec<_>, Vec<_>) =
         form.into_pairs().partition(|(name, _)| name == "reason");
     let reason = reasons.into_iter().next().map(|(_, reason)| reason);
-    show(status, &Page { layout, text, next, path, fields, reason })
+    render(status, &ResubmitPage { layout, text, next, path, fields, reason })
 }
 
 /// The page of the approvals in a form. A decision can need a login for this very page.
-fn page_of_form(form: &Fields) -> String {
+fn page_of_form(form: &FormFields) -> String {
     let id = |one: &str| Uuid::try_parse(one.split(' ').next()?).ok();
     let ids: Vec<Uuid> = form.all("approval").filter_map(id).collect();
     match form.namespace() {

@@ -10,12 +10,12 @@ use uuid::Uuid;
 use crate::{
     inbox::{
         Inbox,
-        auth::session::{Visitor, login_again_path},
-        form::Fields,
+        auth::session::{CurrentUser, login_again_path},
+        form::FormFields,
         view::{
             buttons::Buttons,
-            card::{Card, Details, MOST},
-            layout::{Layout, Problem, redirect, show},
+            card::{Card, MAX_REVIEW_REQUESTS, OperationDetails},
+            layout::{Layout, Problem, redirect, render},
         },
     },
     proto::links::{link, page_of},
@@ -23,10 +23,10 @@ use crate::{
 
 #[derive(Template)]
 #[template(path = "review.html")]
-struct Page {
+struct ReviewPage {
     layout: Layout,
     /// The requests that the person can decide.
-    open: Vec<(Card, Details)>,
+    open: Vec<(Card, OperationDetails)>,
     /// The others, which the decision leaves out.
     left_out: Vec<Card>,
     /// Whether the person must log in again first.
@@ -37,48 +37,50 @@ struct Page {
 
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    query: Fields,
+    user: CurrentUser,
+    query: FormFields,
 ) -> Result<Response, Problem> {
     let ids: Vec<Uuid> = query.all("approval").filter_map(|id| Uuid::try_parse(id).ok()).collect();
-    let notice = match ids.len().saturating_sub(MOST) {
+    let notice = match ids.len().saturating_sub(MAX_REVIEW_REQUESTS) {
         0 => String::new(),
         rest => {
-            format!("You can decide {MOST} requests at a time. Still on the list: {rest}.")
+            format!(
+                "You can decide {MAX_REVIEW_REQUESTS} requests at a time. Still on the list: {rest}."
+            )
         }
     };
-    several(&inbox, &visitor, &ids, notice).await
+    render_page(&inbox, &user, &ids, notice).await
 }
 
 /// The page, with a notice if the form lacked something or selected too many.
-pub(in crate::inbox) async fn several(
+pub(in crate::inbox) async fn render_page(
     inbox: &Inbox,
-    visitor: &Visitor,
+    user: &CurrentUser,
     ids: &[Uuid],
     notice: String,
 ) -> Result<Response, Problem> {
-    let namespace = &visitor.namespace;
-    let ids = &ids[..ids.len().min(MOST)];
+    let namespace = &user.namespace;
+    let ids = &ids[..ids.len().min(MAX_REVIEW_REQUESTS)];
     let this = page_of(namespace, ids);
     if ids.len() < 2 {
         return Ok(redirect(&if ids.is_empty() { link("/", namespace, &[]) } else { this }));
     }
     let (mut open, mut left_out) = (Vec::new(), Vec::new());
     for id in ids {
-        let read = inbox.read(visitor, *id).await;
-        let (card, details) = read.map_err(|error| visitor.problem(&error))?;
+        let read = inbox.read(user, *id).await;
+        let (card, details) = read.map_err(|error| user.problem(&error))?;
         match card.buttons.is_mine() {
             true => open.push((card, details)),
             false => left_out.push(card),
         }
     }
-    let page = Page {
-        layout: visitor.layout(format!("Decide {} requests together", open.len()), ""),
+    let page = ReviewPage {
+        layout: user.layout(format!("Decide {} requests together", open.len()), ""),
         must_log_in: open.iter().any(|(card, _)| card.buttons == Buttons::Login),
         open,
         left_out,
         notice,
         login: login_again_path(&this),
     };
-    Ok(show(StatusCode::OK, &page))
+    Ok(render(StatusCode::OK, &page))
 }

@@ -1,4 +1,4 @@
-//! The pages that stop operations, and let them go on. The first asks whom, where and why. The
+//! The pages that stop operations, and resume them. The first asks whom, where and why. The
 //! second repeats it, says what will end, and has the only button that stops.
 
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::{
     auth::permissions::Rpc,
     inbox::{
         Inbox,
-        auth::session::{Visitor, login_again_path},
-        form::{Fields, Form},
+        auth::session::{CurrentUser, login_again_path},
+        form::{FormFields, PostedForm},
         view::{
-            layout::{Layout, Problem, redirect, show},
+            layout::{Layout, Problem, redirect, render},
             text,
         },
     },
@@ -27,32 +27,32 @@ use crate::{
 };
 
 /// The field with the id of the stop that was just begun.
-const STOPPED: &str = "stopped";
+const STOPPED_FIELD: &str = "stopped";
 
 /// The path of the second page.
-pub(in crate::inbox) const CHECK: &str = "/stop/check";
+pub(in crate::inbox) const CONFIRM_PATH: &str = "/stop/check";
 
 #[derive(Template)]
 #[template(path = "stop.html")]
-struct Page {
+struct StopPage {
     layout: Layout,
     workspace: String,
     requester: String,
     reason: String,
     /// The stops in force.
-    stops: Vec<Lifting>,
+    stops: Vec<ResumeForm>,
     /// Why nothing was changed. Empty: nobody has tried.
     notice: String,
     /// The effect of the stop that was just begun. Empty: none was.
-    reached: String,
+    impact: String,
     /// The link that logs the person in again. Empty: they can lift stops without it.
     login: String,
 }
 
 /// The form that lifts a stop.
-struct Lifting {
+struct ResumeForm {
     id: String,
-    what: String,
+    target: String,
     /// What is still stopped then.
     remains: String,
     reason: String,
@@ -60,13 +60,13 @@ struct Lifting {
 
 #[derive(Template)]
 #[template(path = "stop_check.html")]
-struct Check {
+struct ConfirmStopPage {
     layout: Layout,
     workspace: String,
     requester: String,
     reason: String,
     /// What the button stops.
-    what: String,
+    target: String,
     /// Whether it is stopped already.
     is_stopped: bool,
     /// What else it does; or why the person cannot press it.
@@ -77,68 +77,68 @@ struct Check {
 /// The first page, and the stops in force.
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    query: Fields,
+    user: CurrentUser,
+    query: FormFields,
 ) -> Response {
-    begin(&inbox, &visitor, &query, String::new()).await
+    render_form(&inbox, &user, &query, String::new()).await
 }
 
 /// The second page.
 pub(in crate::inbox) async fn check(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    Form(fields): Form,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    checked(&inbox, &visitor.about(&fields)?, &fields, String::new()).await
+    render_confirmation(&inbox, &user.in_namespace_of(&fields)?, &fields, String::new()).await
 }
 
 /// The second page, from the link on a request.
 pub(in crate::inbox) async fn check_link(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    query: Fields,
+    user: CurrentUser,
+    query: FormFields,
 ) -> Result<Response, Problem> {
-    checked(&inbox, &visitor, &query, String::new()).await
+    render_confirmation(&inbox, &user, &query, String::new()).await
 }
 
 pub(in crate::inbox) async fn stop(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    Form(fields): Form,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    let visitor = visitor.about(&fields)?;
+    let user = user.in_namespace_of(&fields)?;
     let request =
-        StopRequest { reason: fields.get("reason").to_owned(), ..requested(&visitor, &fields) };
-    match inbox.service.clone().stop(visitor.caller.calling(Rpc::Stop), request).await {
+        StopRequest { reason: fields.get("reason").to_owned(), ..stop_request(&user, &fields) };
+    match inbox.service.clone().stop(user.caller.calling(Rpc::Stop), request).await {
         Ok(stopped) => {
             let id = stopped.stop.unwrap_or_default().id;
-            Ok(redirect(&link("/stop", &visitor.namespace, &[(STOPPED, &id)])))
+            Ok(redirect(&link("/stop", &user.namespace, &[(STOPPED_FIELD, &id)])))
         }
-        Err(error) => checked(&inbox, &visitor, &fields, refusal(&error)).await,
+        Err(error) => render_confirmation(&inbox, &user, &fields, refusal(&error)).await,
     }
 }
 
 pub(in crate::inbox) async fn resume(
     State(inbox): State<Arc<Inbox>>,
-    visitor: Visitor,
-    Form(fields): Form,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    let visitor = visitor.about(&fields)?;
+    let user = user.in_namespace_of(&fields)?;
     let request = ResumeRequest {
-        namespace: visitor.namespace.to_string(),
+        namespace: user.namespace.to_string(),
         stop_id: fields.get("stop").to_owned(),
         reason: fields.get("reason").to_owned(),
     };
-    let caller = visitor.lifting_stops().calling(Rpc::Resume);
+    let caller = user.lifting_stops().calling(Rpc::Resume);
     match inbox.service.clone().resume(caller, request).await {
-        Ok(_) => Ok(redirect(&link("/stop", &visitor.namespace, &[]))),
-        Err(error) => Ok(begin(&inbox, &visitor, &fields, refusal(&error)).await),
+        Ok(_) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
+        Err(error) => Ok(render_form(&inbox, &user, &fields, refusal(&error)).await),
     }
 }
 
-fn requested(visitor: &Visitor, fields: &Fields) -> StopRequest {
+fn stop_request(user: &CurrentUser, fields: &FormFields) -> StopRequest {
     StopRequest {
-        namespace: visitor.namespace.to_string(),
+        namespace: user.namespace.to_string(),
         workspace_id: fields.get("workspace").to_owned(),
         requester: fields.get("requester").to_owned(),
         reason: String::new(),
@@ -154,19 +154,24 @@ fn refusal(error: &Error) -> String {
     }
 }
 
-async fn begin(inbox: &Inbox, visitor: &Visitor, fields: &Fields, notice: String) -> Response {
-    let layout = visitor.layout("Stop", "/stop");
-    let caller = visitor.caller.calling(Rpc::Stop);
-    let reached = inbox.service.has_reached(&caller, fields.get(STOPPED)).await;
-    let reached = reached.map(|reach| display::reached(reach.ended, reach.warning));
-    let lifting = |at: usize| {
+async fn render_form(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    fields: &FormFields,
+    notice: String,
+) -> Response {
+    let layout = user.layout("Stop", "/stop");
+    let caller = user.caller.calling(Rpc::Stop);
+    let impact = inbox.service.active_stop_impact(&caller, fields.get(STOPPED_FIELD)).await;
+    let impact = impact.map(|reach| display::reached(reach.ended, reach.warning));
+    let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
         let others: Vec<&str> = others.map(|(_, other)| other.line.note.as_str()).collect();
         let is_about = stop.id == fields.get("stop");
-        Lifting {
+        ResumeForm {
             id: stop.id.clone(),
-            what: stop.line.note.clone(),
+            target: stop.line.note.clone(),
             remains: match &others[..] {
                 [] => "Then nothing is stopped".to_owned(),
                 others => format!("Still stopped then: {}", others.join("; ")),
@@ -174,8 +179,8 @@ async fn begin(inbox: &Inbox, visitor: &Visitor, fields: &Fields, notice: String
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
         }
     };
-    let page = Page {
-        stops: (0..layout.stops.len()).map(lifting).collect(),
+    let page = StopPage {
+        stops: (0..layout.stops.len()).map(resume_form).collect(),
         layout,
         workspace: fields.get("workspace").to_owned(),
         requester: fields.get("requester").to_owned(),
@@ -184,43 +189,43 @@ async fn begin(inbox: &Inbox, visitor: &Visitor, fields: &Fields, notice: String
             _ => String::new(),
         },
         notice,
-        reached: reached.unwrap_or_default(),
-        login: match visitor.lifting_stops().confirm_all(Timestamp::now()) {
+        impact: impact.unwrap_or_default(),
+        login: match user.lifting_stops().confirm_all(Timestamp::now()) {
             Ok(()) => String::new(),
-            Err(_) => login_again_path(&link("/stop", &visitor.namespace, &[])),
+            Err(_) => login_again_path(&link("/stop", &user.namespace, &[])),
         },
     };
-    show(status(&page.notice), &page)
+    render(status(&page.notice), &page)
 }
 
-async fn checked(
+async fn render_confirmation(
     inbox: &Inbox,
-    visitor: &Visitor,
-    fields: &Fields,
+    user: &CurrentUser,
+    fields: &FormFields,
     notice: String,
 ) -> Result<Response, Problem> {
-    let request = requested(visitor, fields);
-    let caller = visitor.caller.calling(Rpc::Stop);
-    let effect = match inbox.service.would_reach(&caller, &request).await {
+    let request = stop_request(user, fields);
+    let caller = user.caller.calling(Rpc::Stop);
+    let effect = match inbox.service.preview_impact(&caller, &request).await {
         Ok(reach) => Ok(display::reached(reach.ended, reach.warning)),
         Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
     let StopRequest { workspace_id: workspace, requester, .. } = request;
-    let what = display::stopped_with(&workspace, &requester, text::name);
+    let target = display::stopped_with(&workspace, &requester, text::name);
     let layout =
-        visitor.layout(format!("Stop {}?", display::stopped(&workspace, &requester)), "/stop");
-    let page = Check {
-        is_stopped: layout.stops.iter().any(|stop| stop.line.note == what),
+        user.layout(format!("Stop {}?", display::stopped(&workspace, &requester)), "/stop");
+    let page = ConfirmStopPage {
+        is_stopped: layout.stops.iter().any(|stop| stop.line.note == target),
         layout,
         workspace,
         requester,
         reason: fields.get("reason").to_owned(),
-        what,
+        target,
         effect,
         notice,
     };
-    Ok(show(status(&page.notice), &page))
+    Ok(render(status(&page.notice), &page))
 }
 
 fn status(notice: &str) -> StatusCode {

@@ -8,7 +8,7 @@ use approval_core::{
 };
 use jiff::Timestamp;
 
-use super::change::Change;
+use super::change::ApprovalChange;
 use crate::auth::{Caller, permissions::Rpc};
 
 /// What a person can do.
@@ -23,9 +23,9 @@ pub(in crate::inbox) enum Buttons {
     /// The same, after another login.
     LoginToDeny(&'static str),
     /// Change it, with a reason.
-    Change(Change),
+    Change(ApprovalChange),
     /// The same, after another login.
-    LoginToChange(Change),
+    LoginToChange(ApprovalChange),
     /// Nothing, for this reason.
     Nothing(&'static str),
 }
@@ -55,7 +55,7 @@ impl Buttons {
                 false => Self::Nothing("Somebody else must decide"),
             };
         }
-        match Change::of(approval, caller, now).filter(|change| may(change.rpc())) {
+        match ApprovalChange::of(approval, caller, now).filter(|change| may(change.rpc())) {
             Some(change) if must_log_in && change.needs_confirmation() => {
                 Self::LoginToChange(change)
             }

@@ -26,7 +26,7 @@ use super::{
 use crate::proto::{convert, links::page_of};
 
 /// The time left of a request is marked if it is shorter.
-const SOON: SignedDuration = SignedDuration::from_mins(30);
+const EXPIRY_WARNING_THRESHOLD: SignedDuration = SignedDuration::from_mins(30);
 
 /// One approval for a page. All texts can be shown as they are, except the reasons of lines.
 pub(in crate::inbox) struct Card {
@@ -42,7 +42,6 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) requester: Html,
     /// The first reason. Empty: none.
     pub(in crate::inbox) reason: String,
-    /// All reasons.
     pub(in crate::inbox) reasons: Vec<String>,
     pub(in crate::inbox) request_time: ProtoTimestamp,
     pub(in crate::inbox) denials: String,
@@ -54,14 +53,14 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) approvals: Vec<Line>,
     pub(in crate::inbox) state: Line,
     /// The time that is left, while it is pending.
-    pub(in crate::inbox) left: String,
+    pub(in crate::inbox) time_left: String,
     /// Who must still approve: `one more person, of finance`. Empty if that is any one person.
     pub(in crate::inbox) missing: Html,
     pub(in crate::inbox) is_severe: bool,
     /// Whether it has other values than the rest of its group.
     pub(in crate::inbox) is_unusual: bool,
     /// What a search looks at, in lower case.
-    searched: String,
+    search_text: String,
     /// How long the approval can be used.
     pub(in crate::inbox) usable: String,
     /// Why it cannot be approved, whoever tries. Empty if it can, or if nobody knows.
@@ -102,11 +101,11 @@ impl Card {
                 .then(|| policy.obstacle(approval))
                 .flatten()
                 .unwrap_or_default(),
-            left: display::time_left(&summary, now),
+            time_left: display::time_left(&summary, now),
             missing: sentence(&missing(approval, policy)),
             is_severe: policy.severity(request) == Severity::High,
             is_unusual: false,
-            searched: [&summary.title, &display::requester(&summary), &summary.reason]
+            search_text: [&summary.title, &display::requester(&summary), &summary.reason]
                 .map(|text| text.to_lowercase())
                 .join("\n"),
             usable: match request.approved_ttl.as_secs() {
@@ -115,7 +114,11 @@ impl Card {
             },
             is_pending: summary.state() == ApprovalState::Pending,
             colour: match summary.state() {
-                ApprovalState::Pending if expire_time.duration_since(now) < SOON => "soon",
+                ApprovalState::Pending
+                    if expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD =>
+                {
+                    "soon"
+                }
                 ApprovalState::Approved | ApprovalState::Consumed => "yes",
                 ApprovalState::Denied | ApprovalState::Revoked => "no",
                 ApprovalState::Pending
@@ -131,8 +134,8 @@ impl Card {
     }
 
     /// Whether the title, the requester's name or its reason has a word, which is in lower case.
-    pub(in crate::inbox) fn has(&self, word: &str) -> bool {
-        self.searched.contains(word)
+    pub(in crate::inbox) fn matches(&self, word: &str) -> bool {
+        self.search_text.contains(word)
     }
 }
 
@@ -172,12 +175,12 @@ pub(in crate::inbox) fn summary(
 }
 
 /// Most requests on a summary page. Somebody has to read them all.
-pub(in crate::inbox) const MOST: usize = 20;
+pub(in crate::inbox) const MAX_REVIEW_REQUESTS: usize = 20;
 
 /// The operation in full: where it is, and its parameters.
-pub(in crate::inbox) struct Details {
+pub(in crate::inbox) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
-    pub(in crate::inbox) place: Vec<String>,
+    pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) rows: Vec<Row>,
     /// When the last approval for the same workspace and action was requested, if there is one to
     /// compare with.
@@ -187,14 +190,14 @@ pub(in crate::inbox) struct Details {
     /// Whether there are receipts, and the person may see all workspaces that this one's names.
     pub(in crate::inbox) has_receipt: bool,
     /// The workspaces whose names the person may know. None: all.
-    pub(in crate::inbox) seen: Option<Vec<WorkspaceId>>,
+    pub(in crate::inbox) visible_workspaces: Option<Vec<WorkspaceId>>,
     /// Whom the person can stop from here, and the page that does.
     pub(in crate::inbox) stop: Option<(Html, String)>,
     /// The result of an earlier approval for exactly the same, if that was used.
     pub(in crate::inbox) repeats: Option<Line>,
 }
 
-impl Details {
+impl OperationDetails {
     /// Whether anything differs from the earlier request.
     pub(in crate::inbox) fn differ(&self) -> bool {
         self.rows.iter().any(|row| row.change != Change::Same)
@@ -217,7 +220,7 @@ impl Details {
     pub(in crate::inbox) fn new(
         approval: &Approval,
         earlier: Option<&Approval>,
-        place: Vec<String>,
+        breadcrumbs: Vec<String>,
         has_receipt: bool,
         policy: &Policy,
         now: Timestamp,
@@ -234,12 +237,12 @@ impl Details {
         let state = |earlier| display::state(&convert::summary(earlier, policy), now);
         let before: Option<&Context> = earlier.map(|earlier| &earlier.request.operation.context);
         Self {
-            place: place.iter().map(|name| exact(name)).collect(),
+            breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             rows: rows(&operation.context, before, required.unwrap_or_default()),
             compared: earlier.map(|earlier| convert::timestamp(earlier.request.create_time)),
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
-            seen: None,
+            visible_workspaces: None,
             stop: None,
             repeats: earlier.filter(is_repeated).map(state),
         }

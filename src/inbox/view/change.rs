@@ -23,7 +23,7 @@ use crate::{
 
 /// A change of an approval that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::inbox) enum Change {
+pub(in crate::inbox) enum ApprovalChange {
     /// Revokes an unused approval.
     Revoke,
     /// Ends the cooldown of a denial.
@@ -52,8 +52,8 @@ pub(in crate::inbox) struct Button {
     pub(in crate::inbox) class: &'static str,
 }
 
-impl Change {
-    /// The change that fits an approval, whatever the caller's roles.
+impl ApprovalChange {
+    /// The change that applies to an approval, whatever the caller's roles.
     pub(in crate::inbox) fn of(
         approval: &Approval,
         caller: &Caller,
@@ -123,18 +123,21 @@ pub(in crate::inbox) async fn call(
     Some(match button {
         "revoke" => {
             let request = RevokeApprovalRequest { namespace, approval_id, reason };
-            service.revoke(caller.calling(Change::Revoke.rpc()), request).await.map(drop)
+            service.revoke(caller.calling(ApprovalChange::Revoke.rpc()), request).await.map(drop)
         }
         "lift" => {
             let request = LiftDenialRequest { namespace, approval_id, reason };
-            service.lift_denial(caller.calling(Change::LiftDenial.rpc()), request).await.map(drop)
+            service
+                .lift_denial(caller.calling(ApprovalChange::LiftDenial.rpc()), request)
+                .await
+                .map(drop)
         }
         "failed" | "succeeded" => {
             let result =
                 if button == "failed" { proto::Result::Failed } else { proto::Result::Succeeded };
             let result = result.into();
             let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
-            service.report(caller.calling(Change::Report.rpc()), request).await.map(drop)
+            service.report(caller.calling(ApprovalChange::Report.rpc()), request).await.map(drop)
         }
         _ => return None,
     })

@@ -6,14 +6,14 @@ use reqwest::Url;
 use super::text::{Html, value};
 
 /// A value with more lines is folded.
-const LINES: usize = 14;
+const MAX_UNFOLDED_LINES: usize = 14;
 
 /// The lines that stay.
-const FIRST: usize = 6;
-const LAST: usize = 3;
+const HEAD_LINES: usize = 6;
+const TAIL_LINES: usize = 3;
 
 /// A longer value is folded, too, even if it has few lines.
-const CHARACTERS: usize = 2_000;
+const MAX_UNFOLDED_CHARS: usize = 2_000;
 
 /// A value in three parts, and the size of the second.
 struct Folded<'a> {
@@ -27,22 +27,26 @@ impl<'a> Folded<'a> {
     /// None: the value is short.
     fn new(text: &'a str) -> Option<Self> {
         let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
-        let (from, to, size) = if line_ends.len() >= LINES {
-            let (from, to) = (line_ends[FIRST - 1], line_ends[line_ends.len() - LAST]);
-            (from + 1, to + 1, format!("{} lines", line_ends.len() + 1 - FIRST - LAST))
+        let (from, to, size) = if line_ends.len() >= MAX_UNFOLDED_LINES {
+            let (from, to) = (line_ends[HEAD_LINES - 1], line_ends[line_ends.len() - TAIL_LINES]);
+            (from + 1, to + 1, format!("{} lines", line_ends.len() + 1 - HEAD_LINES - TAIL_LINES))
         } else {
             let count = text.chars().count();
-            let at = |place: usize| text.char_indices().nth(place).map(|(at, _)| at);
-            let from = at(CHARACTERS / 4).filter(|_| count > CHARACTERS)?;
-            let to = at(count - CHARACTERS / 8)?;
-            (from, to, format!("{} characters", count - CHARACTERS / 4 - CHARACTERS / 8))
+            let at = |index: usize| text.char_indices().nth(index).map(|(at, _)| at);
+            let from = at(MAX_UNFOLDED_CHARS / 4).filter(|_| count > MAX_UNFOLDED_CHARS)?;
+            let to = at(count - MAX_UNFOLDED_CHARS / 8)?;
+            (
+                from,
+                to,
+                format!("{} characters", count - MAX_UNFOLDED_CHARS / 4 - MAX_UNFOLDED_CHARS / 8),
+            )
         };
         Some(Self { first: &text[..from], rest: &text[from..to], last: &text[to..], size })
     }
 }
 
 /// A value for the page. An address on one of the policy's hosts is a link.
-pub(in crate::inbox) fn shown(text: &str, link_hosts: &[String]) -> Html {
+pub(in crate::inbox) fn render_value(text: &str, link_hosts: &[String]) -> Html {
     if is_link(text, link_hosts) {
         let text = value(text);
         return HtmlSafeOutput(format!("<a href=\"{text}\" target=\"_blank\">{text}</a>"));
@@ -72,11 +76,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_and_the_last_lines_stay() {
+    fn folding_keeps_the_first_and_last_lines() {
         let lines = |count: usize| (1..=count).map(|line| line.to_string()).collect::<Vec<_>>();
-        assert_eq!(shown(&lines(14).join("\n"), &[]).0, lines(14).join("\n"));
+        assert_eq!(render_value(&lines(14).join("\n"), &[]).0, lines(14).join("\n"));
         let folded = "1\n2\n3\n4\n5\n6<details><summary>51 lines more</summary>";
-        let long = shown(&lines(60).join("\n"), &[]).0;
+        let long = render_value(&lines(60).join("\n"), &[]).0;
         assert!(long.starts_with(&format!("{folded}7\n")), "{long}");
         assert!(long.ends_with("57</details>58\n59\n60"), "{long}");
         assert_eq!(size(&"é".repeat(3_000)).as_deref(), Some("2250 characters"));

@@ -16,24 +16,22 @@ use super::{
 use crate::proto::links::link;
 
 /// Fewer requests have a row each.
-const FEWEST: usize = 3;
+const MIN_GROUP_SIZE: usize = 3;
 
 /// The fields of a query that select the requests of one requester.
 pub(in crate::inbox) const REQUESTER: &str = "requester";
 pub(in crate::inbox) const ON_BEHALF_OF: &str = "on_behalf_of";
 
-/// A row of the list.
-pub(in crate::inbox) enum Row {
+pub(in crate::inbox) enum ListRow {
     One(Box<Card>),
     Several(Group),
 }
 
-/// Several requests.
 pub(in crate::inbox) struct Group {
     pub(in crate::inbox) heading: Html,
     pub(in crate::inbox) link: String,
     /// The time left of the one that expires first.
-    pub(in crate::inbox) left: String,
+    pub(in crate::inbox) time_left: String,
     pub(in crate::inbox) colour: &'static str,
     /// How many have other values than the rest.
     pub(in crate::inbox) unusual: usize,
@@ -41,9 +39,9 @@ pub(in crate::inbox) struct Group {
 
 /// What the requests of a group share.
 #[derive(PartialEq, Eq, Hash)]
-struct Key<'a>(&'a str, &'a str, &'a str);
+struct GroupKey<'a>(&'a str, &'a str, &'a str);
 
-impl<'a> Key<'a> {
+impl<'a> GroupKey<'a> {
     fn of(approval: &'a Approval) -> Self {
         let operation = &approval.request.operation;
         let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", |name| name.as_str());
@@ -53,24 +51,27 @@ impl<'a> Key<'a> {
 
 /// The rows of some requests, in their order. A group stands where its first request does. A
 /// request of high severity always has its own row.
-pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<Row> {
-    let mut sizes: HashMap<Key<'_>, Vec<&Context>> = HashMap::new();
+pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<ListRow> {
+    let mut sizes: HashMap<GroupKey<'_>, Vec<&Context>> = HashMap::new();
     for (approval, card) in &requests {
         if !card.is_severe {
-            sizes.entry(Key::of(approval)).or_default().push(&approval.request.operation.context);
+            sizes
+                .entry(GroupKey::of(approval))
+                .or_default()
+                .push(&approval.request.operation.context);
         }
     }
     let mut rows = Vec::new();
     for (approval, card) in requests {
-        let key = Key::of(approval);
+        let key = GroupKey::of(approval);
         match sizes.get_mut(&key) {
-            Some(contexts) if !card.is_severe && contexts.len() >= FEWEST => {
-                rows.push(Row::Several(Group::new(approval, &card, contexts)));
+            Some(contexts) if !card.is_severe && contexts.len() >= MIN_GROUP_SIZE => {
+                rows.push(ListRow::Several(Group::new(approval, &card, contexts)));
                 // The others are in this row.
                 contexts.clear();
             }
             Some(contexts) if !card.is_severe && contexts.is_empty() => {}
-            _ => rows.push(Row::One(Box::new(card))),
+            _ => rows.push(ListRow::One(Box::new(card))),
         }
     }
     rows
@@ -78,7 +79,7 @@ pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<Row> {
 
 impl Group {
     fn new(first: &Approval, card: &Card, contexts: &[&Context]) -> Self {
-        let Key(action, requester, on_behalf_of) = Key::of(first);
+        let GroupKey(action, requester, on_behalf_of) = GroupKey::of(first);
         let who = match on_behalf_of {
             "" => format!("by {}", text::name(requester)),
             name => format!("for {}", text::name(name)),
@@ -88,7 +89,7 @@ impl Group {
         Self {
             heading: sentence(&format!("{words}: {}, {who}", contexts.len())),
             link: link("/", &first.request.namespace, &fields),
-            left: card.left.clone(),
+            time_left: card.time_left.clone(),
             colour: card.colour,
             unusual: unusual(contexts).into_iter().filter(|is_unusual| *is_unusual).count(),
         }
@@ -107,14 +108,14 @@ pub(in crate::inbox) fn unusual(contexts: &[&Context]) -> Vec<bool> {
         *counts.entry((name, value.get())).or_default() += 1;
         *named.entry(name).or_default() += 1;
     }
-    let most = |count: usize| count * 2 > all.len();
-    let usual = counts.iter().filter(|(_, count)| most(**count)).map(|(member, _)| *member);
+    let is_majority = |count: usize| count * 2 > all.len();
+    let usual = counts.iter().filter(|(_, count)| is_majority(**count)).map(|(member, _)| *member);
     let usual: Vec<(&str, &str)> = usual.collect();
     let is_unusual = |members: &Members<'_>| {
         let lacks = |(name, value): &(&str, &str)| {
             members.get(*name).is_none_or(|other| other.get() != *value)
         };
-        usual.iter().any(lacks) || members.keys().any(|name| !most(named[&**name]))
+        usual.iter().any(lacks) || members.keys().any(|name| !is_majority(named[&**name]))
     };
     all.iter().map(is_unusual).collect()
 }
@@ -129,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_values_than_the_rest_stand_out() {
+    fn contexts_that_differ_from_the_majority_are_unusual() {
         let unusual = |contexts: &[&str]| {
             let contexts: Vec<Context> =
                 contexts.iter().map(|one| Context::from_canonical(one)).collect();

@@ -24,22 +24,21 @@ pub(in crate::inbox) struct Layout {
     /// The links, and which of them leads here.
     pub(in crate::inbox) waiting: String,
     pub(in crate::inbox) history: String,
-    pub(in crate::inbox) here: &'static str,
+    pub(in crate::inbox) current_path: &'static str,
     /// The page that stops everything. Empty: the person cannot.
     pub(in crate::inbox) stop: String,
     /// What is stopped.
-    pub(in crate::inbox) stops: Vec<Stopped>,
+    pub(in crate::inbox) stops: Vec<ActiveStop>,
     /// The namespace, if it is not the default.
     pub(in crate::inbox) namespace: String,
 }
 
-/// A stop in force.
-pub(in crate::inbox) struct Stopped {
+pub(in crate::inbox) struct ActiveStop {
     pub(in crate::inbox) id: String,
     pub(in crate::inbox) line: display::Line,
 }
 
-impl Stopped {
+impl ActiveStop {
     pub(in crate::inbox) fn new(stop: &proto::Stop) -> Self {
         let line = display::Line {
             word: "stopped",
@@ -53,23 +52,23 @@ impl Stopped {
 }
 
 impl Layout {
-    /// The header for somebody who is signed in. `here` is a path of the header, or empty.
+    /// The header for somebody who is signed in. `current_path` is a path of the header, or empty.
     pub(in crate::inbox) fn new(
         title: String,
-        here: &'static str,
+        current_path: &'static str,
         who: &str,
         namespace: &Namespace,
     ) -> Self {
-        let is_usual = *namespace == Namespace::default_namespace();
+        let is_default = *namespace == Namespace::default_namespace();
         Self {
             title,
             who: who.to_owned(),
             waiting: link("/", namespace, &[]),
             history: link("/history", namespace, &[]),
-            here,
+            current_path,
             stop: String::new(),
             stops: Vec::new(),
-            namespace: if is_usual { String::new() } else { namespace.to_string() },
+            namespace: if is_default { String::new() } else { namespace.to_string() },
         }
     }
 
@@ -85,14 +84,13 @@ impl Layout {
 }
 
 /// A time in a page. Without scripts it is in UTC, and with them in the reader's time zone.
-pub(in crate::inbox) fn moment(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
+pub(in crate::inbox) fn time_element(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
     let time = Timestamp::from_second(time.seconds).unwrap_or_default();
     let (iso, text) = (time.strftime("%FT%TZ"), time.strftime("%-d %b %Y, %H:%M UTC"));
     HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
 }
 
-/// Makes a page.
-pub(in crate::inbox) fn show(status: StatusCode, page: &impl Template) -> Response {
+pub(in crate::inbox) fn render(status: StatusCode, page: &impl Template) -> Response {
     match page.render() {
         Ok(html) => (status, Html(html)).into_response(),
         Err(error) => {
@@ -123,7 +121,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let mut response = show(self.status, &self);
+        let mut response = render(self.status, &self);
         if [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED].contains(&self.status) {
             response.extensions_mut().insert(Retry(Arc::new(self)));
         }
@@ -131,8 +129,8 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Stands in a response after which the same form may be sent again. [`again`](crate::inbox::pages::resubmit) shows
-/// the form.
+/// Stands in a response after which the same form may be sent again.
+/// [`resubmit`](crate::inbox::pages::resubmit) shows the form.
 #[derive(Clone)]
 pub(in crate::inbox) struct Retry(pub(in crate::inbox) Arc<Problem>);
 
@@ -142,13 +140,12 @@ pub(in crate::inbox) fn redirect(path: &str) -> Response {
 }
 
 /// The same, and sets cookies.
-pub(in crate::inbox) fn see_with(path: &str, cookies: &[String]) -> Response {
+pub(in crate::inbox) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {
     let mut response = redirect(path);
     add_cookies(&mut response, cookies);
     response
 }
 
-/// Sets cookies.
 pub(in crate::inbox) fn add_cookies(response: &mut Response, cookies: &[String]) {
     // A cookie of ours is plain ASCII.
     let cookies = cookies.iter().filter_map(|cookie| cookie.parse().ok());

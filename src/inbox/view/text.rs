@@ -10,46 +10,46 @@ pub(in crate::inbox) type Html = HtmlSafeOutput<String>;
 
 /// Stand around a name in a sentence (Unicode's isolates). A name cannot have them, because
 /// [`quoted`] escapes them.
-const BEGIN: char = '\u{2068}';
-const END: char = '\u{2069}';
+const ISOLATE_START: char = '\u{2068}';
+const ISOLATE_END: char = '\u{2069}';
 
 /// A name for a [`sentence`].
 pub(in crate::inbox) fn name(name: &str) -> String {
     isolated(&quoted(name))
 }
 
-/// A text for a [`sentence`], if it is harmless already.
+/// A text for a [`sentence`], if it is already escaped.
 pub(super) fn isolated(text: &str) -> String {
     match text {
         "" => String::new(),
-        text => format!("{BEGIN}{text}{END}"),
+        text => format!("{ISOLATE_START}{text}{ISOLATE_END}"),
     }
 }
 
 /// A sentence of ours with the names of others.
 pub(in crate::inbox) fn sentence(text: &str) -> Html {
-    let (mut html, mut is_foreign) = (String::with_capacity(text.len()), false);
+    let (mut html, mut is_isolated) = (String::with_capacity(text.len()), false);
     for c in text.chars() {
         match c {
-            BEGIN => html.push_str("<bdi>"),
-            END => html.push_str("</bdi>"),
+            ISOLATE_START => html.push_str("<bdi>"),
+            ISOLATE_END => html.push_str("</bdi>"),
             '&' => html.push_str("&amp;"),
             '<' => html.push_str("&lt;"),
             '>' => html.push_str("&gt;"),
             '"' => html.push_str("&quot;"),
             '\'' => html.push_str("&#39;"),
-            c if is_foreign && is_mark(c) => {
+            c if is_isolated && is_mark(c) => {
                 html.extend(["<i>", c.encode_utf8(&mut [0; 4]), "</i>"])
             }
             c => html.push(c),
         }
-        is_foreign = c == BEGIN || is_foreign && c != END;
+        is_isolated = c == ISOLATE_START || is_isolated && c != ISOLATE_END;
     }
     HtmlSafeOutput(html)
 }
 
 /// A name alone.
-pub(in crate::inbox) fn foreign(text: &str) -> Html {
+pub(in crate::inbox) fn isolated_html(text: &str) -> Html {
     sentence(&isolated(text))
 }
 
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_leave_its_place() {
+    fn names_are_escaped_and_bidi_isolated() {
         let html = |text: &str| sentence(&format!("Delete {} · now", name(text))).0;
         assert_eq!(html("w1"), "Delete <bdi>w1</bdi> · now");
         assert_eq!(html("<b>&"), "Delete <bdi>&lt;b&gt;&amp;</bdi> · now");

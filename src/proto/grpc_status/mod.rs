@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use approval_core::error::{Error, Kind, Violation};
+use approval_core::error::{Error, ErrorKind, Violation};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
@@ -12,17 +12,17 @@ use crate::telemetry::traces;
 /// The domain of every `google.rpc.ErrorInfo`.
 pub const DOMAIN: &str = "approvals.v1";
 
-/// When to try again after a failure that passes.
+/// When to try again after a transient failure.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that names
-/// the invalid fields.
+/// The status has an `ErrorInfo`, a `RetryInfo` if a retry can succeed, and a `BadRequest` that
+/// names the invalid fields.
 pub fn to_status(error: Error) -> Status {
     let (kind, reason) = error.kind_and_reason();
     let mut details = ErrorDetails::new();
     let metadata = error.metadata().map(|(key, value)| (key.to_owned(), value));
     details.set_error_info(reason, DOMAIN, HashMap::from_iter(metadata));
-    if kind == Kind::Unavailable || error == Error::TooManyCalls {
+    if kind == ErrorKind::Unavailable || error == Error::TooManyCalls {
         details.set_retry_info(Some(RETRY_AFTER));
     }
     for Violation { field, description } in violations(&error) {
@@ -31,7 +31,7 @@ pub fn to_status(error: Error) -> Status {
     Status::with_error_details(code(kind), message(&error), details)
 }
 
-/// The text of an error for clients. A fault of this service goes into the log, and clients get
+/// The text of an error for clients. An internal error goes into the log, and clients get
 /// only the id of the trace, or a new id if there is none.
 pub(crate) fn message(error: &Error) -> String {
     let Error::Internal(fault) = error else { return error.to_string() };
@@ -40,30 +40,30 @@ pub(crate) fn message(error: &Error) -> String {
     format!("internal error {trace_id}; nothing was allowed")
 }
 
-/// The fields that are to blame, for an error that blames fields.
+/// The invalid fields. Empty for an error that is not about fields.
 fn violations(error: &Error) -> Vec<Violation> {
-    let blame =
+    let violation_of =
         |field: &str| vec![Violation { field: field.to_owned(), description: error.to_string() }];
     match error {
         Error::Invalid(violations) => violations.clone(),
-        Error::CursorInvalid => blame("after_cursor"),
-        Error::WorkspaceCycle => blame("workspace.parent_id"),
+        Error::CursorInvalid => violation_of("after_cursor"),
+        Error::WorkspaceCycle => violation_of("workspace.parent_id"),
         _ => Vec::new(),
     }
 }
 
-fn code(kind: Kind) -> Code {
+fn code(kind: ErrorKind) -> Code {
     match kind {
-        Kind::InvalidArgument => Code::InvalidArgument,
-        Kind::Unauthenticated => Code::Unauthenticated,
-        Kind::PermissionDenied => Code::PermissionDenied,
-        Kind::NotFound => Code::NotFound,
-        Kind::FailedPrecondition => Code::FailedPrecondition,
-        Kind::Aborted => Code::Aborted,
-        Kind::OutOfRange => Code::OutOfRange,
-        Kind::ResourceExhausted => Code::ResourceExhausted,
-        Kind::Unavailable => Code::Unavailable,
-        Kind::Internal => Code::Internal,
+        ErrorKind::InvalidArgument => Code::InvalidArgument,
+        ErrorKind::Unauthenticated => Code::Unauthenticated,
+        ErrorKind::PermissionDenied => Code::PermissionDenied,
+        ErrorKind::NotFound => Code::NotFound,
+        ErrorKind::FailedPrecondition => Code::FailedPrecondition,
+        ErrorKind::Aborted => Code::Aborted,
+        ErrorKind::OutOfRange => Code::OutOfRange,
+        ErrorKind::ResourceExhausted => Code::ResourceExhausted,
+        ErrorKind::Unavailable => Code::Unavailable,
+        ErrorKind::Internal => Code::Internal,
     }
 }
 

@@ -14,7 +14,7 @@ use super::*;
 
 /// The parts of a status without its message, as a client reads them.
 #[derive(Debug, PartialEq, Eq)]
-struct Told {
+struct StatusParts {
     code: Code,
     reason: &'static str,
     metadata: Option<(&'static str, &'static str)>,
@@ -29,9 +29,9 @@ macro_rules! table {
             vec![$($example),+]
         }
 
-        fn expected(error: &Error) -> Told {
+        fn expected(error: &Error) -> StatusParts {
             match error {
-                $($pattern => Told {
+                $($pattern => StatusParts {
                     code: Code::$code,
                     reason: $reason,
                     metadata: $metadata,
@@ -136,12 +136,12 @@ fn reason(error: &Error) -> String {
     details(error).error_info().unwrap().reason.clone()
 }
 
-fn holds(bytes: &[u8], text: &str) -> bool {
+fn contains_text(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
 #[test]
-fn every_error_is_told_as_the_contract_says() {
+fn every_error_maps_to_its_specified_status() {
     for error in examples() {
         let expected = expected(&error);
         let status = to_status(error.clone());
@@ -156,14 +156,14 @@ fn every_error_is_told_as_the_contract_says() {
 }
 
 #[test]
-fn every_error_is_of_one_domain() {
+fn all_errors_have_the_same_domain() {
     for error in examples() {
         assert_eq!(details(&error).error_info().unwrap().domain, "approvals.v1");
     }
 }
 
 #[test]
-fn every_status_says_something() {
+fn every_status_has_a_message() {
     for error in examples() {
         assert!(!error.to_string().is_empty());
         if !matches!(error, Error::Internal(_)) {
@@ -173,17 +173,17 @@ fn every_status_says_something() {
 }
 
 #[test]
-fn every_reason_of_the_contract_is_given_by_some_error() {
+fn every_api_reason_is_used_by_an_error() {
     let given: BTreeSet<String> = examples().iter().map(reason).collect();
-    let contract = (1..100).filter_map(|number| ErrorReason::try_from(number).ok());
-    for each in contract {
+    let reasons = (1..100).filter_map(|number| ErrorReason::try_from(number).ok());
+    for each in reasons {
         let name = each.as_str_name().trim_start_matches("ERROR_REASON_");
         assert!(given.contains(name), "{name}");
     }
 }
 
 #[test]
-fn a_retry_is_advised_after_a_moment() {
+fn retry_info_has_a_nonzero_delay() {
     let advised: Vec<RetryInfo> =
         examples().iter().filter_map(|error| details(error).retry_info().cloned()).collect();
     assert!(!advised.is_empty());
@@ -215,7 +215,7 @@ fn the_metadata_names_the_result() {
 }
 
 #[test]
-fn bad_input_is_told_with_every_violation() {
+fn invalid_input_reports_every_violation() {
     let violations = [
         ("workspace_id", "must be 1 to 128 bytes"),
         ("action", "must not be empty"),
@@ -231,45 +231,45 @@ fn bad_input_is_told_with_every_violation() {
             .collect(),
     );
     let details = details(&error);
-    let told: Vec<(&str, &str)> = details
+    let reported: Vec<(&str, &str)> = details
         .bad_request()
         .unwrap()
         .field_violations
         .iter()
         .map(|v| (v.field.as_str(), v.description.as_str()))
         .collect();
-    assert_eq!(told, violations);
+    assert_eq!(reported, violations);
     for (field, description) in violations {
         assert!(error.to_string().contains(&format!("{field} {description}")));
     }
 }
 
 #[test]
-fn a_fault_of_ours_is_told_by_its_trace_id_alone() {
+fn internal_error_reveals_only_its_trace_id() {
     let error = Error::internal("password=hunter2 at 10.0.0.7");
     let status = to_status(error.clone());
     let trace_id = status.message().strip_prefix("internal error ");
     let trace_id = trace_id.and_then(|rest| rest.strip_suffix("; nothing was allowed"));
     assert!(uuid::Uuid::parse_str(trace_id.expect("an id")).is_ok(), "{status:?}");
-    assert!(!holds(status.details(), "hunter2"));
+    assert!(!contains_text(status.details(), "hunter2"));
     assert_eq!(details(&error).error_info().unwrap().metadata, HashMap::new());
 }
 
 #[test]
-fn each_fault_of_ours_has_its_own_trace_id() {
+fn each_internal_error_has_its_own_trace_id() {
     let message = || to_status(Error::internal("one")).message().to_owned();
     assert_ne!(message(), message());
 }
 
 #[test]
-fn an_unreachable_store_is_told_in_fixed_words() {
+fn unreachable_store_has_a_fixed_message() {
     assert_eq!(
         to_status(Error::StoreUnavailable).message(),
         "the database cannot be reached; nothing was decided"
     );
 }
 
-// Both have one reason; the contract tells them apart by these words.
+// Both have one reason; the API tells them apart by these words.
 #[test]
 fn only_an_unknown_outcome_is_called_unknown() {
     for error in examples() {
@@ -280,7 +280,7 @@ fn only_an_unknown_outcome_is_called_unknown() {
 
 /// `docs/errors.md` has a row for each code and reason that there are, and for no other.
 #[test]
-fn the_errors_are_described_as_they_are() {
+fn error_documentation_matches_the_code() {
     let name = |code: Code| {
         let mut name = String::new();
         for letter in format!("{code:?}").chars() {
@@ -294,7 +294,7 @@ fn the_errors_are_described_as_they_are() {
     let sent: BTreeSet<[String; 4]> = examples()
         .iter()
         .map(|error| {
-            let Told { code, reason, metadata, retry } = expected(error);
+            let StatusParts { code, reason, metadata, retry } = expected(error);
             let metadata = metadata.map_or("", |(key, _)| key).to_owned();
             let retry = if retry { "yes" } else { "no" };
             [name(code), reason.to_owned(), metadata, retry.to_owned()]

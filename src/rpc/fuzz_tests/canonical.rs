@@ -1,26 +1,28 @@
 //! Contexts in JSON, and their hashes.
 
 use approval_api::digest::{CONTEXT_BYTES, CONTEXT_LEVELS, Context, LARGEST_INTEGER, canonical};
-use approval_core::test_util::fuzz::{can_be_shown, json, mutate, mutations, run, texts};
+use approval_core::test_util::fuzz::{check_displayable, json, mutate, mutations, run, texts};
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Map, Number, Value};
 
-/// Writes a value in one of the many ways that mean the same. `turns` says which.
-fn written(value: &Value, turns: &mut impl Iterator<Item = u8>) -> String {
-    let space = [" ", "", "\n\t", ""][usize::from(turns.next().unwrap_or(1)) % 4];
+/// Writes a value in one of the many ways that mean the same. `choices` says which.
+fn written(value: &Value, choices: &mut impl Iterator<Item = u8>) -> String {
+    let space = [" ", "", "\n\t", ""][usize::from(choices.next().unwrap_or(1)) % 4];
     let text = match value {
         Value::Null | Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) => quoted(text, turns),
+        Value::String(text) => quoted(text, choices),
         Value::Array(items) => {
-            let items: Vec<String> = items.iter().map(|item| written(item, turns)).collect();
+            let items: Vec<String> = items.iter().map(|item| written(item, choices)).collect();
             format!("[{}{space}]", items.join(","))
         }
         Value::Object(members) => {
             let mut members: Vec<String> = members
                 .iter()
-                .map(|(name, member)| format!("{}:{}", quoted(name, turns), written(member, turns)))
+                .map(|(name, member)| {
+                    format!("{}:{}", quoted(name, choices), written(member, choices))
+                })
                 .collect();
-            let first = usize::from(turns.next().unwrap_or(0)) % members.len().max(1);
+            let first = usize::from(choices.next().unwrap_or(0)) % members.len().max(1);
             members.rotate_left(first);
             format!("{{{space}{}}}", members.join(","))
         }
@@ -29,11 +31,11 @@ fn written(value: &Value, turns: &mut impl Iterator<Item = u8>) -> String {
 }
 
 /// A text with some of its characters escaped, those beyond the first plane as surrogates.
-fn quoted(text: &str, turns: &mut impl Iterator<Item = u8>) -> String {
+fn quoted(text: &str, choices: &mut impl Iterator<Item = u8>) -> String {
     let mut quoted = String::new();
     for character in text.chars() {
         let must = character.is_control() || matches!(character, '"' | '\\');
-        if must || turns.next().is_some_and(|turn| turn % 2 == 0) {
+        if must || choices.next().is_some_and(|choice| choice % 2 == 0) {
             let units = &mut [0; 2];
             for unit in character.encode_utf16(units) {
                 quoted.push_str(&format!("\\u{unit:04x}"));
@@ -85,9 +87,9 @@ fn parsed(text: &str) -> Value {
 #[test]
 fn all_ways_of_writing_a_value_have_one_canonical_form() {
     let cases = (json(), vec(any::<u8>(), 0..200));
-    run("canonical JSON", &["read"], cases, |(value, turns)| {
+    run("canonical JSON", &["read"], cases, |(value, choices)| {
         let form = canonical(&value).unwrap();
-        let other = parsed(&written(&value, &mut turns.into_iter()));
+        let other = parsed(&written(&value, &mut choices.into_iter()));
         prop_assert_eq!(canonical(&other), Ok(form.clone()));
         let again = parsed(&form);
         prop_assert!(same(&again, &value), "{}", form);
@@ -123,25 +125,25 @@ fn two_values_have_one_canonical_form_only_if_they_are_the_same() {
 }
 
 #[test]
-fn a_context_is_taken_if_it_is_within_the_limits_and_no_other_is() {
+fn context_is_accepted_only_within_the_limits() {
     let long = (texts(), 0..40usize).prop_map(|(text, times)| Value::from(text.repeat(times)));
     let cases = vec((texts(), prop_oneof![3 => json(), 1 => long]), 0..4);
     run("limits of contexts", &["taken", "refused"], cases, |members| {
         let members: Map<String, Value> = members.into_iter().collect();
         let whole = Value::Object(members.clone());
         let form = canonical(&whole).unwrap();
-        let fits = form.len() <= CONTEXT_BYTES
+        let is_within_limits = form.len() <= CONTEXT_BYTES
             && levels(&whole) <= CONTEXT_LEVELS
             && largest(&whole) <= LARGEST_INTEGER;
         match Context::new(members) {
             Ok(context) => {
-                prop_assert!(fits);
+                prop_assert!(is_within_limits);
                 prop_assert_eq!(context.as_str(), form);
                 Ok("taken")
             }
-            Err(fault) => {
-                prop_assert!(!fits, "{}", fault);
-                can_be_shown(&fault)?;
+            Err(error) => {
+                prop_assert!(!is_within_limits, "{}", error);
+                check_displayable(&error)?;
                 Ok("refused")
             }
         }
@@ -150,7 +152,7 @@ fn a_context_is_taken_if_it_is_within_the_limits_and_no_other_is() {
 
 /// Other readers of JSON can read the stored form.
 #[test]
-fn spoilt_json_is_refused_or_means_something() {
+fn corrupted_json_is_refused_or_has_a_stable_canonical_form() {
     run("spoilt JSON", &["read", "refused"], (json(), mutations()), |(value, mutations)| {
         let mutate = mutate(canonical(&value).unwrap().as_bytes(), &mutations);
         let Ok(read) = serde_json::from_slice::<Value>(&mutate) else { return Ok("refused") };

@@ -7,7 +7,9 @@ use approval_api::{
         context::{context, object},
     },
 };
-use approval_core::test_util::fuzz::{can_be_shown, few_mutations, mutate, numbers, run, texts};
+use approval_core::test_util::fuzz::{
+    check_displayable, few_mutations, mutate, numbers, run, texts,
+};
 use proptest::{collection::vec, prelude::*};
 use prost::Message;
 use prost_types::{Value, value::Kind};
@@ -49,9 +51,9 @@ fn tree(fields: std::collections::BTreeMap<String, Value>) -> Value {
     Value { kind: Some(Kind::StructValue(prost_types::Struct { fields })) }
 }
 
-/// Whether JSON can express this, within the contract's limits but for its length; and how deep it
+/// Whether JSON can express this, within the API's limits but for its length; and how deep it
 /// is.
-fn can_be_taken(value: &Value) -> (bool, usize) {
+fn is_representable(value: &Value) -> (bool, usize) {
     match &value.kind {
         None => (false, 0),
         Some(Kind::NumberValue(number)) => (number.abs() <= LARGEST_INTEGER, 0),
@@ -63,7 +65,7 @@ fn can_be_taken(value: &Value) -> (bool, usize) {
 
 fn all<'v>(values: impl Iterator<Item = &'v Value>) -> (bool, usize) {
     values
-        .map(can_be_taken)
+        .map(is_representable)
         .fold((true, 1), |(good, deep), (one, below)| (good && one, deep.max(below + 1)))
 }
 
@@ -100,7 +102,7 @@ fn approvers_are_shown_the_context_that_was_requested() {
                 Ok("taken")
             }
             Err(why) => {
-                can_be_shown(&why)?;
+                check_displayable(&why)?;
                 let too_long = why.contains("takes more than 64 KiB");
                 prop_assert!(too_long || !good, "{}", why);
                 Ok(if too_long { "too long" } else { "refused" })
@@ -111,7 +113,7 @@ fn approvers_are_shown_the_context_that_was_requested() {
 
 /// Two readers must not see two contexts in the same bytes.
 #[test]
-fn spoilt_bytes_are_refused_or_mean_what_another_reader_sees() {
+fn corrupted_context_is_refused_or_decodes_as_with_prost() {
     run(
         "spoilt contexts",
         &["read", "refused"],

@@ -1,4 +1,4 @@
-//! Sends damaged requests of every call to the services behind their guard. There is no database,
+//! Sends damaged requests of every call to the services behind `AuthLayer`. There is no database,
 //! so a request that needs it has passed every check of its fields.
 
 use std::{
@@ -10,7 +10,7 @@ use std::{
 use approval_api::{names::Namespace, proto};
 use approval_core::{
     policy::file,
-    test_util::fuzz::{CaseResult, can_be_shown, few_mutations, mutate, run, texts},
+    test_util::fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts},
 };
 use http_body_util::{BodyExt, Full};
 use proptest::{collection::vec, prelude::*, sample::Index};
@@ -55,7 +55,7 @@ mod contexts;
 use contexts::contexts;
 
 /// What clients in every language take as headers and trailers, unless told otherwise.
-const HEADER_BYTES: usize = 8 * 1024;
+const MAX_HEADER_BYTES: usize = 8 * 1024;
 
 const TOKEN: &str = "a token of the fuzz tests";
 
@@ -81,7 +81,7 @@ workspaces = ["*"]
 "#;
 
 /// The services, with a caller who may do everything.
-struct Rig {
+struct Harness {
     runtime: Runtime,
     approvals: AuthService<ApprovalServiceServer<Arc<ApprovalService>>>,
     workspaces: AuthService<WorkspaceServiceServer<WorkspaceService>>,
@@ -89,12 +89,12 @@ struct Rig {
 }
 
 /// What came of a request.
-struct Answer {
+struct CallResult {
     status: Status,
     header_bytes: usize,
 }
 
-impl Rig {
+impl Harness {
     fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let _inside = runtime.enter();
@@ -113,34 +113,34 @@ impl Rig {
             commits: Default::default(),
         };
         let access = watch::Sender::new(Arc::new(access)).subscribe();
-        let unread = Duration::from_secs(60);
+        let write_timeout = Duration::from_secs(60);
         let limits = Limits {
             connections: 1,
             calls: 1_000,
             calls_per_principal: 1_000,
             memory: 1024 * 1024,
-            unread,
-            silent: unread,
+            write_timeout,
+            ping_interval: write_timeout,
         };
-        let guard = AuthLayer { access: access.clone(), call_limits: CallLimits::new(limits) };
+        let auth = AuthLayer { access: access.clone(), call_limits: CallLimits::new(limits) };
         let approvals = ApprovalServiceServer::new(Arc::new(ApprovalService {
             store: store.clone(),
             executor: Executor::new(store.clone()),
             feed: Feed::new(store.clone()),
             access,
-            unread,
+            write_timeout,
             draining: CancellationToken::new(),
             inbox: None,
-            stops: Stops::new(&store, unread),
+            stops: Stops::new(&store, write_timeout),
         }));
         let workspaces = WorkspaceServiceServer::new(WorkspaceService { store });
-        let (approvals, workspaces) = (guard.protect(approvals), guard.protect(workspaces));
+        let (approvals, workspaces) = (auth.protect(approvals), auth.protect(workspaces));
         let slot = Connections::new(1).slot().unwrap();
         Self { runtime, approvals, workspaces, slot }
     }
 
     /// Makes a call with this body, whatever it holds.
-    fn call(&self, path: &str, body: Vec<u8>) -> Answer {
+    fn call(&self, path: &str, body: Vec<u8>) -> CallResult {
         let mut request = http::Request::post(path)
             .header("content-type", "application/grpc")
             .header("authorization", format!("Bearer {TOKEN}"))
@@ -162,40 +162,44 @@ impl Rig {
                 headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
             };
             let header_bytes = size(&head.headers) + size(&trailers);
-            Answer { status: status.expect("a status"), header_bytes }
+            CallResult { status: status.expect("a status"), header_bytes }
         })
     }
 
     /// The fields that a message is refused for; none if it is not.
-    fn blamed(&self, path: &str, message: &[u8]) -> Result<BTreeSet<String>, TestCaseError> {
+    fn invalid_fields(
+        &self,
+        path: &str,
+        message: &[u8],
+    ) -> Result<BTreeSet<String>, TestCaseError> {
         self.examine(path, framed(message))
     }
 
     /// Sends a body. Every body gets a status with a printable reason.
     fn examine(&self, path: &str, body: Vec<u8>) -> Result<BTreeSet<String>, TestCaseError> {
-        let Answer { status, header_bytes } = self.call(path, body);
-        prop_assert!(header_bytes <= HEADER_BYTES, "{} bytes: {:?}", header_bytes, status);
-        can_be_shown(status.message())?;
+        let CallResult { status, header_bytes } = self.call(path, body);
+        prop_assert!(header_bytes <= MAX_HEADER_BYTES, "{} bytes: {:?}", header_bytes, status);
+        check_displayable(status.message())?;
         let details = status.get_error_details();
         let reason = details.error_info().map(|info| info.reason.as_str());
-        let blamed: BTreeSet<String> = match details.bad_request() {
+        let invalid_fields: BTreeSet<String> = match details.bad_request() {
             None => BTreeSet::new(),
             Some(bad) => bad.field_violations.iter().map(|one| one.field.clone()).collect(),
         };
         for violation in details.bad_request().into_iter().flat_map(|bad| &bad.field_violations) {
-            can_be_shown(&violation.description)?;
+            check_displayable(&violation.description)?;
         }
         match (status.code(), reason) {
             (Code::InvalidArgument, Some("FIELD_INVALID" | "CURSOR_INVALID")) => {
-                prop_assert!(!blamed.is_empty(), "{:?}", status);
+                prop_assert!(!invalid_fields.is_empty(), "{:?}", status);
             }
             // It has got past its fields.
             (Code::Unavailable, Some("STORE_UNAVAILABLE"))
             | (Code::FailedPrecondition, Some("ACTION_UNKNOWN"))
-            | (Code::Ok, None) => prop_assert!(blamed.is_empty(), "{:?}", status),
+            | (Code::Ok, None) => prop_assert!(invalid_fields.is_empty(), "{:?}", status),
             _ => prop_assert!(false, "{}: {:?}", path, status),
         }
-        Ok(blamed)
+        Ok(invalid_fields)
     }
 }
 
@@ -205,14 +209,14 @@ fn framed(message: &[u8]) -> Vec<u8> {
     [&[0], &length[..], message].concat()
 }
 
-/// A call of the contract: its fields by number, and a request that passes.
-struct Call {
+/// An API call: its fields by number, and a request that passes.
+struct MethodSpec {
     path: String,
     fields: Vec<(u32, Type)>,
-    good: Vec<u8>,
+    valid_request: Vec<u8>,
 }
 
-fn calls() -> Vec<Call> {
+fn calls() -> Vec<MethodSpec> {
     let set = FileDescriptorSet::decode(DESCRIPTORS).unwrap();
     let file = set.file.iter().find(|file| file.package() == "approvals.v1").unwrap();
     let methods = file
@@ -226,16 +230,16 @@ fn calls() -> Vec<Call> {
             .field
             .iter()
             .map(|field| (u32::try_from(field.number()).unwrap(), field.r#type()));
-        Call {
+        MethodSpec {
             path: format!("/approvals.v1.{service}/{}", method.name()),
             fields: fields.collect(),
-            good: good(method.name()),
+            valid_request: valid_request(method.name()),
         }
     });
     calls.collect()
 }
 
-fn good(method: &str) -> Vec<u8> {
+fn valid_request(method: &str) -> Vec<u8> {
     let approval_id = "01890000-0000-7000-8000-000000000000".to_owned();
     let reason = "because".to_owned();
     match method {
@@ -287,7 +291,7 @@ fn good(method: &str) -> Vec<u8> {
 
 /// What a field is given, of a kind that it may not be.
 #[derive(Clone, Debug)]
-struct Given {
+struct FieldValue {
     field: Index,
     number: i64,
     text: String,
@@ -295,13 +299,13 @@ struct Given {
     times: usize,
 }
 
-fn given() -> impl Strategy<Value = Given> {
+fn given() -> impl Strategy<Value = FieldValue> {
     let numbers = prop_oneof![
         6 => -1..12i64,
         1 => any::<i64>(),
         1 => any::<i32>().prop_map(i64::from),
     ];
-    let text = prop_oneof![6 => texts(), 1 => cursors_made_up()];
+    let text = prop_oneof![6 => texts(), 1 => forged_cursors()];
     let durations = (prop_oneof![-1..62i64, any::<i64>()], prop_oneof![Just(0), any::<i32>()]);
     let message = prop_oneof![
         4 => contexts().prop_map(|context| context.encode_to_vec()),
@@ -315,12 +319,12 @@ fn given() -> impl Strategy<Value = Given> {
     ];
     let times = prop_oneof![8 => Just(1), 1 => 0..1_200usize];
     (any::<Index>(), numbers, text, message, times).prop_map(
-        |(field, number, text, message, times)| Given { field, number, text, message, times },
+        |(field, number, text, message, times)| FieldValue { field, number, text, message, times },
     )
 }
 
 /// Cursors that are well-formed, and that nobody gave out.
-fn cursors_made_up() -> impl Strategy<Value = String> {
+fn forged_cursors() -> impl Strategy<Value = String> {
     (any::<u128>(), any::<i64>(), any::<i64>()).prop_map(move |(epoch, revision, tag)| {
         let epoch = uuid::Uuid::from_u128(epoch);
         Cursor { namespace: Namespace::default_namespace(), epoch, revision, tag }.encode()
@@ -348,9 +352,9 @@ fn length_delimited(field: u32, content: &[u8]) -> Vec<u8> {
     [varint(u64::from(field << 3 | 2)), varint(content.len() as u64), content.to_vec()].concat()
 }
 
-impl Given {
+impl FieldValue {
     /// As one of a call's fields, by number.
-    fn field(&self, call: &Call) -> (u32, Vec<u8>) {
+    fn field(&self, call: &MethodSpec) -> (u32, Vec<u8>) {
         if call.fields.is_empty() {
             return (9, length_delimited(9, &self.message));
         }
@@ -365,35 +369,46 @@ impl Given {
 }
 
 #[test]
-fn a_request_is_carried_out_or_everything_that_is_wrong_with_it_is_told() {
-    let (rig, calls) = (Rig::new(), calls());
+fn request_is_accepted_or_all_invalid_fields_are_reported() {
+    let (harness, calls) = (Harness::new(), calls());
     assert_eq!(calls.len(), 17);
     for call in &calls {
-        assert_eq!(rig.blamed(&call.path, &call.good).unwrap(), BTreeSet::new(), "{}", call.path);
+        assert_eq!(
+            harness.invalid_fields(&call.path, &call.valid_request).unwrap(),
+            BTreeSet::new(),
+            "{}",
+            call.path
+        );
     }
     let cases = (any::<Index>(), vec(given(), 0..5), few_mutations());
-    let check = |(call, given, mutations): (Index, Vec<Given>, Vec<_>)| -> CaseResult {
+    let check = |(call, given, mutations): (Index, Vec<FieldValue>, Vec<_>)| -> CaseResult {
         let call = call.get(&calls);
         let mut fields: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
         for given in &given {
             let (field, bytes) = given.field(call);
             fields.entry(field).or_default().extend(bytes);
         }
-        let with = |fields: &[&[u8]]| [&call.good[..], &fields.concat()].concat();
+        let with = |fields: &[&[u8]]| [&call.valid_request[..], &fields.concat()].concat();
         let whole = with(&fields.values().map(Vec::as_slice).collect::<Vec<_>>());
-        let blamed = rig.blamed(&call.path, &mutate(&whole, &mutations))?;
-        if blamed.is_empty() {
+        let invalid_fields = harness.invalid_fields(&call.path, &mutate(&whole, &mutations))?;
+        if invalid_fields.is_empty() {
             return Ok("passed");
         }
-        let request = |blamed: &BTreeSet<String>| blamed.contains("request");
-        if !mutations.is_empty() || request(&blamed) {
-            return Ok(if request(&blamed) { "not decoded" } else { "refused" });
+        let request = |invalid_fields: &BTreeSet<String>| invalid_fields.contains("request");
+        if !mutations.is_empty() || request(&invalid_fields) {
+            return Ok(if request(&invalid_fields) { "not decoded" } else { "refused" });
         }
         for bytes in fields.values() {
-            for field in rig.blamed(&call.path, &with(&[bytes]))? {
+            for field in harness.invalid_fields(&call.path, &with(&[bytes]))? {
                 // Where a log goes on is checked once it is known which.
-                let told = blamed.contains(&field) || field == "after_cursor";
-                prop_assert!(told, "{}: {} is not told: {:?}", call.path, field, blamed);
+                let is_reported = invalid_fields.contains(&field) || field == "after_cursor";
+                prop_assert!(
+                    is_reported,
+                    "{}: {} is not told: {:?}",
+                    call.path,
+                    field,
+                    invalid_fields
+                );
             }
         }
         Ok("refused")
@@ -402,8 +417,8 @@ fn a_request_is_carried_out_or_everything_that_is_wrong_with_it_is_told() {
 }
 
 #[test]
-fn a_body_that_is_no_message_is_told_to_be_none() {
-    let (rig, calls) = (Rig::new(), calls());
+fn malformed_body_gets_a_valid_status() {
+    let (harness, calls) = (Harness::new(), calls());
     let frame = prop_oneof![
         vec(any::<u8>(), 0..300),
         // Compressed, or longer or shorter than it is.
@@ -415,7 +430,7 @@ fn a_body_that_is_no_message_is_told_to_be_none() {
             .prop_map(|(message, times)| framed(&message).repeat(times)),
     ];
     run("bodies", &["refused"], (any::<Index>(), frame), |(call, body)| {
-        let Call { path, .. } = call.get(&calls);
-        Ok(if rig.examine(path, body)?.is_empty() { "passed" } else { "refused" })
+        let MethodSpec { path, .. } = call.get(&calls);
+        Ok(if harness.examine(path, body)?.is_empty() { "passed" } else { "refused" })
     });
 }

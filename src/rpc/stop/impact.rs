@@ -1,12 +1,12 @@
-//! Whom a stop reaches. A name with a typing error stops nobody, so the response says so.
+//! The impact of a stop. A name with a typo stops nobody, so the response says so.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_api::{display::COUNTED, names::WorkspaceId};
+use approval_api::{display::MAX_COUNTED_APPROVALS, names::WorkspaceId};
 use approval_core::approval::{
     Approval,
     people::People,
-    stop::{Stop, target::Named},
+    stop::{Stop, target::Target},
 };
 use tokio::time::timeout;
 
@@ -21,48 +21,47 @@ use crate::{
 };
 
 /// Approvals that are read at once.
-const PAGE: usize = 1_000;
+const PAGE_SIZE: usize = 1_000;
 
 /// How long they are counted. The stop holds already.
-const PATIENCE: Duration = Duration::from_secs(1);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The warning for a name that may be wrong.
-const NOBODY: &str = "nobody of this name has asked for an approval";
+const UNKNOWN_NAME_WARNING: &str = "nobody of this name has asked for an approval";
 
-/// Whom a stop reaches.
 #[derive(Debug, Default)]
-pub(crate) struct Reach {
-    /// How many requests and unused approvals it ends, [`COUNTED`] at most. `None`: they could not
-    /// be counted in time.
+pub(crate) struct Impact {
+    /// How many requests and unused approvals it ends, [`MAX_COUNTED_APPROVALS`] at most. `None`:
+    /// they could not be counted in time.
     pub(crate) ended: Option<u32>,
     /// Why it may not be what the approver meant. Empty: nothing seems wrong.
     pub(crate) warning: &'static str,
 }
 
 impl ApprovalService {
-    /// Whom a stop reaches, or would reach.
-    pub(crate) async fn reach(&self, stop: Stop, people: &People) -> Reach {
-        let reach = timeout(PATIENCE, self.count(stop, people)).await;
-        match reach.unwrap_or_else(|_| Err(StoreError::Busy("counting takes too long".to_owned())))
+    /// Counts the approvals that a stop ends, or would end.
+    pub(crate) async fn impact(&self, stop: Stop, people: &People) -> Impact {
+        let impact = timeout(COUNT_TIMEOUT, self.count(stop, people)).await;
+        match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting takes too long".to_owned())))
         {
-            Ok(reach) => reach,
+            Ok(impact) => impact,
             Err(failure) => {
                 tracing::info!(%failure, "cannot count what a stop ends");
-                Reach::default()
+                Impact::default()
             }
         }
     }
 
-    async fn count(&self, mut stop: Stop, people: &People) -> Result<Reach, StoreError> {
+    async fn count(&self, mut stop: Stop, people: &People) -> Result<Impact, StoreError> {
         let store = self.store.for_reader(&stop.stopped_by);
         if let Some(name) = &stop.requester {
-            stop.users = store.users_of_aliases(&Named::new(name, people).keys()).await?;
+            stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
         let (mut ended, mut before) = (BTreeSet::new(), None);
         loop {
-            let (open, rest) = open_approvals(&store, &stop, people, before, PAGE).await?;
+            let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
             ended.extend(open.iter().map(Approval::id));
-            if rest.is_none() || ended.len() >= COUNTED as usize {
+            if rest.is_none() || ended.len() >= MAX_COUNTED_APPROVALS as usize {
                 break;
             }
             before = rest;
@@ -77,8 +76,9 @@ impl ApprovalService {
         swept.retain(|one| stop.is_everywhere() || is_below(&paths, &workspace(one), roots));
         ended.extend(swept.iter().map(Approval::id));
         let is_known = !ended.is_empty() || self.is_known(&stop, people).await?;
-        let ended = u32::try_from(ended.len()).map_or(COUNTED, |ended| ended.min(COUNTED));
-        Ok(Reach { ended: Some(ended), warning: if is_known { "" } else { NOBODY } })
+        let ended = u32::try_from(ended.len())
+            .map_or(MAX_COUNTED_APPROVALS, |ended| ended.min(MAX_COUNTED_APPROVALS));
+        Ok(Impact { ended: Some(ended), warning: if is_known { "" } else { UNKNOWN_NAME_WARNING } })
     }
 
     /// Whether the workspace and the requester of a stop occur in approvals or budget uses.
@@ -86,7 +86,7 @@ impl ApprovalService {
         let store = self.store.for_reader(&stop.stopped_by);
         let (namespace, workspace) = (&stop.namespace, &stop.workspace_id);
         if let Some(name) = stop.requester.as_ref().filter(|_| stop.users.is_empty()) {
-            let named = Named::new(name, people);
+            let named = Target::new(name, people);
             if !store.has_budget_use(namespace, |who, name, _| named.reaches(who, name)).await?
                 && !store.has_asked(namespace, |who, name| named.reaches(who, name)).await?
             {

@@ -10,13 +10,13 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::stop::{Stop, everywhere, target::Named},
+    approval::stop::{Stop, everywhere, target::Target},
     error::Error,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use self::impact::Reach;
+use self::impact::Impact;
 use crate::{
     auth::{Caller, Scope},
     proto::{convert, fields::FieldParser},
@@ -26,7 +26,7 @@ use crate::{
 pub(crate) mod impact;
 
 /// How long a change of the stops is tried while somebody else holds the lock of the log.
-const LOCK_PATIENCE: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ApprovalService {
     pub(crate) async fn stop(
@@ -35,45 +35,45 @@ impl ApprovalService {
         request: proto::StopRequest,
     ) -> Result<proto::StopResponse, Error> {
         let mut fields = FieldParser::default();
-        let stop = requested(&mut fields, &caller, &request);
+        let stop = parse_stop(&mut fields, &caller, &request);
         let reason = fields.required_text("reason", &request.reason, "must say why");
         let (Some(stop), Some(reason)) = (stop, reason) else { return Err(fields.into_error()) };
-        self.check_reach(&caller, &stop).await?;
+        self.check_scope(&caller, &stop).await?;
         let people = caller.policy.people();
         let aliases =
-            stop.requester.as_ref().map_or_else(Vec::new, |name| Named::new(name, people).keys());
+            stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { reason, ..stop };
         let stop = commit(&caller, || self.store.stop(stop.clone(), &aliases)).await?;
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
-        let reach = self.reach(stop.clone(), people).await;
+        let impact = self.impact(stop.clone(), people).await;
         Ok(proto::StopResponse {
             stop: Some(convert::stop(&stop)),
-            ended_count: reach.ended,
-            warning: reach.warning.to_owned(),
+            ended_count: impact.ended,
+            warning: impact.warning.to_owned(),
         })
     }
 
-    /// Whom a stop would reach. Its reason can be missing.
-    pub(crate) async fn would_reach(
+    /// The impact that a stop would have. Its reason can be missing.
+    pub(crate) async fn preview_impact(
         &self,
         caller: &Caller,
         request: &proto::StopRequest,
-    ) -> Result<Reach, Error> {
+    ) -> Result<Impact, Error> {
         let mut fields = FieldParser::default();
-        let Some(stop) = requested(&mut fields, caller, request) else {
+        let Some(stop) = parse_stop(&mut fields, caller, request) else {
             return Err(fields.into_error());
         };
-        self.check_reach(caller, &stop).await?;
-        Ok(self.reach(stop, caller.policy.people()).await)
+        self.check_scope(caller, &stop).await?;
+        Ok(self.impact(stop, caller.policy.people()).await)
     }
 
-    /// Whom a stop in force has reached, if the caller may begin it.
-    pub(crate) async fn has_reached(&self, caller: &Caller, id: &str) -> Option<Reach> {
+    /// The impact of an active stop, if the caller may begin it.
+    pub(crate) async fn active_stop_impact(&self, caller: &Caller, id: &str) -> Option<Impact> {
         let stops = self.stops.in_force().await.ok()?;
         let stop = stops.iter().find(|stop| stop.id.to_string() == id)?;
-        self.check_reach(caller, stop).await.ok()?;
-        Some(self.reach(stop.clone(), caller.policy.people()).await)
+        self.check_scope(caller, stop).await.ok()?;
+        Some(self.impact(stop.clone(), caller.policy.people()).await)
     }
 
     pub(crate) async fn resume(
@@ -97,7 +97,7 @@ impl ApprovalService {
         // Whoever may lift none is not told which there are.
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
-        self.check_reach(&caller, &stop).await.map_err(|error| match error {
+        self.check_scope(&caller, &stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
@@ -146,7 +146,7 @@ impl ApprovalService {
             if stop.is_everywhere()
                 || is_in_scope(&scope, &self.store, namespace, workspace).await?
             {
-                let is_private = stop.is_about_somebody_everywhere() && scope != Scope::All;
+                let is_private = stop.targets_requester_everywhere() && scope != Scope::All;
                 let reason = if is_private { Text::empty() } else { stop.reason.clone() };
                 visible.push(convert::stop(&Stop { reason, ..stop.clone() }));
             }
@@ -156,16 +156,16 @@ impl ApprovalService {
 
     /// Whether a caller may begin or lift a stop. For a whole organisation, it takes a role in all
     /// its workspaces.
-    async fn check_reach(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
+    async fn check_scope(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
         let scope = caller.scope(&stop.namespace).ok_or(Error::NotAnApprover)?;
-        let reaches = match stop.is_everywhere() {
+        let is_allowed = match stop.is_everywhere() {
             true => scope == Scope::All,
             false => is_in_scope(&scope, &self.store, &stop.namespace, &stop.workspace_id).await?,
         };
-        if reaches { Ok(()) } else { Err(Error::NotAnApprover) }
+        if is_allowed { Ok(()) } else { Err(Error::NotAnApprover) }
     }
 
-    /// So that this server goes by a change at once. The others follow.
+    /// So that this server applies a change at once. The others follow.
     async fn read_stops(&self) {
         if let Err(failure) = self.stops.read().await {
             failure.log("cannot read the stops yet");
@@ -173,7 +173,7 @@ impl ApprovalService {
     }
 }
 
-/// Commits a change of the stops. Goes on if somebody else holds the lock of the log: nothing is
+/// Commits a change of the stops. Retries if somebody else holds the lock of the log: nothing is
 /// more urgent than a stop. The caller's rights are checked before each attempt.
 async fn commit<Changed, Changing>(
     caller: &Caller,
@@ -182,20 +182,20 @@ async fn commit<Changed, Changing>(
 where
     Changing: Future<Output = Result<Changed, Error>>,
 {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let commit = caller.commit_rights().begin_commit()?;
         let changed = change().await;
         drop(commit);
         match changed {
-            Err(Error::LogLocked) if begun.elapsed() < LOCK_PATIENCE => {}
+            Err(Error::LogLocked) if started.elapsed() < LOCK_TIMEOUT => {}
             changed => return changed,
         }
     }
 }
 
 /// The stop that a request asks for, without its reason. The database sets its time.
-fn requested(
+fn parse_stop(
     fields: &mut FieldParser,
     caller: &Caller,
     request: &proto::StopRequest,

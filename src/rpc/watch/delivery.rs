@@ -23,33 +23,33 @@ use crate::{
 };
 
 /// After this time without a read, the server drops the page that it holds for a subscriber.
-const PAGE_KEPT: Duration = Duration::from_millis(500);
+const READ_AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Messages that are ready before the client reads, so that both sides work at the same time.
-const AHEAD: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
-/// The messages of a subscription, and the error that ends it. The client has the time `unread` to
-/// read a message. After an error it has the same time again to read the rest, and then the
-/// connection is closed.
+/// The messages of a subscription, and the error that ends it. The client has the time
+/// `write_timeout` to read a message. After an error it has the same time again to read the rest,
+/// and then the connection is closed.
 pub(crate) fn stream(
     watch: Watch,
     slot: Arc<CallSlot>,
-    unread: Duration,
+    write_timeout: Duration,
     draining: CancellationToken,
 ) -> impl Stream<Item = Result<WatchApprovalsResponse, Status>> {
     // Few messages. The table has the others.
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let (end, ended) = oneshot::channel();
     tokio::spawn(async move {
-        if let Err(error) = deliver(watch, &sender, &slot, unread, &draining).await {
-            // The subscriber has gone, so there is nobody to tell.
+        if let Err(error) = deliver(watch, &sender, &slot, write_timeout, &draining).await {
+            // The subscriber has gone, so there is nobody to notify.
             let _ = end.send(error);
         }
         // A subscriber that was too slow may return at once. It must still read the rest.
         slot.release();
         slot.complete();
     });
-    let delivery = Delivery { receiver, ended, error: None };
+    let delivery = UpdateReceiver { receiver, ended, error: None };
     stream::unfold(delivery, |mut delivery| async move {
         let message = delivery.next().await?;
         Some((message.map_err(to_status), delivery))
@@ -57,17 +57,17 @@ pub(crate) fn stream(
 }
 
 /// A message, and its memory until the transport asks for it.
-type UpdateAhead = (Update, ReservedMemory);
+type QueuedUpdate = (Update, ReservedMemory);
 
 /// The client's side.
-struct Delivery {
-    receiver: mpsc::Receiver<UpdateAhead>,
+struct UpdateReceiver {
+    receiver: mpsc::Receiver<QueuedUpdate>,
     ended: oneshot::Receiver<Error>,
     /// The error that ended the stream.
     error: Option<Error>,
 }
 
-impl Delivery {
+impl UpdateReceiver {
     /// The next message, then the error, then nothing.
     async fn next(&mut self) -> Option<Result<WatchApprovalsResponse, Error>> {
         if self.error.is_none() {
@@ -78,8 +78,8 @@ impl Delivery {
             self.receiver.close();
             while self.receiver.try_recv().is_ok() {}
         }
-        if let Some((told, _held)) = self.receiver.recv().await {
-            return Some(told.into_message());
+        if let Some((update, _held)) = self.receiver.recv().await {
+            return Some(update.into_message());
         }
         if self.ended.is_terminated() && self.error.is_none() {
             return None;
@@ -98,46 +98,48 @@ impl Delivery {
 /// Returns an error for the client when the subscription must end.
 async fn deliver(
     mut watch: Watch,
-    sender: &mpsc::Sender<UpdateAhead>,
+    sender: &mpsc::Sender<QueuedUpdate>,
     slot: &Arc<CallSlot>,
-    unread: Duration,
+    write_timeout: Duration,
     draining: &CancellationToken,
 ) -> Result<(), Error> {
     let reserve = |bytes| slot.reserve(bytes).map_err(|_| Error::SubscriberTooSlow);
-    let (mut in_hand, mut page) = (0, reserve(0)?);
+    let (mut buffered_bytes, mut page) = (0, reserve(0)?);
     loop {
-        let Some(room) = room(&mut watch, sender, unread).await? else { return Ok(()) };
-        let told = tokio::select! {
-            () = sender.closed() => return Ok(()),
-            told = watch.next(draining) => told?,
+        let Some(permit) = wait_for_capacity(&mut watch, sender, write_timeout).await? else {
+            return Ok(());
         };
-        if in_hand != watch.in_hand() {
-            in_hand = watch.in_hand();
+        let update = tokio::select! {
+            () = sender.closed() => return Ok(()),
+            update = watch.next(draining) => update?,
+        };
+        if buffered_bytes != watch.buffered_bytes() {
+            buffered_bytes = watch.buffered_bytes();
             drop(page);
-            page = reserve(in_hand)?;
+            page = reserve(buffered_bytes)?;
         }
-        let held = reserve(told.bytes())?;
-        room.send((told, held));
+        let held = reserve(update.bytes())?;
+        permit.send((update, held));
     }
 }
 
 /// Waits for space for a message. `None` if the client has gone.
-async fn room<'a>(
+async fn wait_for_capacity<'a>(
     watch: &mut Watch,
-    sender: &'a mpsc::Sender<UpdateAhead>,
-    unread: Duration,
-) -> Result<Option<Permit<'a, UpdateAhead>>, Error> {
+    sender: &'a mpsc::Sender<QueuedUpdate>,
+    write_timeout: Duration,
+) -> Result<Option<Permit<'a, QueuedUpdate>>, Error> {
     match sender.try_reserve() {
-        Ok(room) => return Ok(Some(room)),
+        Ok(permit) => return Ok(Some(permit)),
         Err(TrySendError::Closed(())) => return Ok(None),
         Err(TrySendError::Full(())) => {}
     }
-    let room = match timeout(PAGE_KEPT.min(unread), sender.reserve()).await {
-        Ok(room) => room,
+    let permit = match timeout(READ_AHEAD_TIMEOUT.min(write_timeout), sender.reserve()).await {
+        Ok(permit) => permit,
         Err(_) => {
             watch.drop_read_ahead();
-            timeout(unread, sender.reserve()).await.map_err(|_| Error::SubscriberTooSlow)?
+            timeout(write_timeout, sender.reserve()).await.map_err(|_| Error::SubscriberTooSlow)?
         }
     };
-    Ok(room.ok())
+    Ok(permit.ok())
 }

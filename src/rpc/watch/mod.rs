@@ -44,10 +44,10 @@ use crate::{
 mod delivery;
 
 /// The interval between bookmarks on a quiet stream.
-const QUIET: Duration = Duration::from_secs(15);
+const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Pending approvals that are read at once.
-const PENDING_PAGE: usize = 16;
+const PENDING_PAGE_SIZE: usize = 16;
 
 /// `WatchApprovals`. The client's deadline limits only the start of the stream.
 pub(super) async fn watch_approvals(
@@ -56,16 +56,16 @@ pub(super) async fn watch_approvals(
 ) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
-    let (unread, draining) = (service.unread, service.draining.clone());
+    let (write_timeout, draining) = (service.write_timeout, service.draining.clone());
     let start = Box::pin(async move { start(&service, caller, request.into_inner()).await });
-    let late = Error::StoreUnavailable;
-    let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), late, start).await?;
-    Ok(delivery::stream(watch, slot, unread, draining))
+    let timeout_error = Error::StoreUnavailable;
+    let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), timeout_error, start).await?;
+    Ok(delivery::stream(watch, slot, write_timeout, draining))
 }
 
 /// A message before its conversion. A converted context takes more memory.
 pub(crate) struct Update {
-    what: What,
+    payload: Payload,
     /// Empty while the stream cannot be resumed.
     cursor: String,
     /// Has the titles of approvals.
@@ -73,24 +73,24 @@ pub(crate) struct Update {
     subscriber: Principal,
 }
 
-enum What {
+enum Payload {
     Event(Arc<LoggedEvent>),
     Pending(Box<Approval>),
     Bookmark(proto::Bookmark),
 }
 
 impl Update {
-    fn new(what: What, cursor: String, subscriber: &Caller) -> Self {
+    fn new(payload: Payload, cursor: String, subscriber: &Caller) -> Self {
         let (policy, subscriber) = (subscriber.policy.clone(), subscriber.principal.clone());
-        Self { what, cursor, policy, subscriber }
+        Self { payload, cursor, policy, subscriber }
     }
 
     /// About how much memory the message uses.
     pub(crate) fn bytes(&self) -> usize {
-        match &self.what {
-            What::Event(logged) => logged.bytes(),
-            What::Pending(approval) => approval.text_bytes(),
-            What::Bookmark(_) => 0,
+        match &self.payload {
+            Payload::Event(logged) => logged.bytes(),
+            Payload::Pending(approval) => approval.text_bytes(),
+            Payload::Bookmark(_) => 0,
         }
     }
 
@@ -101,14 +101,13 @@ impl Update {
 
     /// Whether something has happened.
     pub(crate) fn is_event(&self) -> bool {
-        matches!(self.what, What::Event(_))
+        matches!(self.payload, Payload::Event(_))
     }
 
-    /// Converts the message.
     pub(crate) fn into_message(self) -> Result<WatchApprovalsResponse, Error> {
         let policy = &*self.policy;
-        let message = match self.what {
-            What::Event(logged) => match &logged.entry {
+        let message = match self.payload {
+            Payload::Event(logged) => match &logged.entry {
                 Entry::Approval(event) => {
                     let mut event = convert::event(logged.revision, event, policy)?;
                     if let Some(approval) = &mut event.approval {
@@ -126,27 +125,27 @@ impl Update {
                     Message::StopEvent(convert::stop_event(logged.revision, event))
                 }
             },
-            What::Pending(approval) => {
+            Payload::Pending(approval) => {
                 let mut approval = convert::approval(&approval, policy)?;
                 convert::hide_last_run(&mut approval, &self.subscriber);
                 Message::PendingApproval(approval)
             }
-            What::Bookmark(bookmark) => Message::Bookmark(bookmark),
+            Payload::Bookmark(bookmark) => Message::Bookmark(bookmark),
         };
         Ok(WatchApprovalsResponse { message: Some(message), cursor: self.cursor })
     }
 }
 
 /// The events that a subscriber gets.
-struct Filter {
+struct EventFilter {
     read_scope: ReadScope,
     workspaces: Vec<WorkspaceId>,
     include_descendants: bool,
     types: Vec<EventType>,
 }
 
-impl Filter {
-    fn passes(&self, logged: &LoggedEvent) -> bool {
+impl EventFilter {
+    fn matches(&self, logged: &LoggedEvent) -> bool {
         let concerns_all = match &logged.entry {
             Entry::Stop(event) => is_everywhere(&event.workspace_id),
             Entry::Approval(_) | Entry::Workspace(_) | Entry::Allowed(_) => false,
@@ -170,7 +169,7 @@ impl Filter {
 
     /// An event as the subscriber sees it. The reason for a stop of somebody in the whole
     /// organisation is for those who see all of it.
-    fn shown(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
+    fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
         match &logged.entry {
             Entry::Stop(event)
                 if is_everywhere(&event.workspace_id)
@@ -208,14 +207,14 @@ pub(crate) struct Watch {
     /// Messages to send before the first event: pending approvals, and then the bookmark.
     first: VecDeque<Update>,
     subscription: Subscription,
-    filter: Filter,
+    filter: EventFilter,
     namespace: Namespace,
     epoch: Uuid,
     /// The position: everything up to here was sent or filtered out.
     revision: i64,
     tag: i64,
     /// The time of the next bookmark.
-    quiet_until: Instant,
+    next_bookmark: Instant,
     rights: RenewedCaller,
     /// During a shutdown: the last revision to send.
     last: Option<i64>,
@@ -250,7 +249,7 @@ pub(crate) async fn start(
     let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = rights.read_scope()?;
     let include_descendants = request.include_descendants;
-    let filter = Filter { read_scope, workspaces, include_descendants, types };
+    let filter = EventFilter { read_scope, workspaces, include_descendants, types };
     let mut pending = None;
     let cursor = match from {
         _ if !request.after_cursor.is_empty() => {
@@ -282,7 +281,7 @@ pub(crate) async fn start(
 }
 
 fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>> {
-    fields.few("event_types", types)?;
+    fields.check_enum_count("event_types", types)?;
     let parsed = types.iter().map(|number| match EventType::try_from(*number) {
         Ok(EventType::Unspecified) | Err(_) => Err(format!("holds {number}, which is no type")),
         Ok(known) => Ok(known),
@@ -294,7 +293,7 @@ impl Watch {
     fn at(
         store: &Store,
         feed: &Feed,
-        filter: Filter,
+        filter: EventFilter,
         cursor: Cursor,
         pending: Option<Vec<Uuid>>,
         rights: RenewedCaller,
@@ -310,7 +309,7 @@ impl Watch {
             epoch: cursor.epoch,
             revision: cursor.revision,
             tag: cursor.tag,
-            quiet_until: Instant::now() + QUIET,
+            next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
             rights,
             last: None,
         };
@@ -343,7 +342,7 @@ impl Watch {
                 return Err(Error::Draining);
             }
             // The page has another event, so there is nothing to wait for.
-            let logged = match self.subscription.in_hand() {
+            let logged = match self.subscription.next_buffered() {
                 Some(logged) => logged,
                 None => tokio::select! {
                     biased;
@@ -352,12 +351,12 @@ impl Watch {
                         self.last = Some(Box::pin(self.subscription.head()).await?);
                         continue;
                     }
-                    () = self.rights.look_again() => {
+                    () = self.rights.recheck_due() => {
                         self.filter.read_scope = self.rights.read_scope()?;
                         continue;
                     }
-                    () = tokio::time::sleep_until(self.quiet_until) => {
-                        self.quiet_until = Instant::now() + QUIET;
+                    () = tokio::time::sleep_until(self.next_bookmark) => {
+                        self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
                         return Ok(self.bookmark(false));
                     }
                     logged = self.subscription.next() => logged?,
@@ -368,17 +367,17 @@ impl Watch {
                 self.epoch = Box::pin(self.store.log(&self.namespace)).await?.epoch;
             }
             (self.revision, self.tag) = (logged.revision, logged.tag);
-            if self.filter.passes(&logged) {
-                self.quiet_until = Instant::now() + QUIET;
-                return Ok(self.told(What::Event(self.filter.shown(logged))));
+            if self.filter.matches(&logged) {
+                self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
+                return Ok(self.update(Payload::Event(self.filter.redact(logged))));
             }
         }
     }
 
     /// About how much memory the messages use that were read ahead.
-    pub(crate) fn in_hand(&self) -> usize {
+    pub(crate) fn buffered_bytes(&self) -> usize {
         let first: usize = self.first.iter().map(Update::bytes).sum();
-        self.pending.len() * size_of::<Uuid>() + first + self.subscription.bytes_in_hand()
+        self.pending.len() * size_of::<Uuid>() + first + self.subscription.buffered_bytes()
     }
 
     /// Drops the messages that were read ahead. They are read again when the client continues.
@@ -388,7 +387,8 @@ impl Watch {
 
     /// Reads more pending approvals, and the bookmark at their end.
     async fn read_pending(&mut self) -> Result<(), Error> {
-        let ids: Vec<Uuid> = self.pending.drain(..PENDING_PAGE.min(self.pending.len())).collect();
+        let ids: Vec<Uuid> =
+            self.pending.drain(..PENDING_PAGE_SIZE.min(self.pending.len())).collect();
         if self.pending.is_empty() {
             // Otherwise its memory would be kept until the stream ends.
             self.pending = VecDeque::new();
@@ -401,8 +401,8 @@ impl Watch {
         }
         let caller = self.rights.caller();
         self.first.extend(approvals.into_iter().map(|approval| {
-            let what = What::Pending(Box::new(approval));
-            Update::new(what, String::new(), caller)
+            let payload = Payload::Pending(Box::new(approval));
+            Update::new(payload, String::new(), caller)
         }));
         self.first.extend(bookmark);
         Ok(())
@@ -411,13 +411,13 @@ impl Watch {
     /// A bookmark with the current position.
     fn bookmark(&self, pending_complete: bool) -> Update {
         let revision = self.revision;
-        self.told(What::Bookmark(proto::Bookmark { revision, pending_complete }))
+        self.update(Payload::Bookmark(proto::Bookmark { revision, pending_complete }))
     }
 
-    fn told(&self, what: What) -> Update {
+    fn update(&self, payload: Payload) -> Update {
         let Self { namespace, epoch, revision, tag, .. } = self;
         let cursor =
             Cursor { namespace: namespace.clone(), epoch: *epoch, revision: *revision, tag: *tag };
-        Update::new(what, cursor.encode(), self.rights.caller())
+        Update::new(payload, cursor.encode(), self.rights.caller())
     }
 }

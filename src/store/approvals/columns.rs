@@ -97,7 +97,7 @@ macro_rules! text_bytes {
     };
 }
 
-/// Erases the columns of `approvals AS a` that can tell of a person, except the verdicts.
+/// Erases the columns of `approvals AS a` that can identify a person, except the verdicts.
 macro_rules! erased {
     () => {
         "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL, series_hash = NULL, budget_excess = NULL,

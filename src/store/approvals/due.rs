@@ -17,7 +17,7 @@ use crate::store::{
 };
 
 /// About the most pending approvals that are counted.
-const COUNTED: i64 = 1000;
+const MAX_PENDING_COUNT: i64 = 1000;
 
 /// Most due approvals of one namespace at once.
 pub const LIMIT_PER_NAMESPACE: i64 = 128;
@@ -33,8 +33,8 @@ CROSS JOIN LATERAL (
     WHERE o.namespace = l.namespace AND o.wake_time <= $3 ORDER BY o.namespace, o.wake_time LIMIT $1
 ) AS d LIMIT $2";
 
-pub(in crate::store) const PUT_OFF: &str =
-    "-- put_off(): the keeper comes back when these approvals are due next
+pub(in crate::store) const RESCHEDULE: &str =
+    "-- put_off(): the deadlines job comes back when these approvals are due next
 UPDATE approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
@@ -83,7 +83,7 @@ impl Store {
     pub async fn count_pending(&self) -> Result<(i64, Duration), StoreError> {
         let now = self.clock().await?;
         let lease = self.reading_connection().await?;
-        let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&COUNTED])).await?;
+        let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&MAX_PENDING_COUNT])).await?;
         let mut columns = Columns::of(&row);
         let (count, since): (i64, Option<Timestamp>) = (columns.next()?, columns.next()?);
         let oldest = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since));
@@ -91,9 +91,9 @@ impl Store {
     }
 }
 
-/// Runs `PUT_OFF` for approvals that the keeper has looked at. Those that are closed now are left
+/// Runs `RESCHEDULE` for approvals whose deadlines were checked. Those that are closed now are left
 /// out.
-pub(in crate::store) async fn put_off(
+pub(in crate::store) async fn reschedule(
     connection: &Connection,
     statement: &Statement,
     keys: &[ApprovalKey],

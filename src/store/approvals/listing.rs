@@ -6,7 +6,7 @@ use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{Approval, ApprovalKey, State, case_fold::fold};
 use uuid::Uuid;
 
-use super::newest::{Listed, Source, newest};
+use super::newest::{ListSource, ListedApproval, newest};
 use crate::store::{
     Lease, Store, StoreError, approvals,
     log::{self, Log},
@@ -16,22 +16,17 @@ use crate::store::{
 /// Selects approvals. An empty list selects all.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// The workspaces.
     pub workspaces: Selection,
-    /// The states.
     pub states: Vec<State>,
-    /// The actions.
     pub actions: Vec<Action>,
     /// A part of the name of somebody who requested or decided it.
     pub person: Option<OnBehalfOf>,
 }
 
-/// Selects workspaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Selection {
     /// All, also those that are not in the tree.
     All,
-    /// These.
     These(Vec<WorkspaceId>),
     /// These, and all below them.
     Below(Vec<WorkspaceId>),
@@ -48,7 +43,6 @@ impl Selection {
     }
 }
 
-/// A page of a list.
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The approvals, newest first. There can be more even if the page is short or empty: see
@@ -60,18 +54,18 @@ pub struct Page {
     pub log: Log,
 }
 
-/// Few enough workspaces to read the approvals of each.
-const FEW: usize = 200;
+/// Up to this many workspaces, the approvals of each are read through its own index range.
+const MAX_SCANNED_WORKSPACES: usize = 200;
 
 /// Most approvals that are read at once.
-const WINDOW: usize = 1_000;
+const MAX_WINDOW_SIZE: usize = 1_000;
 
 /// About the most approvals that are searched for one page. So the time for a page is limited, and
 /// it can be short or even empty before the end of the list (AIP-158).
-const SEARCHED: usize = 10_000;
+const MAX_SCANNED_APPROVALS: usize = 10_000;
 
 /// Most bytes of contexts on a page with more than one approval.
-const CONTEXT_BYTES: i32 = 1024 * 1024;
+const MAX_PAGE_CONTEXT_BYTES: i32 = 1024 * 1024;
 
 impl Store {
     /// At most `size` approvals older than `before`, newest first.
@@ -99,49 +93,48 @@ async fn page(
 ) -> Result<(Vec<Approval>, Option<Uuid>), StoreError> {
     let before = before.unwrap_or(Uuid::max());
     // One approval more than the page tells whether the list continues.
-    let search = Search { on, namespace, filter };
-    let Found { listed, searched_to } = search.find(before, size + 1).await?;
-    let fitting = fitting(&listed).min(size);
+    let search = PageScan { on, namespace, filter };
+    let ScanResult { listed, searched_to } = search.find(before, size + 1).await?;
+    let count = count_within_byte_limit(&listed).min(size);
     let keys: Vec<ApprovalKey> =
-        listed.iter().take(fitting).map(|one| (namespace.clone(), one.id)).collect();
+        listed.iter().take(count).map(|one| (namespace.clone(), one.id)).collect();
     let approvals = approvals::find(on, &keys).await?.into_values().rev().collect();
-    let rest = if fitting < listed.len() { keys.last().map(|(_, id)| *id) } else { searched_to };
+    let rest = if count < listed.len() { keys.last().map(|(_, id)| *id) } else { searched_to };
     Ok((approvals, rest))
 }
 
 /// How many approvals fit on a page with their contexts; at least one.
-fn fitting(listed: &[Listed]) -> usize {
+fn count_within_byte_limit(listed: &[ListedApproval]) -> usize {
     let bytes = listed.iter().scan(0, |bytes: &mut i32, one| {
         *bytes = bytes.saturating_add(one.text_bytes);
         Some(*bytes)
     });
-    bytes.take_while(|bytes| *bytes <= CONTEXT_BYTES).count().max(1)
+    bytes.take_while(|bytes| *bytes <= MAX_PAGE_CONTEXT_BYTES).count().max(1)
 }
 
-/// The result of a search.
-struct Found {
+struct ScanResult {
     /// The selected approvals, newest first.
-    listed: Vec<Listed>,
+    listed: Vec<ListedApproval>,
     /// Older approvals were not searched. None: there are none, or enough were found.
     searched_to: Option<Uuid>,
 }
 
 /// Searches for a page.
-struct Search<'a> {
+struct PageScan<'a> {
     on: &'a Lease,
     namespace: &'a Namespace,
     filter: &'a Filter,
 }
 
-impl Search<'_> {
+impl PageScan<'_> {
     /// Reads a window of the newest approvals older than `before`, and picks those that are
-    /// selected. Goes on with a larger window until `enough` are found, or many are searched.
-    async fn find(&self, mut before: Uuid, enough: usize) -> Result<Found, StoreError> {
+    /// selected. Continues with a larger window until `wanted` are found, or many are searched.
+    async fn find(&self, mut before: Uuid, wanted: usize) -> Result<ScanResult, StoreError> {
         let source = self.source().await?;
         let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
         let mut is_selected: HashMap<WorkspaceId, bool> = HashMap::new();
-        let (mut listed, mut searched, mut size) = (Vec::new(), 0, enough.min(WINDOW));
-        while searched < SEARCHED {
+        let (mut listed, mut searched, mut size) = (Vec::new(), 0, wanted.min(MAX_WINDOW_SIZE));
+        while searched < MAX_SCANNED_APPROVALS {
             let (on, namespace, with_names) = (self.on, self.namespace, person.is_some());
             let window = newest(on, namespace, &source, before, size, with_names).await?;
             let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
@@ -157,46 +150,50 @@ impl Search<'_> {
                     && person.as_ref().is_none_or(is_about)
             }));
             match last {
-                Some(last) if is_full && listed.len() < enough => before = last,
-                Some(_) | None => return Ok(Found { listed, searched_to: None }),
+                Some(last) if is_full && listed.len() < wanted => before = last,
+                Some(_) | None => return Ok(ScanResult { listed, searched_to: None }),
             }
             searched += size;
-            size = (4 * size).min(WINDOW);
+            size = (4 * size).min(MAX_WINDOW_SIZE);
         }
-        Ok(Found { listed, searched_to: Some(before) })
+        Ok(ScanResult { listed, searched_to: Some(before) })
     }
 
     /// The smallest source that has all selected approvals.
-    async fn source(&self) -> Result<Source, StoreError> {
+    async fn source(&self) -> Result<ListSource, StoreError> {
         let Filter { workspaces, states, .. } = self.filter;
-        let few = match workspaces {
+        let candidates = match workspaces {
             Selection::All => None,
             Selection::These(these) => Some(these.clone()),
             Selection::Below(roots) => {
-                Some(subtrees(self.on, self.namespace, roots, FEW + 1).await?)
+                Some(subtrees(self.on, self.namespace, roots, MAX_SCANNED_WORKSPACES + 1).await?)
             }
         };
-        Ok(match few {
-            Some(few) if few.len() <= FEW => Source::Of(few),
-            _ if !states.is_empty() && states.iter().all(|state| state.is_open()) => Source::Open,
-            _ => Source::All,
+        Ok(match candidates {
+            Some(candidates) if candidates.len() <= MAX_SCANNED_WORKSPACES => {
+                ListSource::Of(candidates)
+            }
+            _ if !states.is_empty() && states.iter().all(|state| state.is_open()) => {
+                ListSource::Open
+            }
+            _ => ListSource::All,
         })
     }
 
     /// Whether each of some workspaces is selected.
     async fn selected(
         &self,
-        some: Vec<WorkspaceId>,
+        ids: Vec<WorkspaceId>,
     ) -> Result<HashMap<WorkspaceId, bool>, StoreError> {
         Ok(match &self.filter.workspaces {
-            Selection::All => some.into_iter().map(|id| (id, true)).collect(),
+            Selection::All => ids.into_iter().map(|id| (id, true)).collect(),
             Selection::These(these) => {
                 let these: HashSet<&WorkspaceId> = these.iter().collect();
-                some.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
+                ids.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
             }
             Selection::Below(roots) => {
                 let roots: HashSet<&WorkspaceId> = roots.iter().collect();
-                let paths = paths(self.on, self.namespace, &some).await?;
+                let paths = paths(self.on, self.namespace, &ids).await?;
                 let is_below = |path: &[WorkspaceId]| path.iter().any(|id| roots.contains(id));
                 paths.into_iter().map(|(id, path)| (id, is_below(&path))).collect()
             }

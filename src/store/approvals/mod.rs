@@ -22,7 +22,7 @@ pub(super) mod newest;
 pub(super) mod pending;
 
 /// Approvals that are read at once.
-const CHUNK: i64 = 1_000;
+const CHUNK_SIZE: i64 = 1_000;
 
 /// Both parts of each approval, whose row this locks. It is the newest row, also after waiting for
 /// somebody else. The last run is not read, because it can change until the log is locked.
@@ -85,7 +85,6 @@ CROSS JOIN LATERAL (
 ORDER BY o.approval_id";
 
 impl Store {
-    /// One approval.
     pub async fn approval(
         &self,
         namespace: &Namespace,
@@ -108,7 +107,7 @@ impl Store {
             while !is_complete {
                 let lease = self.reading_connection().await?;
                 let parameters: [&(dyn ToSql + Sync); 4] =
-                    [&namespace.as_str(), &last, &CHUNK, &verdicts];
+                    [&namespace.as_str(), &last, &CHUNK_SIZE, &verdicts];
                 let rows = lease.rows(APPROVED_BY, &parameters).await?;
                 for row in &rows {
                     let mut columns = Columns::of(row);
@@ -117,7 +116,7 @@ impl Store {
                         approved.push((namespace.clone(), last));
                     }
                 }
-                is_complete = (rows.len() as i64) < CHUNK;
+                is_complete = (rows.len() as i64) < CHUNK_SIZE;
             }
         }
         Ok(approved)

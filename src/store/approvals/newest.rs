@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::columns;
 use crate::store::{
     Lease, StoreError,
-    client::rows::{Columns, at_most},
+    client::rows::{Columns, sql_limit},
 };
 
 /// The columns for a list and its filters.
@@ -84,7 +84,7 @@ ORDER BY c.id DESC LIMIT $3"
 );
 
 /// An approval in a list.
-pub(in crate::store) struct Listed {
+pub(in crate::store) struct ListedApproval {
     pub id: Uuid,
     pub workspace: WorkspaceId,
     pub action: Action,
@@ -95,7 +95,7 @@ pub(in crate::store) struct Listed {
 }
 
 /// The approvals among which a list is searched for.
-pub(in crate::store) enum Source {
+pub(in crate::store) enum ListSource {
     /// All of the namespace.
     All,
     /// Those that are pending, or approved and unused.
@@ -108,16 +108,16 @@ pub(in crate::store) enum Source {
 pub(in crate::store) async fn newest(
     on: &Lease,
     namespace: &Namespace,
-    source: &Source,
+    source: &ListSource,
     before: Uuid,
     limit: usize,
     with_names: bool,
-) -> Result<Vec<Listed>, StoreError> {
-    let (namespace, limit) = (namespace.as_str(), at_most(limit));
+) -> Result<Vec<ListedApproval>, StoreError> {
+    let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
     let rows = match source {
-        Source::All => on.rows(OF_ALL, &[&namespace, &before, &limit, &with_names]).await?,
-        Source::Open => on.rows(OF_OPEN, &[&namespace, &before, &limit, &with_names]).await?,
-        Source::Of(workspaces) => {
+        ListSource::All => on.rows(OF_ALL, &[&namespace, &before, &limit, &with_names]).await?,
+        ListSource::Open => on.rows(OF_OPEN, &[&namespace, &before, &limit, &with_names]).await?,
+        ListSource::Of(workspaces) => {
             // Duplicates would be listed twice.
             let workspaces = BTreeSet::from_iter(workspaces.iter().map(WorkspaceId::as_str));
             let workspaces = Vec::from_iter(workspaces);
@@ -129,9 +129,9 @@ pub(in crate::store) async fn newest(
     rows.iter().map(listed).collect()
 }
 
-fn listed(row: &Row) -> Result<Listed, StoreError> {
+fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
     let mut columns = Columns::of(row);
-    Ok(Listed {
+    Ok(ListedApproval {
         id: columns.next()?,
         workspace: columns.name(WorkspaceId::parse)?,
         action: columns.name(Action::parse)?,

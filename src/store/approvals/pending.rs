@@ -20,7 +20,7 @@ use crate::store::{
 
 /// Approvals read at once. For a million at once, the planner would read and sort the whole
 /// history.
-const CHUNK: i64 = 1_000;
+const CHUNK_SIZE: i64 = 1_000;
 
 /// Events tell the ancestors an approval was escalated to. The first event is always addressed to
 /// its own workspace.
@@ -82,7 +82,7 @@ impl Store {
         let (mut ids, mut last) = (Vec::new(), Uuid::nil());
         loop {
             let parameters: [&(dyn ToSql + Sync); 4] =
-                [&namespace.as_str(), &last, &CHUNK, &addressed.is_some()];
+                [&namespace.as_str(), &last, &CHUNK_SIZE, &addressed.is_some()];
             let rows = tx.rows(PENDING, &parameters).await?;
             for row in &rows {
                 let mut columns = Columns::of(row);
@@ -99,7 +99,7 @@ impl Store {
                     ids.push(last);
                 }
             }
-            if (rows.len() as i64) < CHUNK {
+            if (rows.len() as i64) < CHUNK_SIZE {
                 break;
             }
         }

@@ -99,9 +99,9 @@ FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[]) WITH ORDINALITY
     AS q (namespace, workspace_id, action, max_pending, few, ordinal)";
 
-/// The number of columns before `f.time`, and before those of the approval.
-const BEFORE_TIME: usize = 5;
-const BEFORE_APPROVAL: usize = 7;
+/// The indexes of `f.time` and of the approval's first column in `LOOKUP`.
+const TIME_COLUMN: usize = 5;
+const APPROVAL_COLUMN: usize = 7;
 
 impl Store {
     /// Looks up the inputs of some calls, without locks. Also returns the time of the lookup, if
@@ -123,15 +123,15 @@ impl Store {
         let mut found = vec![(RequireInputs::default(), None); calls.len()];
         let mut is_stopped = false;
         for row in &rows {
-            let place = place(row, calls.len())?;
-            found[place].1 = Some(Columns::after(row, 2).next()?);
+            let index = call_index(row, calls.len())?;
+            found[index].1 = Some(Columns::after(row, 2).next()?);
             is_stopped |= Columns::after(row, 4).next::<bool>()?;
-            fill(&mut found[place].0, row)?;
+            fill(&mut found[index].0, row)?;
         }
         if is_stopped {
             for row in &stops::of_calls(&lease, calls).await? {
-                let place = place(row, calls.len())?;
-                found[place].0.stops.push(stop(&mut Columns::after(row, 1))?);
+                let index = call_index(row, calls.len())?;
+                found[index].0.stops.push(stop(&mut Columns::after(row, 1))?);
             }
         }
         let has_standby = match rows.first() {
@@ -180,49 +180,49 @@ pub(super) async fn facts(
     statement: &Statement,
     calls: &[&Require],
 ) -> Result<Vec<Facts>, StoreError> {
-    let mut place_of: HashMap<[&str; 3], usize> = HashMap::new();
+    let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
     let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
     // For each kind: the largest and the smallest limit.
     let (mut kinds, mut limits): (Vec<[&str; 3]>, Vec<[i64; 2]>) = (Vec::new(), Vec::new());
-    let mut places = Vec::with_capacity(calls.len());
+    let mut indexes = Vec::with_capacity(calls.len());
     for call in calls {
         let Operation { workspace_id, action, .. } = &call.operation;
         let kind = [call.namespace.as_str(), workspace_id.as_str(), action.as_str()];
         let limit = i64::from(call.terms.max_pending);
-        let place = *place_of.entry(kind).or_insert(kinds.len());
-        if place == kinds.len() {
+        let index = *index_of.entry(kind).or_insert(kinds.len());
+        if index == kinds.len() {
             kinds.push(kind);
             limits.push([limit; 2]);
         }
-        let [most, least] = limits[place];
-        limits[place] = [most.max(limit), least.min(limit)];
+        let [max_limit, min_limit] = limits[index];
+        limits[index] = [max_limit.max(limit), min_limit.min(limit)];
         *in_workspace.entry([kind[0], kind[1]]).or_default() += 1;
-        places.push(place);
+        indexes.push(index);
     }
     if kinds.is_empty() {
         return Ok(Vec::new());
     }
     let [namespaces, workspaces, actions] =
         [0, 1, 2].map(|part| kinds.iter().map(|kind| kind[part]).collect::<Vec<&str>>());
-    let most: Vec<i64> = limits.iter().map(|[most, _]| *most).collect();
+    let max_limit: Vec<i64> = limits.iter().map(|[max_limit, _]| *max_limit).collect();
     // With fewer open approvals, the requests of this batch cannot reach the limit.
-    let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, least])| {
-        (least - in_workspace[&[*namespace, *workspace]]).max(0)
+    let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, min_limit])| {
+        (min_limit - in_workspace[&[*namespace, *workspace]]).max(0)
     });
     let parameters: [&(dyn ToSql + Sync); 5] =
-        [&namespaces, &workspaces, &actions, &most, &few.collect::<Vec<i64>>()];
+        [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>()];
     let rows = connection.query(statement, &parameters).await?;
     let mut facts = vec![None; kinds.len()];
     for row in &rows {
         let mut columns = Columns::of(row);
-        let place = index(columns.next()?, kinds.len())?;
-        facts[place] = Some(Facts {
+        let index = ordinal_to_index(columns.next()?, kinds.len())?;
+        facts[index] = Some(Facts {
             parent: columns.optional_name(WorkspaceId::parse)?,
             pending: count(columns.next()?)?,
             recent_denials: count(columns.next()?)?,
         });
     }
-    let facts = places.into_iter().map(|place| facts[place].clone());
+    let facts = indexes.into_iter().map(|index| facts[index].clone());
     facts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its facts"))
 }
 
@@ -234,7 +234,7 @@ pub(in crate::store) struct Facts {
     recent_denials: u32,
 }
 
-/// The inputs of some calls. `facts` are those of all calls but the ones at the places in `using`.
+/// The inputs of some calls. `facts` are those of all calls but the ones at the indexes in `using`.
 pub(in crate::store) fn inputs(
     looked_up: &[Row],
     stops: &[Row],
@@ -244,8 +244,8 @@ pub(in crate::store) fn inputs(
 ) -> Result<Vec<RequireInputs>, StoreError> {
     let mut facts = facts.into_iter();
     let mut found = Vec::with_capacity(calls);
-    for place in 0..calls {
-        let facts = if using.contains(&place) { None } else { facts.next() };
+    for index in 0..calls {
+        let facts = if using.contains(&index) { None } else { facts.next() };
         let facts = facts.map(|Facts { parent, pending, recent_denials }| RequireInputs {
             parent,
             pending,
@@ -255,20 +255,20 @@ pub(in crate::store) fn inputs(
         found.push(facts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
     }
     for row in looked_up {
-        let place = place(row, found.len())?;
-        fill(&mut found[place], row)?;
+        let index = call_index(row, found.len())?;
+        fill(&mut found[index], row)?;
     }
     for row in stops {
-        let place = place(row, found.len())?;
-        found[place].stops.push(stop(&mut Columns::after(row, 1))?);
+        let index = call_index(row, found.len())?;
+        found[index].stops.push(stop(&mut Columns::after(row, 1))?);
     }
     Ok(found)
 }
 
 fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
     let part: &str = Columns::after(row, 1).next()?;
-    let found = || approval(&mut Columns::after(row, BEFORE_APPROVAL)).map(Some);
-    let mut columns = Columns::after(row, BEFORE_TIME);
+    let found = || approval(&mut Columns::after(row, APPROVAL_COLUMN)).map(Some);
+    let mut columns = Columns::after(row, TIME_COLUMN);
     match part {
         "open" => inputs.open = found()?,
         "denial" => inputs.denial = found()?,
@@ -284,12 +284,12 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn place(row: &Row, calls: usize) -> Result<usize, StoreError> {
-    index(Columns::of(row).next()?, calls)
+fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
+    ordinal_to_index(Columns::of(row).next()?, calls)
 }
 
 /// An ordinal of SQL, which begins at 1, as an index into `calls`.
-fn index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
+fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
     match usize::try_from(ordinal) {
         Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),
         _ => Err(StoreError::corrupt(format!("ordinal {ordinal}"))),

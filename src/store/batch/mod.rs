@@ -43,7 +43,6 @@ pub enum Locks {
 /// The subjects of the commands in a batch.
 #[derive(Debug, Default)]
 pub struct Subjects<'a> {
-    /// The namespaces.
     pub namespaces: BTreeSet<Namespace>,
     /// The approvals that a command names.
     pub named: BTreeSet<ApprovalKey>,
@@ -53,7 +52,7 @@ pub struct Subjects<'a> {
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Vec<&'a Require>,
-    /// The places of those among them that will probably use an approval. The facts for new
+    /// The indexes of those among them that will probably use an approval. The facts for new
     /// requests are not read for them.
     pub using: BTreeSet<usize>,
     /// The approvals that their lookups have found.
@@ -66,7 +65,7 @@ impl Subjects<'_> {
     async fn related(
         &self,
         tx: &Lease,
-        found: &Found,
+        found: &BatchReads,
     ) -> Result<BTreeSet<ApprovalKey>, StoreError> {
         let is_locked = |namespace: &Namespace| found.heads.contains_key(namespace);
         let mut relations = BTreeSet::new();
@@ -105,7 +104,7 @@ impl Subjects<'_> {
 
 /// The rows that a batch depends on, read under its locks.
 #[derive(Debug)]
-pub struct Found {
+pub struct BatchReads {
     /// The last revision of each log that is locked.
     pub heads: BTreeMap<Namespace, i64>,
     /// The locked approvals, their series, and the time, which was read under the locks.
@@ -131,7 +130,7 @@ impl Store {
         &self,
         subjects: &Subjects<'_>,
         locks: Locks,
-    ) -> Result<(Transaction, Found), StoreError> {
+    ) -> Result<(Transaction, BatchReads), StoreError> {
         let mut to_lock: BTreeSet<ApprovalKey> =
             subjects.named.union(&subjects.found).cloned().collect();
         loop {
@@ -158,11 +157,11 @@ impl Store {
                     continue;
                 }
             }
-            let Found { snapshot, inputs, paths, .. } = &mut found;
+            let BatchReads { snapshot, inputs, paths, .. } = &mut found;
             *paths = due::paths(&tx, &subjects.with_path).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
-            stops::add_those_of_attempts(&tx, &subjects.calls, inputs).await?;
+            stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
             return Ok((tx, found));
         }
     }
@@ -173,7 +172,7 @@ impl Store {
         subjects: &Subjects<'_>,
         to_lock: &BTreeSet<ApprovalKey>,
         locks: Locks,
-    ) -> Result<(Transaction, Found), StoreError> {
+    ) -> Result<(Transaction, BatchReads), StoreError> {
         // BEGIN is sent together with the locks.
         let tx = self.new_transaction().await?;
         let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
@@ -185,10 +184,10 @@ impl Store {
             prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
         let [lookup, facts] = prepare(&tx, [lookup::LOOKUP, lookup::FACTS]).await?;
         let new = subjects.calls.iter().enumerate();
-        let new = new.filter(|(place, _)| !subjects.using.contains(place));
+        let new = new.filter(|(index, _)| !subjects.using.contains(index));
         let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
         // The time comes last: what is pending by the facts must not have expired before it.
-        let flight = async {
+        let pipeline = async {
             tokio::try_join!(
                 biased;
                 tx.send_begin(),
@@ -200,7 +199,7 @@ impl Store {
             )
         };
         let ((), approvals, locked_logs, looked_up, facts, (mut heads, now, is_stopped)) =
-            tx.pipelined(flight).await?;
+            tx.pipelined(pipeline).await?;
         let has_lock = locks == Locks::Free || locked_logs.len() == namespaces.len();
         if heads.len() < namespaces.len() || !has_lock {
             tx.rollback().await?;
@@ -215,21 +214,21 @@ impl Store {
         let inputs = lookup::inputs(&looked_up, &stops, facts, calls, using)?;
         let snapshot = Snapshot { approvals, series: BTreeMap::new(), now };
         let (blocked, paths) = Default::default();
-        Ok((tx, Found { heads, snapshot, blocked, inputs, paths }))
+        Ok((tx, BatchReads { heads, snapshot, blocked, inputs, paths }))
     }
 }
 
-/// Writes the changes of a batch and commits, even if there are none. [`StoreError::Unknown`] if the
-/// server did not confirm it. `events` are the entries of `changes`. `kept` are the approvals that
-/// the keeper has looked at.
+/// Writes the changes of a batch and commits, even if there are none. [`StoreError::Unknown`] if
+/// the server did not confirm it. `events` are the entries of `changes`. `rescheduled` are the
+/// approvals whose deadlines were checked.
 pub async fn write_and_commit(
     tx: Transaction,
     events: &NewEvents<'_>,
     changes: &Changes,
-    kept: &[ApprovalKey],
+    rescheduled: &[ApprovalKey],
 ) -> Result<(), StoreError> {
-    let [append, update, insert, put_off] =
-        prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::PUT_OFF]).await?;
+    let [append, update, insert, reschedule] =
+        prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::RESCHEDULE]).await?;
     let [end_blocks, start_blocks, write_series] =
         prepare(&tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
     let (new, changed) =
@@ -242,7 +241,7 @@ pub async fn write_and_commit(
             events.append(&tx, &append),
             columns::update(&tx, &update, &changed),
             columns::insert(&tx, &insert, &new),
-            due::put_off(&tx, &put_off, kept),
+            due::reschedule(&tx, &reschedule, rescheduled),
             budgets::end_blocks(&tx, &end_blocks, &changes.ended_blocks),
             budgets::start_blocks(&tx, &start_blocks, &changes.started_blocks),
             series::write(&tx, &write_series, changes),

@@ -1,4 +1,4 @@
-//! Connections: how they are made, lent out, and given up.
+//! Connections: how they are opened, leased and discarded.
 
 use std::{
     ops::Deref,
@@ -33,29 +33,29 @@ use crate::{
 };
 
 /// How long one host may take from the first packet to its first answer.
-pub(in crate::store) const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+pub(in crate::store) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the host that answered last is tried alone; also the pause before a host is tried
+/// How long the host that answered last is tried alone; also the delay before a host is tried
 /// again. As in RFC 8305 section 5.
-const HEAD_START: Duration = Duration::from_millis(250);
+const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// PostgreSQL's own, where a URL names none.
-const PORT: u16 = 5432;
+const DEFAULT_PORT: u16 = 5432;
 
 /// How long a statement may take before this end stops waiting: a little longer than the server's
 /// own timeout (`SETTINGS`, `transaction::BEGIN`), for a server that has stopped answering.
-const STATEMENT_PATIENCE: Duration = Duration::from_secs(6);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The same for statements that are sent together, two of which wait for locks: each of them has
 /// the server's timeout, of 5 s for the first and 3 s for one lock.
-const FLIGHT_PATIENCE: Duration = Duration::from_secs(9);
+const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A session with the database, and how many warnings the server has sent on it.
 pub struct Connection {
     client: ClientWrapper,
     warnings: Arc<AtomicU64>,
     generation: u64,
-    newest: Arc<AtomicU64>,
+    current_generation: Arc<AtomicU64>,
 }
 
 impl Connection {
@@ -67,7 +67,7 @@ impl Connection {
 
     /// The server does not answer. The pool drops this connection and all that are as old.
     fn retire_generation(&self) {
-        self.newest.fetch_max(self.generation + 1, Ordering::AcqRel);
+        self.current_generation.fetch_max(self.generation + 1, Ordering::AcqRel);
     }
 }
 
@@ -84,16 +84,16 @@ impl Deref for Connection {
 pub struct Lease {
     connection: Option<Object<Connector>>,
     is_broken: AtomicBool,
-    _places: [Option<OwnedSemaphorePermit>; 2],
+    _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
 impl Lease {
     pub(in crate::store) fn new(
         connection: Object<Connector>,
-        places: [Option<OwnedSemaphorePermit>; 2],
+        permits: [Option<OwnedSemaphorePermit>; 2],
     ) -> Self {
         let is_broken = AtomicBool::new(false);
-        Self { connection: Some(connection), is_broken, _places: places }
+        Self { connection: Some(connection), is_broken, _permits: permits }
     }
 
     /// The connection will be closed, not returned to the pool, if the lease ends now.
@@ -118,43 +118,43 @@ impl Lease {
         .await
     }
 
-    /// Waits for one statement on this connection, no longer than `STATEMENT_PATIENCE`.
+    /// Waits for one statement on this connection, no longer than `STATEMENT_TIMEOUT`.
     pub(in crate::store) fn with_timeout<T, E: Into<StoreError>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
-        self.within(STATEMENT_PATIENCE, work)
+        self.run_with_timeout(STATEMENT_TIMEOUT, work)
     }
 
-    /// Waits for statements that were sent together, no longer than `FLIGHT_PATIENCE`.
+    /// Waits for statements that were sent together, no longer than `PIPELINE_TIMEOUT`.
     pub(in crate::store) fn pipelined<T, E: Into<StoreError>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
-        self.within(FLIGHT_PATIENCE, work)
+        self.run_with_timeout(PIPELINE_TIMEOUT, work)
     }
 
     /// Not an `async fn`: its future would hold `work` twice.
-    fn within<T, E: Into<StoreError>>(
+    fn run_with_timeout<T, E: Into<StoreError>>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
-        tokio::time::timeout(patience, work).map(|done| match done {
+        tokio::time::timeout(timeout, work).map(|done| match done {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => {
                 self.mark_broken();
                 Err(error.into())
             }
-            Err(_) => Err(self.give_up()),
+            Err(_) => Err(self.mark_timed_out()),
         })
     }
 
     /// The server has not answered in time.
-    pub(super) fn give_up(&self) -> StoreError {
+    pub(super) fn mark_timed_out(&self) -> StoreError {
         self.mark_broken();
         self.retire_generation();
-        silent()
+        timeout_error()
     }
 }
 
@@ -177,12 +177,12 @@ impl Drop for Lease {
 
 /// A client, and the server's other messages. Somebody must read these, or the client makes no
 /// progress.
-pub(in crate::store) type Driven =
+pub(in crate::store) type RawSession =
     (Client, BoxStream<'static, Result<AsyncMessage, tokio_postgres::Error>>);
 
 /// One host of a database.
 #[derive(Clone)]
-struct Endpoint {
+struct DatabaseHost {
     /// As the URL has it, with its port.
     name: Arc<str>,
     config: Config,
@@ -190,18 +190,18 @@ struct Endpoint {
     tls: Option<MakeRustlsConnect>,
 }
 
-impl Endpoint {
-    async fn connect(&self) -> Result<Driven, StoreError> {
+impl DatabaseHost {
+    async fn connect(&self) -> Result<RawSession, StoreError> {
         match &self.tls {
             // Boxed: their types are nested so deeply that the compiler would not follow them.
-            None => self.config.connect(NoTls).boxed().await.map(driven),
-            Some(tls) => self.config.connect(tls.clone()).boxed().await.map(driven),
+            None => self.config.connect(NoTls).boxed().await.map(raw_session),
+            Some(tls) => self.config.connect(tls.clone()).boxed().await.map(raw_session),
         }
         .map_err(StoreError::connecting)
     }
 }
 
-fn driven<S>(session: (Client, tokio_postgres::Connection<Socket, S>)) -> Driven
+fn raw_session<S>(session: (Client, tokio_postgres::Connection<Socket, S>)) -> RawSession
 where
     S: TlsStream + Unpin + Send + 'static,
 {
@@ -217,7 +217,7 @@ where
 /// whole log to find its last event.
 ///
 /// `statement_timeout` ends a statement that we no longer wait for. Without it, the statement would
-/// go on waiting for its lock, and each retry would add another. Transactions set their own
+/// keep waiting for its lock, and each retry would add another. Transactions set their own
 /// (`transaction::BEGIN`).
 ///
 /// A pooler loses them. There, they have to belong to the login ([`super::pooler`]).
@@ -236,24 +236,24 @@ pub(super) const SETTINGS: [(&str, &str); 7] = [
 #[derive(Clone)]
 pub(in crate::store) struct Connector {
     /// The same database on each of its hosts, in the order given.
-    hosts: Arc<[Endpoint]>,
-    /// The place of the host that answered last.
-    answered: Arc<AtomicUsize>,
-    newest: Arc<AtomicU64>,
+    hosts: Arc<[DatabaseHost]>,
+    /// The index of the host that answered last.
+    last_host: Arc<AtomicUsize>,
+    current_generation: Arc<AtomicU64>,
 }
 
 impl Connector {
     /// For the database that the configuration's `key` names.
     pub(in crate::store) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
-        let (answered, newest) = (Arc::default(), Arc::default());
-        Ok(Self { hosts: hosts.into(), answered, newest })
+        let (last_host, current_generation) = (Arc::default(), Arc::default());
+        Ok(Self { hosts: hosts.into(), last_host, current_generation })
     }
 
     /// A session that the caller drives, without the checks of the pool's: for migrations and for
     /// LISTEN.
-    pub(in crate::store) async fn connect_unchecked(&self) -> Result<Driven, StoreError> {
-        self.first_that_answers(|mut host| async move {
+    pub(in crate::store) async fn connect_unchecked(&self) -> Result<RawSession, StoreError> {
+        self.race_hosts(|mut host| async move {
             host.config.target_session_attrs(TargetSessionAttrs::ReadWrite);
             host.connect().await
         })
@@ -262,42 +262,39 @@ impl Connector {
 
     /// The first session that a host gives.
     ///
-    /// The host that answered last begins, and the others follow after `HEAD_START`. While a host
-    /// is silent, we go on trying those that have failed: the standby may become the primary long
-    /// before we give up on a dead machine.
-    async fn first_that_answers<T, F>(
-        &self,
-        attempt: impl Fn(Endpoint) -> F,
-    ) -> Result<T, StoreError>
+    /// The host that answered last begins, and the others follow after `CONNECTION_ATTEMPT_DELAY`.
+    /// While a host is silent, we keep trying those that have failed: the standby may become the
+    /// primary long before we give up on a dead machine.
+    async fn race_hosts<T, F>(&self, attempt: impl Fn(DatabaseHost) -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let attempt_after = |pause: Duration, place: usize| {
-            let attempt = attempt(self.hosts[place].clone());
+        let attempt_after = |delay: Duration, index: usize| {
+            let attempt = attempt(self.hosts[index].clone());
             async move {
-                tokio::time::sleep(pause).await;
-                let attempted = tokio::time::timeout(CONNECT_PATIENCE, attempt).await;
-                (place, attempted.unwrap_or_else(|_| Err(silent())))
+                tokio::time::sleep(delay).await;
+                let attempted = tokio::time::timeout(CONNECT_TIMEOUT, attempt).await;
+                (index, attempted.unwrap_or_else(|_| Err(timeout_error())))
             }
         };
-        let first = self.answered.load(Ordering::Relaxed);
-        let pause = |place| if place == first { Duration::ZERO } else { HEAD_START };
-        let places = 0..self.hosts.len();
+        let first = self.last_host.load(Ordering::Relaxed);
+        let delay = |index| if index == first { Duration::ZERO } else { CONNECTION_ATTEMPT_DELAY };
+        let indexes = 0..self.hosts.len();
         let mut attempts: FuturesUnordered<_> =
-            places.clone().map(|place| attempt_after(pause(place), place)).collect();
-        let mut failures: Vec<Option<StoreError>> = places.map(|_| None).collect();
-        while let Some((place, attempted)) = attempts.next().await {
+            indexes.clone().map(|index| attempt_after(delay(index), index)).collect();
+        let mut failures: Vec<Option<StoreError>> = indexes.map(|_| None).collect();
+        while let Some((index, attempted)) = attempts.next().await {
             match attempted {
                 Ok(session) => {
-                    self.answered.store(place, Ordering::Relaxed);
+                    self.last_host.store(index, Ordering::Relaxed);
                     return Ok(session);
                 }
-                Err(failure) => failures[place] = Some(failure),
+                Err(failure) => failures[index] = Some(failure),
             }
             if failures.iter().all(Option::is_some) {
                 break;
             }
-            attempts.push(attempt_after(HEAD_START, place));
+            attempts.push(attempt_after(CONNECTION_ATTEMPT_DELAY, index));
         }
         let named = self.hosts.iter().zip(failures.into_iter().flatten());
         let all = named.fold(None, |before: Option<StoreError>, (host, failure)| {
@@ -307,8 +304,8 @@ impl Connector {
     }
 
     /// Opens a session for the pool, on a primary that keeps its commits.
-    async fn connect_to(&self, host: Endpoint) -> Result<Connection, StoreError> {
-        let generation = self.newest.load(Ordering::Acquire);
+    async fn connect_to(&self, host: DatabaseHost) -> Result<Connection, StoreError> {
+        let generation = self.current_generation.load(Ordering::Acquire);
         let (client, mut messages) = host.connect().await?;
         let warnings = Arc::new(AtomicU64::new(0));
         let counter = warnings.clone();
@@ -331,7 +328,12 @@ impl Connector {
             }
         });
         let client = ClientWrapper::new(client, task);
-        let connection = Connection { client, warnings, generation, newest: self.newest.clone() };
+        let connection = Connection {
+            client,
+            warnings,
+            generation,
+            current_generation: self.current_generation.clone(),
+        };
         schema::check_server(&connection).await?;
         let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();
         connection.batch_execute(&settings).await?;
@@ -346,7 +348,7 @@ impl Manager for Connector {
     async fn create(&self) -> Result<Connection, StoreError> {
         // Boxed: it is rare, and large, and within each future that may have to wait for a
         // connection.
-        let connected = self.first_that_answers(|host| self.connect_to(host)).boxed().await;
+        let connected = self.race_hosts(|host| self.connect_to(host)).boxed().await;
         connected.inspect_err(|_| METRICS.connections_failed.inc())
     }
 
@@ -354,7 +356,7 @@ impl Manager for Connector {
         if connection.client.is_closed() {
             return Err(RecycleError::message("closed"));
         }
-        if connection.generation < self.newest.load(Ordering::Acquire) {
+        if connection.generation < self.current_generation.load(Ordering::Acquire) {
             return Err(RecycleError::message("as old as one that was not answered"));
         }
         Ok(())
@@ -362,7 +364,7 @@ impl Manager for Connector {
 }
 
 /// One endpoint for each host of a URL that names several.
-fn each_host(url: &Url) -> Result<Vec<Endpoint>, String> {
+fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
     let config = &url.config;
     let ports = config.get_ports();
     let hosts = config.get_hosts().iter().enumerate();
@@ -371,7 +373,7 @@ fn each_host(url: &Url) -> Result<Vec<Endpoint>, String> {
         if hosts.clone().any(needs_tls) { Some(tls::connector(url.ca.as_deref())?) } else { None };
     let endpoints = hosts.map(|(index, host)| {
         let mut one = Config::new();
-        let port = ports.get(index).or(ports.first()).copied().unwrap_or(PORT);
+        let port = ports.get(index).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
         let name = match host {
             tokio_postgres::config::Host::Tcp(name) => {
                 one.host(name);
@@ -398,16 +400,16 @@ fn each_host(url: &Url) -> Result<Vec<Endpoint>, String> {
         one.keepalives_idle(config.get_keepalives_idle());
         config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
         config.get_keepalives_retries().map(|retries| one.keepalives_retries(retries));
-        one.connect_timeout(CONNECT_PATIENCE);
+        one.connect_timeout(CONNECT_TIMEOUT);
         // The host is gone if it does not acknowledge data within this time.
         let unacknowledged = config.get_tcp_user_timeout().copied();
-        one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_PATIENCE));
-        Endpoint { name: name.into(), config: one, tls }
+        one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));
+        DatabaseHost { name: name.into(), config: one, tls }
     });
     Ok(endpoints.collect())
 }
 
-fn silent() -> StoreError {
+fn timeout_error() -> StoreError {
     StoreError::Unavailable("the database did not answer in time".to_owned())
 }
 

@@ -15,16 +15,16 @@ use super::connection::SETTINGS;
 use crate::store::{Store, StoreError};
 
 /// How long to wait for a notification, or for a session of the pooler's.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many transactions are begun to take the session away from another client.
-const OTHERS: usize = 3;
+const COMPETING_TRANSACTIONS: usize = 3;
 
-/// The sessions of this store.
+/// Which session state survives between transactions, given any pooler on the way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Sessions {
-    /// Everything.
-    Whole,
+pub enum SessionMode {
+    /// Each connection keeps its own session.
+    Dedicated,
     /// Everything that the service needs, but a new session lacks the settings. Holds the
     /// statements that give them to the login.
     WithoutSettings(String),
@@ -37,35 +37,35 @@ pub enum Sessions {
 }
 
 impl Store {
-    /// Tries out what the sessions of this store keep.
-    pub async fn sessions(&self) -> Result<Sessions, StoreError> {
+    /// Probes which session state survives between transactions.
+    pub async fn session_mode(&self) -> Result<SessionMode, StoreError> {
         let client = self.unpooled().await?;
-        if !self.hears(&client).await? {
-            return Ok(Sessions::WithoutNotifications);
+        if !self.receives_notifications(&client).await? {
+            return Ok(SessionMode::WithoutNotifications);
         }
         // Another server may have given its own statement the same name.
         let mark = Uuid::new_v4().to_string();
         let marked = client.prepare(&format!("SELECT '{mark}'::text")).await;
         if !is_pooled(self, &client).await? {
-            return Ok(Sessions::Whole);
+            return Ok(SessionMode::Dedicated);
         }
         let row = match &marked {
             Ok(marked) => client.query_one(marked, &[]).await,
-            Err(_) => return Ok(Sessions::WithoutStatements),
+            Err(_) => return Ok(SessionMode::WithoutStatements),
         };
         let found = row.and_then(|row| row.try_get::<_, String>(0));
         if !found.is_ok_and(|found| found == mark) {
-            return Ok(Sessions::WithoutStatements);
+            return Ok(SessionMode::WithoutStatements);
         }
-        let missing = text(&client, &missing_settings()).await?;
-        Ok(missing.map_or(Sessions::Pooled, Sessions::WithoutSettings))
+        let missing = query_string(&client, &missing_settings()).await?;
+        Ok(missing.map_or(SessionMode::Pooled, SessionMode::WithoutSettings))
     }
 
-    /// Whether the listening connection hears a notification from another one.
-    async fn hears(&self, other: &Client) -> Result<bool, StoreError> {
+    /// Whether the listening connection receives a notification from another one.
+    async fn receives_notifications(&self, other: &Client) -> Result<bool, StoreError> {
         let channel = format!("approval_authority_{}", Uuid::new_v4().simple());
         let (listener, mut messages) = self.listener.connect_unchecked().await?;
-        let heard = tokio::spawn(async move {
+        let received = tokio::spawn(async move {
             while let Some(Ok(message)) = messages.next().await {
                 if matches!(message, AsyncMessage::Notification(_)) {
                     return true;
@@ -75,20 +75,20 @@ impl Store {
         });
         listener.batch_execute(&format!("LISTEN {channel}")).await?;
         other.batch_execute(&format!("NOTIFY {channel}")).await?;
-        Ok(matches!(timeout(PATIENCE, heard).await, Ok(Ok(true))))
+        Ok(matches!(timeout(PROBE_TIMEOUT, received).await, Ok(Ok(true))))
     }
 }
 
 /// Whether a client's session changes while others are in a transaction.
 async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
     const SESSION: &str = "SELECT pg_backend_pid()";
-    let session = text(client, SESSION).await?;
+    let session = query_string(client, SESSION).await?;
     let mut others = Vec::new();
-    for _ in 0..OTHERS {
+    for _ in 0..COMPETING_TRANSACTIONS {
         let other = store.unpooled().await?;
         other.batch_execute("BEGIN").await?;
         others.push(other);
-        if text(client, SESSION).await? != session {
+        if query_string(client, SESSION).await? != session {
             return Ok(true);
         }
     }
@@ -106,8 +106,8 @@ fn missing_settings() -> String {
 }
 
 /// The first column of the first row. Without a prepared statement.
-async fn text(client: &Client, query: &str) -> Result<Option<String>, StoreError> {
-    let messages = timeout(PATIENCE, client.simple_query(query)).await;
+async fn query_string(client: &Client, query: &str) -> Result<Option<String>, StoreError> {
+    let messages = timeout(PROBE_TIMEOUT, client.simple_query(query)).await;
     let messages =
         messages.map_err(|_| StoreError::Unavailable("the pooler has no session".to_owned()))??;
     Ok(messages.iter().find_map(|message| match message {

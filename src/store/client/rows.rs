@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::store::StoreError;
 
 /// A limit for LIMIT.
-pub(in crate::store) fn at_most(limit: usize) -> i64 {
+pub(in crate::store) fn sql_limit(limit: usize) -> i64 {
     i64::try_from(limit).unwrap_or(i64::MAX)
 }
 
@@ -31,7 +31,6 @@ impl<'a> Columns<'a> {
         Self { row, at: read }
     }
 
-    /// The next column.
     pub(in crate::store) fn next<T: FromSql<'a>>(&mut self) -> Result<T, StoreError> {
         let value = self.row.try_get(self.at).map_err(StoreError::corrupt)?;
         self.at += 1;

@@ -8,7 +8,7 @@ use tokio_postgres_rustls_improved::MakeRustlsConnect;
 use crate::pem;
 
 /// The name of PostgreSQL's protocol in a TLS handshake.
-const POSTGRESQL: &[u8] = b"postgresql";
+const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Makes TLS connections. `ca` is the file of `database.ca`, if it is set.
 pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
@@ -33,7 +33,7 @@ fn client(roots: RootCertStore) -> Result<ClientConfig, String> {
         .map_err(|error| error.to_string())?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    config.alpn_protocols = vec![POSTGRESQL.to_vec()];
+    config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
     Ok(config)
 }
 

@@ -8,10 +8,10 @@ use crate::store::{Lease, Store, StoreError};
 
 /// How long to wait for COMMIT, and the statements that are sent with it, before the outcome counts
 /// as unknown. PostgreSQL does not apply its `statement_timeout` while it waits for a standby.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(9);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Settings for this transaction only, so that they also work behind a pooler.
-/// `client_min_messages` lets the warning through that tells of a COMMIT without its standby.
+/// `client_min_messages` lets the warning through that reports a COMMIT without its standby.
 ///
 /// PostgreSQL ends a server that hangs while it holds a lock: others wait for it, and maybe a stop.
 /// The time of a statement or a COMMIT does not count as idle, however slow the disk is.
@@ -55,8 +55,8 @@ impl Store {
         }
     }
 
-    /// Begins a transaction that writes, in the turn of readers: no crowd of them delays a
-    /// decision.
+    /// Begins a transaction that writes, in the turn of readers: however many there are, they
+    /// cannot delay a decision.
     pub(in crate::store) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN).await
     }
@@ -136,7 +136,7 @@ impl Transaction {
         };
         let written = async { if are_answered { Ok(()) } else { writes.await } };
         let commit = async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), written) };
-        match tokio::time::timeout(COMMIT_PATIENCE, commit).await {
+        match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {
             Ok((_, Err(refused))) if refused.code().is_some() => Err(refused.into()),
             Ok((Ok(()), Ok(()))) if self.lease.warnings() == before => {
                 self.lease.mark_healthy();
@@ -151,7 +151,7 @@ impl Transaction {
                 Err(StoreError::Unknown)
             }
             Err(_) => {
-                self.lease.give_up();
+                self.lease.mark_timed_out();
                 tracing::warn!("COMMIT was not answered: its outcome is unknown");
                 Err(StoreError::Unknown)
             }

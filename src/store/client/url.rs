@@ -15,10 +15,8 @@ use tokio_postgres::{
     config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
 };
 
-/// A database.
 #[derive(Debug)]
 pub(in crate::store) struct Url {
-    /// The URL's content.
     pub(in crate::store) config: Config,
     /// `database.ca`: a PEM file of authorities for its certificate. None: the authorities that the
     /// system trusts.
@@ -33,7 +31,8 @@ impl Url {
         url: &str,
         ca: Option<PathBuf>,
     ) -> Result<Self, Error> {
-        let config: Config = url.parse().map_err(|error| Error::invalid(key, fault(&error)))?;
+        let config: Config =
+            url.parse().map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
         let refusals = [
             (config.get_hosts().is_empty(), "names no host"),
             (
@@ -86,7 +85,7 @@ impl Url {
 
 /// Why tokio-postgres does not read a URL. It repeats the names of unknown options, which can be
 /// parts of a password.
-fn fault(error: &tokio_postgres::Error) -> String {
+fn describe_parse_error(error: &tokio_postgres::Error) -> String {
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     if cause == "unknown option `sslrootcert`" {
         "has sslrootcert, which is not supported: name the file in database.ca".to_owned()
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_elsewhere_need_tls_unless_the_url_disables_it() {
+    fn remote_hosts_need_tls_unless_the_url_disables_it() {
         for (hosts, expected) in [
             ("db", true),
             ("10.0.0.1", true),
@@ -141,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn with_require_or_an_authority_loopback_needs_tls_too() {
+    fn loopback_needs_tls_with_sslmode_require_or_a_ca() {
         for (mode, ca) in [("sslmode=require", None), ("", Some("ca.pem"))] {
             assert_eq!(tls(&format!("host=127.0.0.1,db,/run {mode}"), ca), [true, true, false]);
             assert_eq!(tls(&format!("postgres://u@localhost/d?{mode}"), ca), [true]);
@@ -149,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn localhost_is_one_address() {
+    fn localhost_resolves_to_ipv4_only() {
         let url = parse("host=localhost,db,::1", None).expect("well-formed");
         let hosts = url.config.get_hosts().iter().enumerate();
         let addresses: Vec<_> = hosts.map(|(index, host)| url.address(index, host)).collect();
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_cannot_be_printed() {
+    fn debug_output_hides_the_password() {
         for url in ["postgres://u:s3cret@h/d", "host=h user=u password=s3cret"] {
             let read = parse(url, None).expect(url);
             let (url, notify_url) = (url.to_owned(), Some(url.to_owned()));
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn no_typing_error_shows_the_password() {
+    fn parse_errors_do_not_show_the_password() {
         for url in [
             "postgres://u:s3cret@h:port/d",
             "postgres://u:s3cret@h/d?x",

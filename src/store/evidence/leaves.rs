@@ -6,7 +6,7 @@ use approval_core::{
     approval::{Approval, Decision, EventKind, OperationResult, State},
     evidence::{
         audit::{StoredEvent, StoredPlainEvent},
-        leaf::{Hex, Leaf, PlainLeaf, Private, PrivateRequest, StoredVerdict, Terms},
+        leaf::{Hex, Leaf, LeafTerms, PlainLeaf, Private, PrivateRequest, StoredVerdict},
         tree::Hash,
     },
 };
@@ -160,7 +160,7 @@ pub(in crate::store) fn event<'a>(
         result,
         replace_time: optional_time(columns)?,
         batch_id: columns.next()?,
-        request: first.map(|approval| Terms::from(&*approval.request)),
+        request: first.map(|approval| LeafTerms::from(&*approval.request)),
         private: Hex::default(),
     };
     let private = Private {

@@ -10,7 +10,7 @@ use approval_core::evidence::{
     checkpoint::{Checkpoint, InclusionProof},
     counts::Counts,
     receipt::Receipt,
-    tree::{Hash, Tiles, root_by},
+    tree::{Hash, Tiles, root_from_proof},
 };
 use futures_util::future::try_join_all;
 use tokio::sync::Mutex;
@@ -25,11 +25,11 @@ use super::{
 use crate::store::{Store, StoreError};
 
 /// Approvals that are read at once.
-const CHUNK: i64 = 2_000;
+const CHUNK_SIZE: i64 = 2_000;
 
 /// Connections that read at once. While the database sends to some, the events of the others are
 /// checked.
-const READERS: usize = 4;
+const AUDIT_CONNECTIONS: usize = 4;
 
 /// All reads of an audit see one state. Indexes have the order that it needs: to sort the wide rows
 /// takes longer than to read them.
@@ -56,17 +56,17 @@ SELECT t.hashes FROM approval_authority.tree_tiles AS t
 WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $3 ORDER BY t.position";
 
 impl Store {
-    /// Checks all events of a log against signed heads of its tree.
+    /// Checks all events of a log against signed checkpoints of its tree.
     pub async fn audit(
         &self,
         tree: &Tree,
-        heads: &[Checkpoint],
+        checkpoints: &[Checkpoint],
     ) -> Result<Result<Counts, VerifyError>, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SNAPSHOT).await?;
         let name = tree.namespace.as_str();
-        // What is after the signed heads proves nothing yet.
-        let signed = heads.iter().map(|head| head.size).max().unwrap_or(0);
+        // What is after the signed checkpoints proves nothing yet.
+        let signed = checkpoints.iter().map(|checkpoint| checkpoint.size).max().unwrap_or(0);
         let signed = usize::try_from(signed).map_err(StoreError::corrupt)?;
         let mut leaves = hashes(&client, tree, 0).await?;
         leaves.truncate(signed);
@@ -80,8 +80,8 @@ impl Store {
         let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
         let snapshot: String = client.query_one(SHARE, &[]).await?.try_get(0)?;
         let next = Arc::new(Mutex::new(Some(Uuid::nil())));
-        let readers = (0..READERS).map(async |_| {
-            let reader = Reader {
+        let readers = (0..AUDIT_CONNECTIONS).map(async |_| {
+            let reader = AuditReader {
                 client: self.unpooled().await?,
                 namespace: tree.namespace.clone(),
                 next: next.clone(),
@@ -103,19 +103,19 @@ impl Store {
                 Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
             }
         }
-        Ok(audit.end(heads))
+        Ok(audit.end(checkpoints))
     }
 
-    /// The receipt of an approval below the last signed head. None: it has no events there,
-    /// retention has deleted the first one, or it names a workspace that is not to be `named`.
+    /// The receipt of an approval below the last signed checkpoint. None: it has no events there,
+    /// retention has deleted the first one, or it names a workspace that `may_disclose` rejects.
     pub async fn receipt(
         &self,
         tree: &Tree,
         id: Uuid,
-        named: impl Fn(&str) -> bool,
+        may_disclose: impl Fn(&str) -> bool,
     ) -> Result<Option<Receipt>, StoreError> {
         let Some((_, note)) = &tree.signed else { return Ok(None) };
-        let head = Checkpoint::of_note(note)
+        let checkpoint = Checkpoint::of_note(note)
             .ok_or_else(|| StoreError::corrupt("a signed head is malformed"))?;
         let lease = self.reading_connection().await?;
         let name = tree.namespace.as_str();
@@ -127,7 +127,7 @@ impl Store {
         let mut entries = Vec::new();
         for row in &events {
             let mut event = leaves::event(row, Some(&approval))?;
-            let (index, size) = (event.revision - 1, head.size);
+            let (index, size) = (event.revision - 1, checkpoint.size);
             if approval.id() != id
                 || event.leaf_hash.is_none()
                 || event.leaf.version as usize != entries.len() + 1
@@ -136,7 +136,7 @@ impl Store {
                 break;
             }
             let paths = event.private.verdicts.iter().flat_map(|verdict| &verdict.path);
-            if !paths.chain([&event.leaf.workspace_id]).all(|workspace| named(workspace)) {
+            if !paths.chain([&event.leaf.workspace_id]).all(|workspace| may_disclose(workspace)) {
                 return Ok(None);
             }
             let tiles = self.tiles(tree, &Tiles::for_proof(index, size)).await?;
@@ -144,13 +144,13 @@ impl Store {
                 .proof(index, size)
                 .ok_or_else(|| StoreError::corrupt("tiles of a tree are missing"))?;
             let texts = event.texts().map_err(StoreError::corrupt)?;
-            if root_by(texts.hash(), index, size, &path) != Some(head.root) {
+            if root_from_proof(texts.hash(), index, size, &path) != Some(checkpoint.root) {
                 return Err(StoreError::corrupt(format!(
                     "revision {} was altered; run `approval-authority audit`",
                     event.revision
                 )));
             }
-            entries.push((texts, InclusionProof { index, path, head: note.clone() }));
+            entries.push((texts, InclusionProof { index, path, checkpoint: note.clone() }));
         }
         Ok((!entries.is_empty()).then(|| Receipt::new(entries)))
     }
@@ -167,14 +167,14 @@ async fn hashes(client: &Client, tree: &Tree, level: i32) -> Result<Vec<Hash>, S
 }
 
 /// Checks a part of a log, on a connection of its own.
-struct Reader {
+struct AuditReader {
     client: Client,
     namespace: Namespace,
     /// The first id that no reader has read. None: all are read.
     next: Arc<Mutex<Option<Uuid>>>,
 }
 
-impl Reader {
+impl AuditReader {
     /// Checks one chunk after another until there is none.
     async fn check_all(self, mut audit: Audit) -> Result<Audit, StoreError> {
         while let Some(chunk) = self.read().await? {
@@ -187,8 +187,8 @@ impl Reader {
         let name = self.namespace.as_str();
         let mut next = self.next.lock().await;
         let Some(first) = *next else { return Ok(None) };
-        let approvals = self.client.query(APPROVALS, &[&name, &first, &CHUNK]).await?;
-        let is_last = (approvals.len() as i64) < CHUNK;
+        let approvals = self.client.query(APPROVALS, &[&name, &first, &CHUNK_SIZE]).await?;
+        let is_last = (approvals.len() as i64) < CHUNK_SIZE;
         let last = match approvals.last() {
             Some(row) if !is_last => row.try_get(0)?,
             Some(_) | None => Uuid::max(),
@@ -208,23 +208,23 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Checks the chunk. Values that cannot be read are faults of the log, not of the audit.
+    /// Checks the chunk. Values that cannot be read are errors in the log, not in the audit.
     fn check(&self, audit: &mut Audit) -> Result<(), StoreError> {
         let mut events = self.events.iter().peekable();
         for row in &self.approvals {
             let id: Uuid = row.try_get(0)?;
             let approval = leaves::approval(row);
 
-            let mut story = Vec::new();
+            let mut history = Vec::new();
             while let Some(row) = events.next_if(|row| approval_of(row) <= id) {
                 match leaves::event(row, approval.as_ref().ok()) {
-                    Ok(event) if event.leaf.approval_id == id => story.push(event),
+                    Ok(event) if event.leaf.approval_id == id => history.push(event),
                     Ok(event) => audit.check(None, &mut [event]),
                     Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
                 }
             }
             match &approval {
-                Ok(approval) => audit.check(Some(approval), &mut story),
+                Ok(approval) => audit.check(Some(approval), &mut history),
                 Err(failure) => audit.unreadable(None, &failure.to_string()),
             }
         }

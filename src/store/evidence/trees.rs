@@ -1,15 +1,15 @@
-//! The trees over the logs: their tiles, and their heads.
+//! The trees over the logs: their tiles, and their checkpoints.
 //!
-//! A head is stored in two steps. First its size and root are committed, with the tiles. Then the
-//! signed head is added. So no two servers ever sign different roots for one size, and no failover
-//! can remove a log's end that was signed.
+//! A checkpoint is stored in two steps. First its size and root are committed, with the tiles. Then
+//! the signed checkpoint is added. So no two servers ever sign different roots for one size, and no
+//! failover can remove a log's end that was signed.
 
 use std::collections::BTreeSet;
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{
     checkpoint::Checkpoint,
-    tree::{Frontier, Hash, Place, Tiles, leaf_hash, root_of},
+    tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
 };
 use uuid::Uuid;
 
@@ -19,25 +19,24 @@ use crate::store::{
 };
 
 /// Most leaves that one transaction appends to a tree.
-const CHUNK: i64 = 4_000;
+const CHUNK_SIZE: i64 = 4_000;
 
 /// The tree over the current history of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
-    /// The log.
     pub namespace: Namespace,
     /// Its history.
     pub epoch: Uuid,
     /// The size of the tree: its last revision.
     pub size: i64,
-    /// The last signed head, and its size.
+    /// The last signed checkpoint, and its size.
     pub signed: Option<(i64, String)>,
     /// The last revision of the log.
     pub newest: i64,
 }
 
 impl Tree {
-    /// The size of the last signed head; 0 if there is none.
+    /// The size of the last signed checkpoint; 0 if there is none.
     pub fn signed_size(&self) -> i64 {
         self.signed.as_ref().map_or(0, |(size, _)| *size)
     }
@@ -45,10 +44,8 @@ impl Tree {
 
 /// A size and a root that are stored, and can be signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Grown {
-    /// The size.
+pub struct TreeRoot {
     pub size: i64,
-    /// The root.
     pub root: Hash,
 }
 
@@ -103,18 +100,18 @@ impl Store {
         rows.iter().map(tree).collect()
     }
 
-    /// Appends the next leaves of a log to its tree, and returns the new head once it is durable.
-    /// None: another server is at it.
+    /// Appends the next leaves of a log to its tree, and returns the new checkpoint once it is
+    /// durable. None: another server holds the lock.
     ///
-    /// `signed` is the last signed head that the caller knows. A thief of the service's password
-    /// can change tiles, but not events. So we check the tiles against that head, and read all
-    /// leaves after it again. Otherwise we could sign two roots for one size. Without a head, we
-    /// read all leaves.
+    /// `signed` is the last signed checkpoint that the caller knows. A thief of the service's
+    /// password can change tiles, but not events. So we check the tiles against that checkpoint,
+    /// and read all leaves after it again. Otherwise we could sign two roots for one size. Without
+    /// a checkpoint, we read all leaves.
     pub async fn grow_tree(
         &self,
         tree: &Tree,
-        signed: Option<Grown>,
-    ) -> Result<Option<Grown>, StoreError> {
+        signed: Option<TreeRoot>,
+    ) -> Result<Option<TreeRoot>, StoreError> {
         let tx = self.begin().await?;
         let (name, epoch) = (tree.namespace.as_str(), tree.epoch);
         tx.with_timeout(tx.execute(BEGIN, &[&name, &epoch, &&root_of(&[])[..]])).await?;
@@ -127,30 +124,32 @@ impl Store {
         let (size, floor): (i64, i64) = (columns.next()?, columns.next()?);
         // The leaves below the floor are deleted.
         let signed = match signed.filter(|signed| signed.size >= floor) {
-            None if floor == 0 => Some(Grown { size, root: root_of_log(&tx, name, size).await? }),
+            None if floor == 0 => {
+                Some(TreeRoot { size, root: root_of_log(&tx, name, size).await? })
+            }
             signed => signed,
         };
         let start = signed.map_or(size, |signed| signed.size).cast_unsigned();
-        let stored = tiles(&tx, tree, &Frontier::places(start).into_iter().collect()).await?;
-        let mut edge = Frontier::new(start, &stored).ok_or_else(|| missing(tree))?;
-        if signed.is_some_and(|signed| edge.root() != signed.root) {
+        let stored = tiles(&tx, tree, &Frontier::tile_ids(start).into_iter().collect()).await?;
+        let mut frontier = Frontier::new(start, &stored).ok_or_else(|| missing_tiles(tree))?;
+        if signed.is_some_and(|signed| frontier.root() != signed.root) {
             return Err(StoreError::corrupt(format!(
                 "the tree over {name} does not match its events"
             )));
         }
         let mut changed = Tiles::default();
         loop {
-            let next = leaves(&tx, name, edge.size().cast_signed(), floor).await?;
+            let next = leaves(&tx, name, frontier.size().cast_signed(), floor).await?;
             let is_end = next.is_empty();
-            changed.0.extend(edge.append(next).0);
-            if edge.size().cast_signed() >= size {
+            changed.0.extend(frontier.append(next).0);
+            if frontier.size().cast_signed() >= size {
                 break;
             }
             if is_end {
-                return Err(cut_off(name));
+                return Err(truncated_log(name));
             }
         }
-        let grown = Grown { size: edge.size().cast_signed(), root: edge.root() };
+        let grown = TreeRoot { size: frontier.size().cast_signed(), root: frontier.root() };
         store_tiles(&tx, tree, &changed).await?;
         let root = &grown.root[..];
         let parameters: [&(dyn tokio_postgres::types::ToSql + Sync); 5] =
@@ -162,31 +161,36 @@ impl Store {
         Ok(Some(grown))
     }
 
-    /// Adds the signed head of a size and root that are stored.
-    pub async fn publish_head(&self, tree: &Tree, size: i64, head: &str) -> Result<(), StoreError> {
+    /// Adds the signed checkpoint of a size and root that are stored.
+    pub async fn publish_checkpoint(
+        &self,
+        tree: &Tree,
+        size: i64,
+        checkpoint: &str,
+    ) -> Result<(), StoreError> {
         let tx = self.begin().await?;
         let name = tree.namespace.as_str();
-        tx.with_timeout(tx.execute(PUBLISH, &[&name, &tree.epoch, &size, &head])).await?;
+        tx.with_timeout(tx.execute(PUBLISH, &[&name, &tree.epoch, &size, &checkpoint])).await?;
         tx.commit().await
     }
 
     /// Some tiles of a tree. Those that do not exist are left out.
-    pub async fn tiles(&self, tree: &Tree, places: &BTreeSet<Place>) -> Result<Tiles, StoreError> {
+    pub async fn tiles(&self, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Tiles, StoreError> {
         tiles(&self.reading_connection().await?, tree, places).await
     }
 
     /// The root that a tree had at a smaller size.
     pub async fn root_at(&self, tree: &Tree, size: u64) -> Result<Hash, StoreError> {
         let tiles = self.tiles(tree, &Tiles::for_root(size)).await?;
-        tiles.root(0..size).ok_or_else(|| missing(tree))
+        tiles.root(0..size).ok_or_else(|| missing_tiles(tree))
     }
 }
 
-fn missing(tree: &Tree) -> StoreError {
+fn missing_tiles(tree: &Tree) -> StoreError {
     StoreError::corrupt(format!("tiles of the tree over {} are missing", tree.namespace))
 }
 
-fn cut_off(name: &str) -> StoreError {
+fn truncated_log(name: &str) -> StoreError {
     StoreError::corrupt(format!("the newest events of the log {name} are missing"))
 }
 
@@ -195,7 +199,7 @@ fn tree(row: &tokio_postgres::Row) -> Result<Tree, StoreError> {
     let (namespace, epoch) = (columns.name(Namespace::parse)?, columns.next()?);
     let size = columns.next()?;
     let signed = columns.next::<Option<String>>()?.map(|note| {
-        let size = Checkpoint::of_note(&note).map_or(0, |head| head.size.cast_signed());
+        let size = Checkpoint::of_note(&note).map_or(0, |checkpoint| checkpoint.size.cast_signed());
         (size, note)
     });
     Ok(Tree { namespace, epoch, size, signed, newest: columns.next()? })
@@ -211,10 +215,10 @@ async fn leaves(
 ) -> Result<Vec<Hash>, StoreError> {
     let empty = leaf_hash(b"");
     if after < floor {
-        let deleted = (floor - after).min(CHUNK);
+        let deleted = (floor - after).min(CHUNK_SIZE);
         return Ok(vec![empty; usize::try_from(deleted).map_err(StoreError::corrupt)?]);
     }
-    let rows = tx.rows(LEAVES, &[&name, &after, &CHUNK]).await?;
+    let rows = tx.rows(LEAVES, &[&name, &after, &CHUNK_SIZE]).await?;
     let next = rows.iter().zip(after + 1..).map(|(row, expected)| {
         let mut columns = Columns::of(row);
         let (revision, leaf): (i64, Option<&[u8]>) = (columns.next()?, columns.next()?);
@@ -230,20 +234,20 @@ async fn leaves(
 
 /// The root over the first leaves of a log of which nothing is deleted.
 async fn root_of_log(tx: &Transaction, name: &str, size: i64) -> Result<Hash, StoreError> {
-    let mut edge = Frontier::default();
-    while edge.size().cast_signed() < size {
-        let read = edge.size().cast_signed();
+    let mut frontier = Frontier::default();
+    while frontier.size().cast_signed() < size {
+        let read = frontier.size().cast_signed();
         let next = leaves(tx, name, read, 0).await?;
         if next.is_empty() {
-            return Err(cut_off(name));
+            return Err(truncated_log(name));
         }
         // Their tiles are stored already.
-        drop(edge.append(next.into_iter().take((size - read) as usize)));
+        drop(frontier.append(next.into_iter().take((size - read) as usize)));
     }
-    Ok(edge.root())
+    Ok(frontier.root())
 }
 
-async fn tiles(on: &Lease, tree: &Tree, places: &BTreeSet<Place>) -> Result<Tiles, StoreError> {
+async fn tiles(on: &Lease, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Tiles, StoreError> {
     let levels: Vec<i32> = places.iter().map(|(level, _)| level.cast_signed()).collect();
     let positions: Vec<i64> = places.iter().map(|(_, position)| position.cast_signed()).collect();
     let rows =

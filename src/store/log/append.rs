@@ -81,7 +81,6 @@ impl<'a> NewEvents<'a> {
         Ok(Self { batch_id, entries, revisions, seals })
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -160,8 +159,8 @@ impl LockedLog<'_> {
 }
 
 impl Store {
-    /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if somebody else holds
-    /// the lock for long.
+    /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if somebody else
+    /// holds the lock for long.
     pub(in crate::store) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
@@ -182,16 +181,17 @@ impl Store {
         }
     }
 
-    /// Whether the transaction of some events was committed. [`StoreError::Unknown`] without events.
+    /// Whether the transaction of some events was committed. [`StoreError::Unknown`] without
+    /// events.
     ///
-    /// The lock of the log waits until the doubtful transaction has ended. This transaction
+    /// The lock of the log waits until the in-doubt transaction has ended. This transaction
     /// commits, too, because a plain read would not wait for the standby.
     pub async fn is_committed(&self, events: &NewEvents<'_>) -> Result<bool, StoreError> {
         let first = events.entries.first().zip(events.revisions.first());
         let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;
         let tx = self.begin().await?;
         tx.with_timeout(log::lock(&tx, namespace)).await?;
-        let rows = tx.rows(log::AT, &[&namespace.as_str(), revision]).await?;
+        let rows = tx.rows(log::EVENT_AT, &[&namespace.as_str(), revision]).await?;
         let written_by = rows.first().map(|row| Columns::of(row).next()).transpose()?;
         tx.commit().await?;
         Ok(written_by == Some(events.batch_id))

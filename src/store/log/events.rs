@@ -28,13 +28,11 @@ use crate::store::{
 /// An event and its revision.
 #[derive(Clone, Debug)]
 pub struct LoggedEvent {
-    /// The revision.
     pub revision: i64,
     /// Tells it apart from an event with the same revision in another history.
     pub tag: i64,
     /// The tag of the event before.
     pub follows: i64,
-    /// The event.
     pub entry: Entry,
     /// The workspace it is addressed to and its ancestors, as the tree is now. If a workspace was
     /// moved, also its former parent with the ancestors: the people there should know.
@@ -45,7 +43,7 @@ pub struct LoggedEvent {
 }
 
 /// About how much memory an event uses without its texts.
-const EVENT_BYTES: usize = 1024;
+const EVENT_OVERHEAD_BYTES: usize = 1024;
 
 impl LoggedEvent {
     /// The event, if it is about an approval.
@@ -60,7 +58,7 @@ impl LoggedEvent {
 
     /// About how much memory the event uses.
     pub fn bytes(&self) -> usize {
-        EVENT_BYTES + self.text_bytes()
+        EVENT_OVERHEAD_BYTES + self.text_bytes()
     }
 }
 
@@ -83,7 +81,7 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 
 /// Begins at the position itself, to check that its event is still the same. Events about
 /// workspaces have no approval.
-const AFTER: &str = concat!(
+const EVENTS_AFTER: &str = concat!(
     "-- events_after(): a page of the log
 SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
     e.event_time, e.stop_id, e.requester, e.budget_use, ",
@@ -152,20 +150,20 @@ impl Store {
         events
     }
 
-    /// Passes the log, and the tag of the event at a revision, to `judge`. Its refusal is confirmed
-    /// before it is returned.
-    pub async fn judge(
+    /// Passes the log, and the tag of the event at a revision, to `validate`. Its error is
+    /// confirmed before it is returned.
+    pub async fn validate_position(
         &self,
         namespace: &Namespace,
         revision: i64,
-        judge: impl FnOnce(&Log, Option<i64>) -> Result<(), Error>,
+        validate: impl FnOnce(&Log, Option<i64>) -> Result<(), Error>,
     ) -> Result<Log, Error> {
         let tx = self.begin_snapshot().await?;
         let log = log::read(&tx, namespace).await?;
-        let at = tx.rows(log::AT, &[&namespace.as_str(), &revision]).await?;
+        let at = tx.rows(log::EVENT_AT, &[&namespace.as_str(), &revision]).await?;
         let tag = at.first().map(|row| Columns::of(row).next().map(log::tag)).transpose()?;
         let lease = tx.end().await?;
-        if let Err(refusal) = judge(&log, tag) {
+        if let Err(refusal) = validate(&log, tag) {
             self.confirm(lease).await?;
             return Err(refusal);
         }
@@ -178,18 +176,18 @@ async fn with_paths(
     namespace: &Namespace,
     mut events: Vec<LoggedEvent>,
 ) -> Result<Vec<LoggedEvent>, StoreError> {
-    let ends = events.iter().map(|logged| &logged.entry).flat_map(|entry| {
+    let workspaces = events.iter().map(|logged| &logged.entry).flat_map(|entry| {
         [Some(entry.workspace_id()), Some(origin(entry)), moved_from(entry)].into_iter().flatten()
     });
-    let ends: BTreeSet<WorkspaceId> = ends.cloned().collect();
-    if ends.is_empty() {
+    let workspaces: BTreeSet<WorkspaceId> = workspaces.cloned().collect();
+    if workspaces.is_empty() {
         return Ok(events);
     }
-    let ends: Vec<WorkspaceId> = ends.into_iter().collect();
-    let paths = paths(lease, namespace, &ends).await?;
+    let workspaces: Vec<WorkspaceId> = workspaces.into_iter().collect();
+    let paths = paths(lease, namespace, &workspaces).await?;
     for logged in &mut events {
-        let ends = [logged.entry.workspace_id(), origin(&logged.entry)];
-        let [path, origin] = ends.map(|end| paths.get(end).cloned());
+        let workspaces = [logged.entry.workspace_id(), origin(&logged.entry)];
+        let [path, origin] = workspaces.map(|end| paths.get(end).cloned());
         logged.path = path.unwrap_or_else(|| logged.path.clone());
         if let Some(former) = moved_from(&logged.entry).and_then(|parent| paths.get(parent)) {
             logged.path = [&logged.path[..], former].concat().into();
@@ -207,7 +205,7 @@ async fn events_after(
 ) -> Result<Vec<LoggedEvent>, Error> {
     let name = namespace.as_str();
     let parameters: [&(dyn ToSql + Sync); 3] = [&name, &position.revision, &(limit + 1)];
-    let rows = lease.rows(AFTER, &parameters).await?;
+    let rows = lease.rows(EVENTS_AFTER, &parameters).await?;
     let mut events = Vec::with_capacity(rows.len());
     let mut last = position;
     for row in &rows {
@@ -241,7 +239,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let mut columns = Columns::of(row);
     let revision = columns.next()?;
     let tag = log::tag(columns.next()?);
-    let word: &str = columns.next()?;
+    let event_type: &str = columns.next()?;
     let workspace_id = columns.name(WorkspaceId::parse)?;
     let parent_id = columns.optional_name(WorkspaceId::parse)?;
     let moved_from = columns.optional_name(WorkspaceId::parse)?;
@@ -250,7 +248,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let time: Timestamp = columns.next()?;
     let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
     let budget_use: Option<Json<_>> = columns.next()?;
-    let entry = match (WorkspaceEvent::deletes(word), StopEvent::lifts(word)) {
+    let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::lifts(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
                 return Err(StoreError::corrupt("a stop without its id or its actor"));
@@ -278,7 +276,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 time,
             })
         }
-        (None, None) if word == AllowedEvent::WORD => {
+        (None, None) if event_type == AllowedEvent::TYPE_NAME => {
             let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
                 return Err(StoreError::corrupt("ALLOWED without its use or its actor"));
             };
@@ -286,7 +284,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
             Entry::Allowed(AllowedEvent { workspace_id, actor, on_behalf_of, time, used })
         }
         (None, None) => {
-            let kind = EventKind::parse(word).map_err(StoreError::corrupt)?;
+            let kind = EventKind::parse(event_type).map_err(StoreError::corrupt)?;
             let approval = approval_with_last_run(&mut columns)?;
             Entry::Approval(Event { kind, workspace_id, approval, actor, note, time })
         }

@@ -73,7 +73,6 @@ FROM unnest($1::text[]) AS q (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = q.namespace";
 
 impl Log {
-    /// The end of the log.
     pub fn end(&self) -> Position {
         Position { revision: self.head, tag: self.head_tag }
     }
@@ -102,7 +101,7 @@ LEFT JOIN LATERAL (
 ) AS e ON true
 WHERE l.namespace = $1";
 
-pub(super) const AT: &str = "-- event_at(): which transaction wrote a revision
+pub(super) const EVENT_AT: &str = "-- event_at(): which transaction wrote a revision
 SELECT e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
 
 const HEADS: &str = "-- heads(): how far each of some logs has come
@@ -149,9 +148,9 @@ pub(super) async fn lock_all(
     locked.iter().map(check).collect()
 }
 
-/// The same for a batch. [`StoreError::Unavailable`], not [`StoreError::Busy`], if another transaction
-/// holds a lock for too long: all commands would meet it, so there is no use in running them one by
-/// one.
+/// The same for a batch. [`StoreError::Unavailable`], not [`StoreError::Busy`], if another
+/// transaction holds a lock for too long: all commands would meet it, so there is no use in running
+/// them one by one.
 pub(super) async fn lock_for_batch(
     tx: &Transaction,
     statement: &Statement,
@@ -163,8 +162,8 @@ pub(super) async fn lock_for_batch(
     })
 }
 
-/// Takes the lock of one log, and waits for it. [`StoreError::NoLog`] if nothing was ever written in
-/// the namespace.
+/// Takes the lock of one log, and waits for it. [`StoreError::NoLog`] if nothing was ever written
+/// in the namespace.
 pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
     let statement = tx.prepare_cached(LOCK).await?;
     let locked = lock_all(tx, &statement, &[namespace.as_str()]).await?;
@@ -329,7 +328,7 @@ mod tests {
 
     /// An event was appended between two reads, and the cursor seemed to be of another history.
     #[test]
-    fn a_log_begins_where_it_does_whatever_has_been_appended_since() {
+    fn begins_at_ignores_later_appends() {
         let at = |revision, tag| Position { revision, tag };
         for head in [4, 5, 900] {
             let log = Log { epoch: Uuid::nil(), floor: 4, floor_tag: 44, head, head_tag: 1 };

@@ -10,7 +10,7 @@ use crate::store::{
 };
 
 /// Most events that one transaction deletes.
-const CHUNK: i32 = 1000;
+const CHUNK_SIZE: i32 = 1000;
 
 const CLOCK: &str = "-- clock()
 SELECT approval_authority.clock()";
@@ -25,7 +25,7 @@ CROSS JOIN LATERAL (
 WHERE e.event_time < $1";
 
 /// The service can delete events and approvals through this function only.
-const CUT: &str = "-- cut_log(): the oldest events, and the approvals that end there
+const CUT_LOG: &str = "-- cut_log(): the oldest events, and the approvals that end there
 SELECT approval_authority.cut_log($1, $2, $3)";
 
 impl Store {
@@ -47,7 +47,7 @@ impl Store {
     ) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
         let (name, age) = (namespace.as_str(), milliseconds(age));
-        let row = tx.with_timeout(tx.query_one(CUT, &[&name, &age, &CHUNK])).await?;
+        let row = tx.with_timeout(tx.query_one(CUT_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
         let cut: i64 = Columns::of(&row).next()?;
         if cut > 0 {
             tx.commit().await?;

@@ -15,15 +15,15 @@ use crate::store::{Store, StoreError, schema::new_history};
 
 const CHANNEL: &str = "approval_authority_log";
 
-/// The pause between two notifications. Each costs the database half a millisecond of processor
+/// The delay between two notifications. Each costs the database half a millisecond of processor
 /// time, and takes a lock of the whole cluster, so a busy server sends few.
-const COALESCE: Duration = Duration::from_millis(20);
+const COALESCE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often the listening connection is tested.
-const PING: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Most hints that wait for a receiver. Beyond that, the receiver polls.
-const BACKLOG: usize = 1024;
+const CHANNEL_CAPACITY: usize = 1024;
 
 const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
 SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
@@ -33,26 +33,26 @@ SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
 pub struct Announcer {
     local: broadcast::Sender<Namespace>,
     outgoing: Arc<Mutex<BTreeSet<Namespace>>>,
-    some_to_send: Arc<Notify>,
+    has_outgoing: Arc<Notify>,
 }
 
 impl Default for Announcer {
     fn default() -> Self {
         Self {
-            local: broadcast::channel(BACKLOG).0,
+            local: broadcast::channel(CHANNEL_CAPACITY).0,
             outgoing: Arc::default(),
-            some_to_send: Arc::default(),
+            has_outgoing: Arc::default(),
         }
     }
 }
 
 impl Announcer {
-    /// Tells of a committed change.
+    /// Announces a committed change.
     pub fn announce(&self, namespace: &Namespace) {
         // Nobody may be listening.
         let _ = self.local.send(namespace.clone());
         self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
-        self.some_to_send.notify_one();
+        self.has_outgoing.notify_one();
     }
 
     /// The wake-ups of all namespaces, from all servers.
@@ -70,12 +70,12 @@ impl Store {
     /// Sends wake-ups to other servers, forever.
     pub async fn send_wake_ups(&self) {
         loop {
-            self.announcer.some_to_send.notified().await;
+            self.announcer.has_outgoing.notified().await;
             let namespaces = self.announcer.take();
             if let Err(failure) = self.notify(&namespaces).await {
                 tracing::debug!(%failure, "a notification was not sent; the others poll");
             }
-            tokio::time::sleep(COALESCE).await;
+            tokio::time::sleep(COALESCE_INTERVAL).await;
         }
     }
 
@@ -107,15 +107,15 @@ impl Store {
                 }
             }
         });
-        in_time(client.batch_execute(&new_history::hold_server_lock())).await?;
-        in_time(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
+        with_timeout(client.batch_execute(&new_history::hold_server_lock())).await?;
+        with_timeout(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
         connected();
         loop {
             tokio::select! {
                 _ = &mut reader => return Ok(()),
-                () = tokio::time::sleep(PING) => {}
+                () = tokio::time::sleep(PING_INTERVAL) => {}
             }
-            if let Err(failure) = in_time(client.batch_execute("-- ping()\nSELECT 1")).await {
+            if let Err(failure) = with_timeout(client.batch_execute("-- ping()\nSELECT 1")).await {
                 reader.abort();
                 return Err(failure);
             }
@@ -124,10 +124,10 @@ impl Store {
 }
 
 /// A connection that does not answer does not listen.
-async fn in_time(
+async fn with_timeout(
     statement: impl Future<Output = Result<(), tokio_postgres::Error>>,
 ) -> Result<(), StoreError> {
-    match tokio::time::timeout(PING, statement).await {
+    match tokio::time::timeout(PING_INTERVAL, statement).await {
         Ok(done) => Ok(done?),
         Err(_) => Err(StoreError::Unavailable("the listening connection is silent".to_owned())),
     }

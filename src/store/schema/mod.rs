@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use refinery::{Migration, Runner};
 use tokio_postgres::Row;
 
-use self::role::Rights;
+use self::role::LogPrivileges;
 use super::{Connection, Store, StoreError};
 
 pub mod new_history;
@@ -19,13 +19,13 @@ mod embedded {
 }
 
 /// The table of applied migrations.
-const HISTORY: &str = "approval_authority.schema_history";
+const HISTORY_TABLE: &str = "approval_authority.schema_history";
 
-/// How often migrations are tried again. If two servers migrate at once, one of them fails on the
+/// How many times migrations are retried. If two servers migrate at once, one of them fails on the
 /// table's primary key.
-const ATTEMPTS: usize = 5;
+const MAX_RETRIES: usize = 5;
 
-const SERVER: &str = "-- check_server(): whether the server keeps what it acknowledges
+const CHECK_SERVER: &str = "-- check_server(): whether the server keeps what it acknowledges
 SELECT current_setting('fsync'), current_setting('synchronous_commit'),
     current_setting('server_version_num')::integer, pg_is_in_recovery()";
 
@@ -41,13 +41,12 @@ const APPLIED: &str = "-- applied(): migrations that the database has, named as 
 SELECT h.version, format('V%s__%s', h.version, h.name), h.checksum FROM approval_authority.schema_history AS h";
 
 /// The oldest PostgreSQL that is supported, as `server_version_num` has it.
-const OLDEST_POSTGRES: i32 = 150_000;
+const MIN_POSTGRES_VERSION: i32 = 150_000;
 
 /// Whether a server can use the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SchemaStatus {
-    /// It can.
-    Fits,
+    Compatible,
     /// Migrations up to this number are missing.
     TooOld(i32),
     /// A migration requires this version of the server.
@@ -58,16 +57,13 @@ pub enum SchemaStatus {
     HistoryUnfinished,
 }
 
-/// A migration and its state.
 #[derive(Clone, Debug)]
 pub struct MigrationStatus {
     /// The name of its file: `V1__schema`.
     pub name: String,
-    /// The state.
     pub state: MigrationState,
 }
 
-/// The state of a migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationState {
     /// The database has it.
@@ -83,9 +79,9 @@ pub enum MigrationState {
 /// Refuses a server that is too old, is a standby, or loses acknowledged changes. Checked for each
 /// new connection, because a failover may lead to another server.
 pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreError> {
-    let row = connection.query_one(SERVER, &[]).await?;
+    let row = connection.query_one(CHECK_SERVER, &[]).await?;
     let (version, is_standby): (i32, bool) = (row.get(2), row.get(3));
-    if version < OLDEST_POSTGRES {
+    if version < MIN_POSTGRES_VERSION {
         return refuse(format!("PostgreSQL 15 or newer is needed; this is {version}"));
     }
     check_durability(row.get(0), row.get(1))?;
@@ -118,7 +114,7 @@ impl Store {
         if !lease.with_timeout(lease.query_one(HAS_SCHEMA, &[])).await?.try_get(0)? {
             return Ok(SchemaStatus::TooOld(needed));
         }
-        if let Rights::TooFew(name) = role::rights(&lease).await? {
+        if let LogPrivileges::Insufficient(name) = role::rights(&lease).await? {
             return Ok(SchemaStatus::NotGranted(name));
         }
         let rows = lease.with_timeout(lease.query(COMPATIBILITY, &[])).await?;
@@ -135,7 +131,7 @@ impl Store {
         let unfinished = lease.with_timeout(lease.query_one(new_history::UNFINISHED, &[])).await?;
         Ok(match unfinished.try_get(0)? {
             true => SchemaStatus::HistoryUnfinished,
-            false => SchemaStatus::Fits,
+            false => SchemaStatus::Compatible,
         })
     }
 
@@ -153,7 +149,7 @@ impl Store {
     pub async fn migrate(&self) -> Result<Vec<String>, StoreError> {
         let mut applied = Vec::new();
         // If two servers migrate at once, one may lose at each migration.
-        let most = runner().get_migrations().len() + ATTEMPTS;
+        let max_attempts = runner().get_migrations().len() + MAX_RETRIES;
         for attempt in 1.. {
             match self.try_migrate().await {
                 Ok(names) => {
@@ -163,7 +159,7 @@ impl Store {
                 Err(failure @ (StoreError::Unavailable(_) | StoreError::Denied(_))) => {
                     return Err(failure);
                 }
-                Err(failure) if attempt < most => {
+                Err(failure) if attempt < max_attempts => {
                     tracing::info!(%failure, "migrating again");
                 }
                 Err(failure) => return Err(failure),
@@ -179,8 +175,8 @@ impl Store {
 
     async fn try_migrate(&self) -> Result<Vec<String>, StoreError> {
         let mut client = self.unpooled().await?;
-        let there = migrations(&client).await?;
-        let any = |state| there.iter().any(|migration| migration.state == state);
+        let statuses = migrations(&client).await?;
+        let any = |state| statuses.iter().any(|migration| migration.state == state);
         let differs = any(MigrationState::Missing) || any(MigrationState::Changed);
         if any(MigrationState::Newer) && !differs {
             return Ok(Vec::new());
@@ -191,7 +187,7 @@ impl Store {
         // Before anything is changed: no schema is left without it.
         role::ensure(&client).await?;
         client.batch_execute("CREATE SCHEMA IF NOT EXISTS approval_authority").await?;
-        let report = runner().run_async(&mut client).await.map_err(fault)?;
+        let report = runner().run_async(&mut client).await.map_err(migration_error)?;
         role::grant(&client).await?;
         Ok(report.applied_migrations().iter().map(ToString::to_string).collect())
     }
@@ -236,7 +232,7 @@ async fn migrations(client: &tokio_postgres::Client) -> Result<Vec<MigrationStat
 
 fn runner() -> Runner {
     let mut runner = embedded::migrations::runner();
-    runner.set_migration_table_name(HISTORY);
+    runner.set_migration_table_name(HISTORY_TABLE);
     runner
 }
 
@@ -245,7 +241,7 @@ fn last_migration() -> i32 {
     versions.unwrap_or(0)
 }
 
-fn fault(error: refinery::Error) -> StoreError {
+fn migration_error(error: refinery::Error) -> StoreError {
     StoreError::Internal(error.to_string())
 }
 

@@ -10,17 +10,17 @@ use tokio_postgres::Client;
 use crate::store::{Store, StoreError};
 
 /// Key of the advisory lock.
-const SERVER_LOCK: i64 = 1_634_758_770;
+const SERVER_LOCK_KEY: i64 = 1_634_758_770;
 
 /// The statement that a server runs on the connection that it keeps.
 pub(in crate::store) fn hold_server_lock() -> String {
     format!(
-        "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK})"
+        "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK_KEY})"
     )
 }
 
 /// A server that has just been stopped needs a moment to release the lock.
-const LOCK_ALONE: &str = "SET lock_timeout = '3s'";
+const SET_LOCK_TIMEOUT: &str = "SET lock_timeout = '3s'";
 
 const HOLDERS: &str = "-- holders_of_the_server_lock(): for the operator to stop
 SELECT format('%s as %s, pid %s', a.application_name, a.usename, a.pid)
@@ -57,11 +57,11 @@ impl Store {
     /// the servers.
     pub async fn begin_new_history(&self) -> Result<NewHistory, StoreError> {
         let client = self.unpooled().await?;
-        client.batch_execute(LOCK_ALONE).await?;
-        let lock = format!("SELECT pg_advisory_lock({SERVER_LOCK})");
+        client.batch_execute(SET_LOCK_TIMEOUT).await?;
+        let lock = format!("SELECT pg_advisory_lock({SERVER_LOCK_KEY})");
         match client.batch_execute(&lock).await.map_err(StoreError::from) {
             Err(StoreError::Busy(_)) => {
-                let holders = client.query(HOLDERS, &[&SERVER_LOCK]).await?;
+                let holders = client.query(HOLDERS, &[&SERVER_LOCK_KEY]).await?;
                 let holders: Result<Vec<&str>, _> =
                     holders.iter().map(|row| row.try_get(0)).collect();
                 let holders = holders?.join("; ");

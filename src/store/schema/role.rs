@@ -23,13 +23,13 @@ WHERE n.nspname = 'approval_authority'";
 
 /// The privileges of a login on the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rights {
+pub enum LogPrivileges {
     /// Append to it, as the service must.
     Append,
     /// Append to it, and change or delete events. Holds the login's name.
     Rewrite(String),
     /// Not even append to it. Holds the login's name.
-    TooFew(String),
+    Insufficient(String),
 }
 
 /// Creates the role if it is missing. Roles belong to the whole cluster: when two databases are
@@ -42,7 +42,7 @@ pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
         Err(StoreError::Denied(_)) => Err(StoreError::Denied(format!(
             "this login may not create roles; have somebody who may run: {CREATE_ROLE}"
         ))),
-        made => made,
+        result => result,
     }
 }
 
@@ -53,19 +53,19 @@ pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
 }
 
 /// The rights of a session in a schema that exists.
-pub(in crate::store) async fn rights(lease: &Lease) -> Result<Rights, StoreError> {
+pub(in crate::store) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
     let row = lease.with_timeout(lease.query_one(RIGHTS, &[])).await?;
     let name = row.try_get(0)?;
     Ok(match (row.try_get(1)?, row.try_get(2)?) {
-        (false, _) => Rights::TooFew(name),
-        (true, true) => Rights::Rewrite(name),
-        (true, false) => Rights::Append,
+        (false, _) => LogPrivileges::Insufficient(name),
+        (true, true) => LogPrivileges::Rewrite(name),
+        (true, false) => LogPrivileges::Append,
     })
 }
 
 impl Store {
     /// The rights of this store's login in a schema that exists.
-    pub async fn rights(&self) -> Result<Rights, StoreError> {
+    pub async fn rights(&self) -> Result<LogPrivileges, StoreError> {
         rights(&self.connection().await?).await
     }
 }

@@ -1,8 +1,8 @@
-//! The forms of a call on the network: gRPC, and plain HTTP by the Connect protocol
+//! The wire protocols of a call: gRPC, and plain HTTP by the Connect protocol
 //! (connectrpc.com/docs/protocol).
 //!
 //! A call over plain HTTP becomes one of gRPC before any service sees it, so credentials, limits,
-//! deadlines and permissions are the same. Calls with one response are served in this form, not
+//! deadlines and permissions are the same. Calls with one response are served this way, not
 //! streams.
 //!
 //! Web pages must not reach the services. A foreign page can send a `POST` of a simple media type
@@ -34,7 +34,7 @@ use tonic::{
 use tonic_types::pb;
 
 use super::{
-    bodies::{self, PREFIX_BYTES, REQUEST_BYTES},
+    bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
     limits::{CallLimits, CallSlot},
     listener::Peer,
 };
@@ -44,10 +44,10 @@ use crate::{
 };
 
 /// A parsed message takes at most this many times the memory of its text.
-const TREE: usize = 80;
+const JSON_MEMORY_FACTOR: usize = 80;
 
-/// Most characters of a fault in JSON. Parsers repeat their input in it.
-const FAULT: usize = 200;
+/// Most characters of a JSON error message. Parsers repeat their input in it.
+const MAX_JSON_ERROR_CHARS: usize = 200;
 
 /// Memory of a response to a client without a credential.
 const REFUSAL_BYTES: usize = 4 * 1024;
@@ -55,14 +55,14 @@ const REFUSAL_BYTES: usize = 4 * 1024;
 /// Flags of a message that ends a stream.
 const END_OF_STREAM: u8 = 2;
 
-const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-const TIMEOUT: HeaderName = HeaderName::from_static("connect-timeout-ms");
-const VERSION: HeaderName = HeaderName::from_static("connect-protocol-version");
+const GRPC_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
+const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("connect-timeout-ms");
+const VERSION_HEADER: HeaderName = HeaderName::from_static("connect-protocol-version");
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
-/// How a client writes a call.
+/// The wire protocol and compression of a call.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Form {
+pub(crate) struct Protocol {
     codec: Codec,
     /// Whether the message is compressed with gzip.
     is_compressed: bool,
@@ -78,7 +78,7 @@ enum Codec {
     Json(&'static MethodDescriptor),
 }
 
-/// A service for calls in all forms. Refuses requests that are no calls.
+/// A service for calls in all protocols. Refuses requests that are not calls.
 #[derive(Clone)]
 pub(crate) struct ConnectLayer<S> {
     pub(crate) service: S,
@@ -98,15 +98,16 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        match read(&mut request) {
-            Ok(form) => {
-                request.extensions_mut().insert(form);
+        match detect_protocol(&mut request) {
+            Ok(protocol) => {
+                request.extensions_mut().insert(protocol);
                 Either::Left(self.service.call(request))
             }
-            Err(refusal) => {
+            Err(error) => {
                 let limits = self.call_limits.clone();
-                let refused =
-                    async move { Ok(to_unknown(refusal.respond(), request, &limits).await) };
+                let refused = async move {
+                    Ok(respond_unauthenticated(error.respond(), request, &limits).await)
+                };
                 Either::Right(Box::pin(refused))
             }
         }
@@ -115,7 +116,7 @@ where
 
 /// Counts the memory of a response to a client without a credential. If too many such calls are on
 /// its connection, only the HTTP status is sent.
-pub(super) async fn to_unknown(
+pub(super) async fn respond_unauthenticated(
     response: http::Response<Body>,
     request: http::Request<Body>,
     call_limits: &CallLimits,
@@ -126,14 +127,14 @@ pub(super) async fn to_unknown(
             bodies::discard(request).await;
             let slot = call_limits.take_unauthenticated(call, REFUSAL_BYTES);
             slot.complete();
-            bodies::sent(response, slot)
+            bodies::hold_slot(response, slot)
         }
         None => response.map(|_| Body::empty()),
     }
 }
 
-/// Why a request is no call.
-struct Refusal {
+/// Why a request is not a call.
+struct ProtocolError {
     http: StatusCode,
     code: Code,
     why: &'static str,
@@ -141,7 +142,7 @@ struct Refusal {
     in_stream: Option<HeaderValue>,
 }
 
-impl Refusal {
+impl ProtocolError {
     fn new(http: StatusCode, code: Code, why: &'static str) -> Self {
         Self { http, code, why, in_stream: None }
     }
@@ -149,20 +150,20 @@ impl Refusal {
     fn respond(self) -> http::Response<Body> {
         let error = error(&Status::new(self.code, self.why));
         let Some(media_type) = self.in_stream else {
-            let mut response = respond(self.http, json_type(), text(&error));
+            let mut response = respond(self.http, json_type(), json_bytes(&error));
             if self.http == StatusCode::METHOD_NOT_ALLOWED {
                 response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
             }
             return response;
         };
-        let end = text(&HashMap::from([("error", error)]));
+        let end = json_bytes(&HashMap::from([("error", error)]));
         respond(StatusCode::OK, media_type, framed(END_OF_STREAM, &end).into())
     }
 }
 
-/// Reads the form of a request, and gives it the headers of gRPC.
-fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
-    let refuse = |http, code, why| Err(Refusal::new(http, code, why));
+/// Detects the protocol of a request, and gives it the headers of gRPC.
+fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
+    let refuse = |http, code, why| Err(ProtocolError::new(http, code, why));
     if request.headers().contains_key(header::ORIGIN) {
         let why = "web pages cannot make calls";
         return refuse(StatusCode::FORBIDDEN, Code::PermissionDenied, why);
@@ -181,22 +182,23 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
                 return refuse(StatusCode::HTTP_VERSION_NOT_SUPPORTED, Code::Unimplemented, why);
             }
             let encoding = request.headers().get(GRPC_ENCODING);
-            // Only the guard unpacks.
-            let is_guarded = || !grants_for(request.uri().path()).is_empty();
-            let is_compressed = encoding.is_some_and(|encoding| encoding == "gzip") && is_guarded();
+            // Only `AuthLayer` decompresses.
+            let is_protected = || !grants_for(request.uri().path()).is_empty();
+            let is_compressed =
+                encoding.is_some_and(|encoding| encoding == "gzip") && is_protected();
             if is_compressed {
                 request.headers_mut().remove(GRPC_ENCODING);
             }
-            return Ok(Form { codec: Codec::Grpc, is_compressed });
+            return Ok(Protocol { codec: Codec::Grpc, is_compressed });
         }
         Some("application/json") => Codec::Json,
         Some("application/proto") => Codec::Proto,
         Some("application/connect+json" | "application/connect+proto") if is_stream() => {
             let why = "this stream is served over gRPC alone";
             let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
-            return Err(Refusal {
+            return Err(ProtocolError {
                 in_stream,
-                ..Refusal::new(StatusCode::OK, Code::Unimplemented, why)
+                ..ProtocolError::new(StatusCode::OK, Code::Unimplemented, why)
             });
         }
         _ => {
@@ -213,11 +215,11 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
         return refuse(unsupported, Code::Unimplemented, why);
     }
     let headers = request.headers_mut();
-    if headers.get(VERSION).is_some_and(|version| version != "1") {
+    if headers.get(VERSION_HEADER).is_some_and(|version| version != "1") {
         let why = "connect-protocol-version must be 1";
         return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
     }
-    if let Some(milliseconds) = headers.remove(TIMEOUT) {
+    if let Some(milliseconds) = headers.remove(TIMEOUT_HEADER) {
         let Some(timeout) = timeout(&milliseconds) else {
             let why = "connect-timeout-ms must be a number of at most ten digits";
             return refuse(StatusCode::BAD_REQUEST, Code::InvalidArgument, why);
@@ -233,9 +235,9 @@ fn read(request: &mut http::Request<Body>) -> Result<Form, Refusal> {
             return refuse(StatusCode::NOT_IMPLEMENTED, Code::Unimplemented, why);
         }
     };
-    headers.insert(header::CONTENT_TYPE, GRPC);
+    headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     headers.remove(header::CONTENT_LENGTH);
-    Ok(Form { codec: codec(method), is_compressed })
+    Ok(Protocol { codec: codec(method), is_compressed })
 }
 
 /// The media type without parameters. None if it is missing, or there are several.
@@ -257,22 +259,25 @@ fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
     HeaderValue::from_str(&timeout).ok()
 }
 
-impl Form {
-    /// The message of a request as gRPC has it, from the whole body.
+impl Protocol {
+    /// The message of a request as gRPC has it, from the complete body.
     pub(crate) fn request(self, body: Bytes, slot: &Arc<CallSlot>) -> Result<Body, Error> {
         let payload = match (self.codec, &body[..]) {
             (Codec::Grpc, [1, _, _, _, _, payload @ ..]) if self.is_compressed => payload,
             (Codec::Grpc, _) => return Ok(Body::new(Full::new(body))),
             (Codec::Proto(_) | Codec::Json(_), payload) => payload,
         };
-        let unpacked = if self.is_compressed { Some(unpacked(payload, slot)?) } else { None };
-        let payload = unpacked.as_ref().map_or(payload, |unpacked| &unpacked[..]);
+        let decompressed = if self.is_compressed { Some(decompress(payload, slot)?) } else { None };
+        let payload = decompressed.as_ref().map_or(payload, |decompressed| &decompressed[..]);
         let message = match self.codec {
             Codec::Grpc | Codec::Proto(_) => framed(0, payload),
             Codec::Json(method) => {
-                let _tree = slot.reserve(TREE * payload.len())?;
+                let _tree = slot.reserve(JSON_MEMORY_FACTOR * payload.len())?;
                 let message = proto::from_json(payload, method.input()).map_err(|why| {
-                    Error::invalid("request", why.chars().take(FAULT).collect::<String>())
+                    Error::invalid(
+                        "request",
+                        why.chars().take(MAX_JSON_ERROR_CHARS).collect::<String>(),
+                    )
                 });
                 framed(0, &message?)
             }
@@ -296,14 +301,14 @@ impl Form {
             Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
         };
         if let Some(status) = failed(&head.headers) {
-            return self.refusal(status);
+            return self.error_response(status);
         }
         let message = match body.collect().await {
             Ok(whole) => match whole.trailers().and_then(failed) {
                 None => whole.to_bytes(),
-                Some(status) => return self.refusal(status),
+                Some(status) => return self.error_response(status),
             },
-            Err(status) => return self.refusal(status),
+            Err(status) => return self.error_response(status),
         };
         let message = message.slice(PREFIX_BYTES.min(message.len())..);
         if !is_json {
@@ -313,31 +318,33 @@ impl Form {
         let _tree = slot.charge(message.len());
         match proto::to_json(&message, method.output()) {
             Ok(json) => respond(StatusCode::OK, json_type(), json.into()),
-            Err(fault) => self.refusal(to_status(Error::internal(fault))),
+            Err(error) => self.error_response(to_status(Error::internal(error))),
         }
     }
 
     /// An error for a client without a credential.
-    pub(crate) async fn refusal_to_unknown(
+    pub(crate) async fn refuse_unauthenticated(
         self,
         status: Status,
         request: http::Request<Body>,
         call_limits: &CallLimits,
     ) -> http::Response<Body> {
-        let response = self.refusal(status);
+        let response = self.error_response(status);
         match self.codec {
             // It has no body, and so ends at once.
             Codec::Grpc => response,
-            Codec::Proto(_) | Codec::Json(_) => to_unknown(response, request, call_limits).await,
+            Codec::Proto(_) | Codec::Json(_) => {
+                respond_unauthenticated(response, request, call_limits).await
+            }
         }
     }
 
-    /// An error in the form of the call.
-    pub(crate) fn refusal(self, status: Status) -> http::Response<Body> {
+    /// An error in the protocol of the call.
+    pub(crate) fn error_response(self, status: Status) -> http::Response<Body> {
         match self.codec {
             Codec::Grpc => status.into_http(),
             Codec::Proto(_) | Codec::Json(_) => {
-                let body = text(&error(&status));
+                let body = json_bytes(&error(&status));
                 let mut response = respond(http_status(status.code()), json_type(), body);
                 response.extensions_mut().insert(status.code());
                 response
@@ -346,19 +353,19 @@ impl Form {
     }
 }
 
-/// Unpacks gzip, up to the limit of a request.
-fn unpacked(packed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
+/// Decompresses gzip, up to the limit of a request.
+fn decompress(compressed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
     let (mut whole, mut part) = (Vec::new(), [0; 8 * 1024]);
-    let (mut reader, mut held) = (GzDecoder::new(packed), slot.reserve(0)?);
+    let (mut reader, mut reserved) = (GzDecoder::new(compressed), slot.reserve(0)?);
     loop {
         match reader.read(&mut part) {
             Ok(0) => return bodies::counted(whole.into(), slot),
-            Ok(more) if whole.len() + more > REQUEST_BYTES => {
-                let why = format!("is longer than {REQUEST_BYTES} bytes when it is unpacked");
+            Ok(more) if whole.len() + more > MAX_REQUEST_BYTES => {
+                let why = format!("is longer than {MAX_REQUEST_BYTES} bytes when it is unpacked");
                 return Err(Error::invalid("request", why));
             }
             Ok(more) => {
-                held.add(more)?;
+                reserved.add(more)?;
                 whole.extend_from_slice(&part[..more]);
             }
             Err(_) => return Err(Error::invalid("request", "is no gzip")),
@@ -385,7 +392,7 @@ fn respond(status: StatusCode, media_type: HeaderValue, body: Bytes) -> http::Re
     response
 }
 
-static DETAILS: LazyLock<Option<DescriptorPool>> =
+static DETAIL_DESCRIPTORS: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(pb::FILE_DESCRIPTOR_SET).ok());
 
 /// An error as the protocol writes it.
@@ -393,11 +400,11 @@ static DETAILS: LazyLock<Option<DescriptorPool>> =
 struct WireError {
     code: &'static str,
     message: String,
-    details: Vec<Detail>,
+    details: Vec<WireErrorDetail>,
 }
 
 #[derive(Serialize)]
-struct Detail {
+struct WireErrorDetail {
     r#type: String,
     /// The message, in base64.
     value: String,
@@ -409,9 +416,9 @@ fn error(status: &Status) -> WireError {
     let all = pb::Status::decode(status.details()).unwrap_or_default().details;
     let detail = |detail: prost_types::Any| {
         let name = detail.type_url.rsplit('/').next().unwrap_or_default();
-        let known = DETAILS.as_ref().and_then(|pool| pool.get_message_by_name(name));
+        let known = DETAIL_DESCRIPTORS.as_ref().and_then(|pool| pool.get_message_by_name(name));
         let read = known.and_then(|known| DynamicMessage::decode(known, &*detail.value).ok());
-        Detail {
+        WireErrorDetail {
             r#type: name.to_owned(),
             value: STANDARD_NO_PAD.encode(&detail.value),
             debug: read,
@@ -421,8 +428,8 @@ fn error(status: &Status) -> WireError {
     WireError { code: code_name(status.code()), message: status.message().to_owned(), details }
 }
 
-fn text(json: &impl Serialize) -> Bytes {
-    // Texts and messages can always be written.
+fn json_bytes(json: &impl Serialize) -> Bytes {
+    // Strings and messages can always be serialized.
     serde_json::to_vec(json).unwrap_or_default().into()
 }
 

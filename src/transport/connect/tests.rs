@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_timeout_keeps_its_length() {
+fn connect_timeout_is_converted_to_grpc_timeout() {
     for (sent, expected) in [
         ("1500", Some("1500m")),
         ("99999999", Some("99999999m")),
@@ -16,14 +16,14 @@ fn a_timeout_keeps_its_length() {
 }
 
 #[test]
-fn what_is_packed_small_is_not_unpacked_beyond_the_limit() {
-    let pack = |bytes: usize| {
+fn decompression_stops_at_the_request_limit() {
+    let compress = |bytes: usize| {
         let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         std::io::Write::write_all(&mut writer, &vec![b' '; bytes]).expect("written");
         writer.finish().expect("packed")
     };
     let slot = CallSlot::example();
-    assert_eq!(unpacked(&pack(500), &slot).expect("unpacked").len(), 500);
-    assert!(unpacked(&pack(REQUEST_BYTES + 1), &slot).is_err());
-    assert!(unpacked(b"{}", &slot).is_err());
+    assert_eq!(decompress(&compress(500), &slot).expect("unpacked").len(), 500);
+    assert!(decompress(&compress(MAX_REQUEST_BYTES + 1), &slot).is_err());
+    assert!(decompress(b"{}", &slot).is_err());
 }

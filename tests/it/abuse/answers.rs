@@ -18,11 +18,15 @@ use crate::{
     server::LIMITS,
 };
 
-const EACH: u32 = 3;
+const CALLS_PER_PRINCIPAL: u32 = 3;
 
 /// A server on which an answer may wait for so long.
 async fn server(unread: Duration) -> (Database, TestServer) {
-    let limits = Limits { calls_per_principal: EACH as usize, unread, ..LIMITS };
+    let limits = Limits {
+        calls_per_principal: CALLS_PER_PRINCIPAL as usize,
+        write_timeout: unread,
+        ..LIMITS
+    };
     let database = Database::new().await;
     let server = TestServer::with_limits(&database.url, limits).await;
     (database, server)
@@ -41,13 +45,14 @@ async fn list(caller: &Caller) -> Result<(), tonic::Status> {
     caller.list(Default::default()).await.map(|_| ())
 }
 
-/// A peer whose windows take so many bytes of each answer, and who has had that much of `EACH`.
+/// A peer whose windows take so many bytes of each response, and who has received that much of
+/// `CALLS_PER_PRINCIPAL` responses.
 async fn peer(server: &TestServer, window: u32) -> Peer {
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, window)]).await;
-    for call in 0..EACH {
+    for call in 0..CALLS_PER_PRINCIPAL {
         peer.call(2 * call + 1, "ListApprovals", "viewer").await;
     }
-    for _ in 0..EACH {
+    for _ in 0..CALLS_PER_PRINCIPAL {
         let kind = if window == 0 { HEADERS } else { DATA };
         peer.read_to(kind).await.expect("the beginning of an answer");
     }
@@ -57,8 +62,8 @@ async fn peer(server: &TestServer, window: u32) -> Peer {
 /// By HTTP/2's windows a peer can answer every ping and still take nothing. With a window of one
 /// byte the transport takes the whole response, and keeps it.
 #[tokio::test]
-async fn an_answer_that_is_not_taken_holds_its_place() {
-    let (_database, server) = server(LIMITS.unread).await;
+async fn unread_response_counts_against_the_call_limit() {
+    let (_database, server) = server(LIMITS.write_timeout).await;
     record(&server).await;
     let viewer = server.caller("viewer").await;
     for window in [0, 1] {
@@ -73,7 +78,7 @@ async fn an_answer_that_is_not_taken_holds_its_place() {
 }
 
 #[tokio::test]
-async fn a_connection_on_which_answers_are_not_taken_is_closed() {
+async fn connection_with_unread_responses_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     record(&server).await;
     let mut peer = peer(&server, 1).await;
@@ -83,7 +88,7 @@ async fn a_connection_on_which_answers_are_not_taken_is_closed() {
 
 /// The server also frees what remains of a closed stream that nobody reads.
 #[tokio::test]
-async fn a_connection_on_which_a_closed_stream_is_not_taken_is_closed() {
+async fn connection_with_an_unread_closed_stream_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     record(&server).await;
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
@@ -97,9 +102,9 @@ async fn a_connection_on_which_a_closed_stream_is_not_taken_is_closed() {
     peer.read_to_the_end().await;
 }
 
-/// A stream that is read lives on however short the patience with answers is.
+/// A stream that is read lives on however short the write timeout is.
 #[tokio::test]
-async fn a_stream_that_is_read_is_not_closed_with_the_answers() {
+async fn stream_that_is_read_outlives_the_write_timeout() {
     let (_database, server) = server(Duration::from_millis(200)).await;
     let viewer = server.caller("viewer").await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
@@ -126,8 +131,8 @@ async fn a_peer_that_reads_nothing_is_closed() {
 
 /// Nobody needs long names to ask for, and nobody knows who asks.
 #[tokio::test]
-async fn requests_to_what_is_open_to_everybody_are_short() {
-    let (_database, server) = server(LIMITS.unread).await;
+async fn unauthenticated_requests_have_a_small_size_limit() {
+    let (_database, server) = server(LIMITS.write_timeout).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
     let mut check = async |bytes| {
@@ -140,9 +145,9 @@ async fn requests_to_what_is_open_to_everybody_are_short() {
 
 /// Health may be watched by anybody, for ever; not by any number.
 #[tokio::test]
-async fn what_is_open_to_everybody_is_bounded_on_each_connection() {
+async fn unauthenticated_calls_are_limited_per_connection() {
     const STREAMS: usize = 16;
-    let (_database, server) = server(LIMITS.unread).await;
+    let (_database, server) = server(LIMITS.write_timeout).await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut health = HealthClient::new(endpoint.connect().await.expect("connected"));
     let mut streams = Vec::new();

@@ -27,7 +27,7 @@ async fn server(limits: Limits) -> (Database, TestServer) {
 }
 
 /// A refusal because of a limit gives the reason and the time for a retry.
-fn assert_says_when(status: &Status, code: Code) {
+fn assert_has_retry_delay(status: &Status, code: Code) {
     assert_eq!(refusal(status), (code, "OVERLOADED".to_owned()), "{status:?}");
     let retry = status.get_error_details().retry_info().and_then(|retry| retry.retry_delay);
     assert!(retry.is_some_and(|delay| !delay.is_zero()), "{status:?}");
@@ -39,37 +39,40 @@ async fn ask(caller: &Caller) -> Result<(), Status> {
 
 /// Starts as many calls as a principal may have, without sending their requests. Each counts
 /// against the limit. One more call is refused before its request is sent.
-async fn all_begun(server: &TestServer, most: u32, subject: &str) -> Peer {
+async fn fill_call_slots(server: &TestServer, limit: u32, subject: &str) -> Peer {
     let mut peer = Peer::new(server.address, &[]).await;
-    for call in 0..=most {
+    for call in 0..=limit {
         peer.begin(2 * call + 1, "RequireApproval", subject).await;
     }
     let answer = peer.read_to(HEADERS).await.expect("an answer");
-    assert_eq!((answer.stream, answer.flags & END_STREAM), (2 * most + 1, END_STREAM));
+    assert_eq!((answer.stream, answer.flags & END_STREAM), (2 * limit + 1, END_STREAM));
     peer
 }
 
 #[tokio::test]
-async fn one_principal_has_its_share_of_calls_and_others_are_served() {
-    const EACH: u32 = 8;
-    let limits = Limits { calls_per_principal: EACH as usize, ..LIMITS };
+async fn per_principal_call_limit_does_not_affect_others() {
+    const CALLS_PER_PRINCIPAL: u32 = 8;
+    let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
     let (_database, server) = server(limits).await;
-    let flood = all_begun(&server, EACH, "backend").await;
+    let flood = fill_call_slots(&server, CALLS_PER_PRINCIPAL, "backend").await;
     let backend = server.caller("backend").await;
-    assert_says_when(&ask(&backend).await.expect_err("one more"), Code::ResourceExhausted);
+    assert_has_retry_delay(&ask(&backend).await.expect_err("one more"), Code::ResourceExhausted);
     assert_others_are_served(server.address).await;
     drop(flood);
     until("its share is free", async || ask(&backend).await.is_ok()).await;
 }
 
 #[tokio::test]
-async fn all_together_have_no_more_calls_than_the_server_takes_on() {
+async fn total_call_limit_applies_across_principals() {
     let limits = Limits { calls: 3, ..LIMITS };
     let (_database, server) = server(limits).await;
-    let flood = [all_begun(&server, 2, "backend").await, all_begun(&server, 1, "backend-2").await];
+    let flood = [
+        fill_call_slots(&server, 2, "backend").await,
+        fill_call_slots(&server, 1, "backend-2").await,
+    ];
     let alice = server.caller("alice").await;
     let list = async || alice.list(ListApprovalsRequest::default()).await;
-    assert_says_when(&list().await.expect_err("one more"), Code::Unavailable);
+    assert_has_retry_delay(&list().await.expect_err("one more"), Code::Unavailable);
     super::check_health(server.address).await;
     drop(flood);
     until("places are free", async || list().await.is_ok()).await;
@@ -88,7 +91,7 @@ async fn calls_that_wait_for_a_decision_are_counted_like_others() {
     };
     let mut calls: JoinSet<_> = ["w1", "w2", "w3"].map(waiting).into_iter().collect();
     let refused = calls.join_next().await.expect("one").expect("no panic").expect_err("the third");
-    assert_says_when(&refused, Code::ResourceExhausted);
+    assert_has_retry_delay(&refused, Code::ResourceExhausted);
     ask(&other).await.expect("another principal has calls of its own");
     drop(calls);
     until("callers that have gone have no calls", async || ask(&backend).await.is_ok()).await;
@@ -97,39 +100,42 @@ async fn calls_that_wait_for_a_decision_are_counted_like_others() {
 /// A cancelled call counts until its statement in the database has ended. Otherwise cancelled calls
 /// would have no limit.
 #[tokio::test]
-async fn a_call_that_is_taken_back_keeps_its_place_until_its_work_is_done() {
-    const EACH: u32 = 4;
-    let limits = Limits { calls_per_principal: EACH as usize, ..LIMITS };
+async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
+    const CALLS_PER_PRINCIPAL: u32 = 4;
+    let limits = Limits { calls_per_principal: CALLS_PER_PRINCIPAL as usize, ..LIMITS };
     let (database, server) = server(limits).await;
     let session = database.connect().await;
     let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
     session.batch_execute(lock).await.expect("locked");
     let mut peer = Peer::new(server.address, &[]).await;
-    for stream in (1..).step_by(2).take(EACH as usize) {
+    for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
         peer.call(stream, "ListApprovals", "viewer").await;
     }
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
         AND wait_event_type = 'Lock' AND query LIKE '-- newest%'";
     // The database serves two lists of one principal at once.
     until("they wait for the database", async || database.count(waiting).await == 2).await;
-    for stream in (1..).step_by(2).take(EACH as usize) {
-        peer.take_back(stream).await;
+    for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {
+        peer.cancel_call(stream).await;
     }
     // The next call succeeds, because the others have been cancelled.
-    peer.call(2 * EACH + 1, "ListApprovals", "viewer").await;
+    peer.call(2 * CALLS_PER_PRINCIPAL + 1, "ListApprovals", "viewer").await;
     peer.read_to(HEADERS).await.expect("an answer");
     let viewer = server.caller("viewer").await;
     let list = async || viewer.list(ListApprovalsRequest::default()).await;
-    assert_says_when(&list().await.expect_err("they are still there"), Code::ResourceExhausted);
+    assert_has_retry_delay(
+        &list().await.expect_err("they are still there"),
+        Code::ResourceExhausted,
+    );
     session.batch_execute("ROLLBACK").await.expect("unlocked");
     until("their work is done", async || list().await.is_ok()).await;
 }
 
 #[tokio::test]
-async fn a_request_that_does_not_arrive_gives_up_its_place() {
+async fn call_whose_request_never_arrives_releases_its_slot() {
     let limits = Limits { calls_per_principal: 1, ..LIMITS };
     let (_database, server) = server(limits).await;
-    let mut peer = all_begun(&server, 1, "backend").await;
+    let mut peer = fill_call_slots(&server, 1, "backend").await;
     let backend = server.caller("backend").await;
     ask(&backend).await.expect_err("its place is in use");
     peer.read_to(HEADERS).await.expect("an answer, in the end");
@@ -137,7 +143,7 @@ async fn a_request_that_does_not_arrive_gives_up_its_place() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_too_long_is_refused_and_says_so() {
+async fn oversized_request_is_refused_with_a_reason() {
     let (_database, server) = server(LIMITS).await;
     let backend = server.caller("backend").await;
     let refused = backend
@@ -154,7 +160,7 @@ async fn a_request_that_is_too_long_is_refused_and_says_so() {
 
 /// Unknown callers cost the server no more than a check of their credentials.
 #[tokio::test]
-async fn callers_with_no_good_credential_take_no_place() {
+async fn unauthenticated_callers_use_no_call_slot() {
     let limits = Limits { calls: 1, calls_per_principal: 1, ..LIMITS };
     let (_database, server) = server(limits).await;
     let mut peer = Peer::new(server.address, &[]).await;

@@ -13,7 +13,7 @@ use tokio::{
 use tonic::transport::Endpoint;
 
 use super::{
-    PATIENCE, assert_others_are_served, check_health,
+    TEST_TIMEOUT, assert_others_are_served, check_health,
     peer::{HEADERS, PING, Peer, SETTINGS},
     until,
 };
@@ -45,14 +45,14 @@ async fn connect(address: SocketAddr) -> TcpStream {
 async fn connections_without_a_complete_request_are_closed() {
     let (_database, server) = server(100).await;
     let mut sockets = Vec::new();
-    for said in ["", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r", "PR"] {
+    for sent in ["", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r", "PR"] {
         let mut socket = connect(server.address).await;
-        socket.write_all(said.as_bytes()).await.expect("sent");
+        socket.write_all(sent.as_bytes()).await.expect("sent");
         sockets.push(socket);
     }
     assert_others_are_served(server.address).await;
     for mut socket in sockets {
-        let end = timeout(PATIENCE, socket.read(&mut [0])).await.expect("it is closed");
+        let end = timeout(TEST_TIMEOUT, socket.read(&mut [0])).await.expect("it is closed");
         assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     }
 }
@@ -61,7 +61,7 @@ async fn connections_without_a_complete_request_are_closed() {
 #[tokio::test]
 async fn connections_without_a_ping_response_are_closed() {
     let database = Database::new().await;
-    let limits = Limits { silent: Duration::from_secs(3), ..LIMITS };
+    let limits = Limits { ping_interval: Duration::from_secs(3), ..LIMITS };
     let server = TestServer::with_limits(&database.url, limits).await;
     let [mut gone, mut quiet] =
         [Peer::new(server.address, &[]).await, Peer::new(server.address, &[]).await];
@@ -75,21 +75,21 @@ async fn connections_without_a_ping_response_are_closed() {
         }
     };
     let closed = async { while gone.read_silently().await.is_some() {} };
-    timeout(PATIENCE, async { tokio::join!(alive, closed) }).await.expect("closed");
+    timeout(TEST_TIMEOUT, async { tokio::join!(alive, closed) }).await.expect("closed");
 }
 
 /// Connections that send nothing, and HTTP/2 connections without a credential.
 #[tokio::test]
-async fn idle_connections_give_way_to_new_ones() {
-    const SEATS: usize = 10;
-    let (_database, server) = server(SEATS).await;
+async fn idle_connections_are_evicted_for_new_ones() {
+    const MAX_CONNECTIONS: usize = 10;
+    let (_database, server) = server(MAX_CONNECTIONS).await;
     let viewer = server.caller("viewer").await;
     let mut stream = viewer.watch(WatchApprovalsRequest::default()).await.expect("a stream");
     stream.message().await.expect("a message").expect("a bookmark");
     let idle = server.caller("backend").await;
     idle.require("w1", "delete_workspace").await;
     let mut flood = Vec::new();
-    for number in 0..10 * SEATS {
+    for number in 0..10 * MAX_CONNECTIONS {
         if number % 2 == 0 {
             flood.push(connect(server.address).await);
         } else {
@@ -98,12 +98,12 @@ async fn idle_connections_give_way_to_new_ones() {
             let _ = peer.read_to(SETTINGS).await;
             flood.push(peer.socket);
         }
-        if number % SEATS == 0 {
+        if number % MAX_CONNECTIONS == 0 {
             assert_others_are_served(server.address).await;
         }
     }
     until("there are no more than there are seats for", async || {
-        flood.iter().filter(|socket| is_open(socket)).count() < SEATS
+        flood.iter().filter(|socket| is_open(socket)).count() < MAX_CONNECTIONS
     })
     .await;
     // Neither who has a call in progress nor who had one gave way to those that never had.
@@ -114,11 +114,11 @@ async fn idle_connections_give_way_to_new_ones() {
 
 #[tokio::test]
 async fn a_new_connection_is_refused_if_all_others_are_in_use() {
-    const SEATS: usize = 5;
-    let (_database, server) = server(SEATS).await;
+    const MAX_CONNECTIONS: usize = 5;
+    let (_database, server) = server(MAX_CONNECTIONS).await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let mut callers = Vec::new();
-    for number in 0..SEATS {
+    for number in 0..MAX_CONNECTIONS {
         let mut peer = Peer::new(server.address, &[]).await;
         peer.call(1, "WatchApprovals", "viewer").await;
         peer.read_to(HEADERS).await.unwrap_or_else(|| panic!("stream {number}"));
@@ -139,7 +139,7 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     until("there is room again", async || {
         let endpoint = endpoint.clone();
         endpoint.connect().await.is_ok()
-            && timeout(PATIENCE, probe(&endpoint)).await.is_ok_and(|ok| ok)
+            && timeout(TEST_TIMEOUT, probe(&endpoint)).await.is_ok_and(|ok| ok)
     })
     .await;
 }
@@ -157,17 +157,20 @@ async fn probe(endpoint: &Endpoint) -> bool {
 /// A process may open fewer files than the configuration has connections.
 #[tokio::test]
 async fn a_server_survives_running_out_of_file_descriptors() {
-    const FILES: usize = 100;
+    const MAX_OPEN_FILES: usize = 100;
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), &database.url, "");
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), &database.url, "");
     let mut command = Command::new("sh");
-    command.arg("-c").arg(format!("ulimit -Sn 64 && ulimit -Hn {FILES} && exec \"$@\"")).arg("sh");
+    command
+        .arg("-c")
+        .arg(format!("ulimit -Sn 64 && ulimit -Hn {MAX_OPEN_FILES} && exec \"$@\""))
+        .arg("sh");
     command.arg(env!("CARGO_BIN_EXE_approval-authority")).arg("serve").arg("--config").arg(config);
     command.kill_on_drop(true).stderr(Stdio::null());
     let (_child, address) = start(command).await;
     let mut flood = Vec::new();
-    for _ in 0..3 * FILES {
+    for _ in 0..3 * MAX_OPEN_FILES {
         flood.push(connect(address).await);
     }
     assert_others_are_served(address).await;

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
 use super::{
-    PATIENCE,
+    TEST_TIMEOUT,
     peer::{HEADERS, INITIAL_WINDOW_SIZE, PING, Peer, frame},
 };
 use crate::{
@@ -16,18 +16,18 @@ use crate::{
     server::{Process, write_deployment},
 };
 
-const GRACE: (&str, &str) = ("SERVER__DRAIN_GRACE", "2s");
+const DRAIN_GRACE: (&str, &str) = ("SERVER__DRAIN_GRACE", "2s");
 
 async fn ends(process: &mut Process) {
     process.signal(Signal::SIGTERM);
-    let exited = timeout(PATIENCE, process.child.wait()).await.expect("it ends");
+    let exited = timeout(TEST_TIMEOUT, process.child.wait()).await.expect("it ends");
     assert_eq!(exited.expect("exited").code(), Some(0));
 }
 
 #[tokio::test]
-async fn with_peers_that_say_nothing_read_nothing_or_take_nothing() {
+async fn drain_finishes_despite_silent_and_stalled_peers() {
     let database = Database::new().await;
-    let mut process = Process::with_settings(&database.url, &[GRACE]).await;
+    let mut process = Process::with_settings(&database.url, &[DRAIN_GRACE]).await;
     let _silent = TcpStream::connect(process.address).await.expect("accepted");
     let mut reads_nothing = Peer::new(process.address, &[]).await;
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(10_000);
@@ -46,13 +46,13 @@ async fn with_peers_that_say_nothing_read_nothing_or_take_nothing() {
 }
 
 #[tokio::test]
-async fn with_a_peer_that_does_not_finish_its_handshake() {
+async fn drain_finishes_despite_an_unfinished_handshake() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
-    write_deployment(folder.path(), &database.url, tls);
-    Authority::new("servers").certify(&["authority.test"]).write(folder.path());
-    let mut process = Process::of(folder).await;
+    write_deployment(dir.path(), &database.url, tls);
+    Authority::new("servers").certify(&["authority.test"]).write(dir.path());
+    let mut process = Process::of(dir).await;
     let mut begins = TcpStream::connect(process.address).await.expect("accepted");
     begins.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.expect("written");
     ends(&mut process).await;
@@ -60,7 +60,7 @@ async fn with_a_peer_that_does_not_finish_its_handshake() {
 
 /// They hold up nothing, and so the drain is complete.
 #[tokio::test]
-async fn who_has_not_been_greeted_is_not_waited_for() {
+async fn drain_does_not_wait_for_connections_without_a_preface() {
     use approval_authority::server::Drained;
     let (_database, server) = TestServer::new().await;
     let _silent = TcpStream::connect(server.address).await.expect("accepted");

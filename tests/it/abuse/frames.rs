@@ -1,4 +1,4 @@
-//! Floods of HTTP/2's own frames. The server goes on serving others, and holds no more memory for
+//! Floods of HTTP/2's own frames. The server keeps serving others, and holds no more memory for
 //! it than a few connections are worth.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::{
 use crate::{database::Database, harness::TestServer, server::Process};
 
 /// The memory that a flood may use, in KiB. It is generous, because allocators keep freed memory.
-const MEMORY_KIB: i64 = 64 * 1024;
+const MAX_MEMORY_KIB: i64 = 64 * 1024;
 
 /// Peers at once.
 const PEERS: usize = 4;
@@ -56,14 +56,14 @@ async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: us
     assert_others_are_served(server.address).await;
     let cost = server.resident_kib() - before;
     println!("{cost} KiB for the flood");
-    assert!(cost < MEMORY_KIB, "{cost} KiB");
+    assert!(cost < MAX_MEMORY_KIB, "{cost} KiB");
 }
 
 const MIB: usize = 1024 * 1024;
 
 /// CVE-2023-44487: calls that are taken back at once, so that they count among none.
 #[tokio::test]
-async fn calls_that_are_taken_back_at_once() {
+async fn server_survives_a_rapid_reset_flood() {
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     let pairs = move |first: u32| {
         let mut bytes = Vec::new();
@@ -91,8 +91,8 @@ async fn a_client_that_cancels_calls_at_once_is_disconnected() {
     }
     // It may be closed before all of it is sent.
     let _ = peer.send(&bytes).await;
-    let told = peer.read_to(GOAWAY).await.expect("told to go away");
-    assert_eq!(told.code(), ENHANCE_YOUR_CALM);
+    let received = peer.read_to(GOAWAY).await.expect("told to go away");
+    assert_eq!(received.code(), ENHANCE_YOUR_CALM);
     peer.read_to_the_end().await;
     assert_others_are_served(server.address).await;
 }
@@ -100,10 +100,10 @@ async fn a_client_that_cancels_calls_at_once_is_disconnected() {
 /// CVE-2025-8671: calls that the server resets itself because they are malformed.
 #[tokio::test]
 async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
-    const AT_FAULT: usize = 256;
+    const MALFORMED_CALLS: usize = 256;
     let (_database, server) = TestServer::new().await;
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
-    for (calls, calm) in [(AT_FAULT, true), (AT_FAULT + 1, false)] {
+    for (calls, calm) in [(MALFORMED_CALLS, true), (MALFORMED_CALLS + 1, false)] {
         let mut peer = Peer::new(server.address, &[]).await;
         peer.read_to(SETTINGS).await.expect("the server's settings");
         let mut bytes = Vec::new();
@@ -115,31 +115,31 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
         bytes.extend(frame(PING, 0, 0, &[0; 8]));
         // It may be closed before all of it is sent.
         let _ = peer.send(&bytes).await;
-        let told = loop {
+        let received = loop {
             let frame = peer.read().await.expect("an answer");
             if let PING | GOAWAY = frame.kind {
                 break frame;
             }
         };
-        assert_eq!(told.kind == PING, calm, "{calls}: {told:?}");
-        assert!(calm || told.code() == ENHANCE_YOUR_CALM, "{told:?}");
+        assert_eq!(received.kind == PING, calm, "{calls}: {received:?}");
+        assert!(calm || received.code() == ENHANCE_YOUR_CALM, "{received:?}");
     }
     assert_others_are_served(server.address).await;
 }
 
 #[tokio::test]
-async fn pings() {
+async fn server_survives_a_ping_flood() {
     flood(|_| frame(PING, 0, 0, &[0; 8]).repeat(1_000), 50 * MIB).await;
 }
 
 #[tokio::test]
-async fn settings() {
+async fn server_survives_a_settings_flood() {
     flood(|_| frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 255, 255]).repeat(1_000), 50 * MIB).await;
 }
 
 /// CVE-2024-27316 and its like: a list of headers that never ends.
 #[tokio::test]
-async fn continuations() {
+async fn server_survives_a_continuation_flood() {
     let mut block = Vec::new();
     literal(&mut block, "x", &"y".repeat(1_000));
     let endless = move |stream: u32| match stream {
@@ -151,7 +151,7 @@ async fn continuations() {
 
 /// Data of calls that nobody waits for.
 #[tokio::test]
-async fn empty_data() {
+async fn server_survives_an_empty_data_flood() {
     let empty = |stream: u32| match stream {
         1 => frame(HEADERS, END_HEADERS, 1, &headers(&approvals("Decide"), Some(&token("alice")))),
         _ => frame(DATA, 0, 1, &[]).repeat(1_000),
@@ -161,7 +161,7 @@ async fn empty_data() {
 
 /// Calls that are made and not taken, in any number.
 #[tokio::test]
-async fn calls_whose_answers_nobody_reads() {
+async fn server_survives_a_flood_of_calls_with_unread_responses() {
     let block = headers(&approvals("GetPolicy"), Some(&token("viewer")));
     let calls = move |stream: u32| {
         let mut call = frame(HEADERS, END_HEADERS, stream, &block);
@@ -189,13 +189,13 @@ async fn requests_on_a_blocked_stream_are_limited() {
         // Once it has been told off, it is not listened to.
         let _ = peer.send(&frame(DATA, 0, 1, &asks)).await;
     }
-    let told = loop {
+    let received = loop {
         let frame = peer.read().await.expect("a word before the end");
         if [GOAWAY, RST_STREAM].contains(&frame.kind) {
             break frame;
         }
     };
-    assert_eq!(told.code(), FLOW_CONTROL_ERROR, "{told:?}");
+    assert_eq!(received.code(), FLOW_CONTROL_ERROR, "{received:?}");
     assert_others_are_served(server.address).await;
 }
 
@@ -203,9 +203,9 @@ async fn requests_on_a_blocked_stream_are_limited() {
 async fn headers_and_streams_are_limited_by_the_settings() {
     let (_database, server) = TestServer::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
-    let told = peer.read_to(SETTINGS).await.expect("the server's settings").settings();
-    assert!(told.contains(&(MAX_CONCURRENT_STREAMS, 1024)), "{told:?}");
-    assert!(told.contains(&(MAX_HEADER_LIST_SIZE, 16 * 1024)), "{told:?}");
+    let received = peer.read_to(SETTINGS).await.expect("the server's settings").settings();
+    assert!(received.contains(&(MAX_CONCURRENT_STREAMS, 1024)), "{received:?}");
+    assert!(received.contains(&(MAX_HEADER_LIST_SIZE, 16 * 1024)), "{received:?}");
 
     // Longer than it was told to: refused by the transport, which goes on.
     let mut block = headers(&approvals("Decide"), Some(&token("alice")));

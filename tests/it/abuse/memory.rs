@@ -24,13 +24,13 @@ use crate::{
     watch,
 };
 
-const MIB: u64 = 256;
+const MEMORY_LIMIT_MIB: u64 = 256;
 
-/// Every connection's patience, on a machine that does much else.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of every connection, on a machine that does much else.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A person lists what is pending and decides, while something goes on.
-async fn works_during<T>(server: &Process, attack: &str, goes_on: impl Future<Output = T>) -> T {
+async fn works_during<T>(server: &Process, attack: &str, attacking: impl Future<Output = T>) -> T {
     let (alice, backend) = (server.caller("alice").await, server.caller("backend-2").await);
     let work = async {
         for number in 0..3 {
@@ -46,14 +46,14 @@ async fn works_during<T>(server: &Process, attack: &str, goes_on: impl Future<Ou
             alice.approve(&id(&asked)).await;
         }
     };
-    let (result, worked) = tokio::join!(goes_on, timeout(PATIENCE, work));
+    let (result, worked) = tokio::join!(attacking, timeout(CONNECTION_TIMEOUT, work));
     worked.unwrap_or_else(|_| panic!("nobody can work: {attack}"));
     println!("{attack}: {} MiB", server.resident_kib() / 1024);
     result
 }
 
 /// A call that clients make and whose responses they never read.
-struct Unread<'a> {
+struct UnreadCall<'a> {
     path: &'a str,
     /// `None` for calls without a credential.
     subject: Option<&'a str>,
@@ -63,8 +63,8 @@ struct Unread<'a> {
     calls: usize,
 }
 
-async fn never_read(server: &Process, unread: Unread<'_>) -> Vec<Peer> {
-    let Unread { path, subject, body, connections, calls } = unread;
+async fn never_read(server: &Process, unread: UnreadCall<'_>) -> Vec<Peer> {
+    let UnreadCall { path, subject, body, connections, calls } = unread;
     let block = headers(path, subject.map(token).as_deref());
     let length = u32::try_from(body.len()).expect("short").to_be_bytes();
     let body = [&[0], &length[..], body].concat();
@@ -112,9 +112,9 @@ fn ask(workspace: String, context: Struct) -> RequireApprovalRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_with_256_mib_survives_whatever_callers_have_it_hold() {
+async fn server_with_256_mib_survives_worst_case_callers() {
     let database = Database::new().await;
-    let server = Process::with_memory(&database.url, MIB).await;
+    let server = Process::with_memory(&database.url, MEMORY_LIMIT_MIB).await;
     let backend = server.caller("backend").await;
     for number in 0..20 {
         let hostile = ask(format!("objects-{number}"), small_objects(8_000));
@@ -143,14 +143,15 @@ async fn a_server_with_256_mib_survives_whatever_callers_have_it_hold() {
         (reflection, None, &reflect, 30, 20),
     ] {
         let attack = format!("{path} by {subject:?}");
-        let unread = Unread { path: &path, subject, body, connections, calls };
+        let unread = UnreadCall { path: &path, subject, body, connections, calls };
         peers.push(works_during(&server, &attack, never_read(&server, unread)).await);
     }
 
     // HTTP/2 keeps memory for all calls that arrive together. The server needs a while to refuse so
     // many.
     let (path, alice) = (approvals("ListApprovals"), server.caller("alice").await);
-    let unread = Unread { path: &path, subject: None, body: &[], connections: 200, calls: 1_000 };
+    let unread =
+        UnreadCall { path: &path, subject: None, body: &[], connections: 200, calls: 1_000 };
     peers.push(never_read(&server, unread).await);
     until("people can work again", async || alice.list(Default::default()).await.is_ok()).await;
 
@@ -164,5 +165,5 @@ async fn a_server_with_256_mib_survives_whatever_callers_have_it_hold() {
     }
     let peak = server.peak_kib() / 1024;
     println!("{peak} MiB at most");
-    assert!(peak < MIB.cast_signed(), "{peak} MiB");
+    assert!(peak < MEMORY_LIMIT_MIB.cast_signed(), "{peak} MiB");
 }

@@ -17,12 +17,12 @@ mod frames;
 mod memory;
 mod peer;
 
-/// Longer than anything here takes, the patience with peers included.
-const PATIENCE: Duration = Duration::from_secs(240);
+/// Longer than anything here takes, the server's peer timeouts included.
+const TEST_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// An honest caller on a connection of its own, and a health check on another, are answered.
 async fn assert_others_are_served(address: SocketAddr) {
-    let served = timeout(PATIENCE, async {
+    let served = timeout(TEST_TIMEOUT, async {
         Caller::new(address, "backend-2").await.require("honest", "delete_workspace").await;
         check_health(address).await;
     });
@@ -38,7 +38,7 @@ async fn check_health(address: SocketAddr) {
 
 /// Returns once something holds.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(TEST_TIMEOUT, async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

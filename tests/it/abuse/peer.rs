@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -117,7 +117,7 @@ pub fn literal(block: &mut Vec<u8>, name: &str, value: &str) {
     }
 }
 
-/// The path of a call of the contract's.
+/// The path of an RPC of the API.
 pub fn approvals(call: &str) -> String {
     format!("/approvals.v1.ApprovalService/{call}")
 }
@@ -157,8 +157,7 @@ impl Peer {
         self.send(&frame(DATA, END_STREAM, stream, &EMPTY_MESSAGE)).await.expect("sent");
     }
 
-    /// Takes a call back.
-    pub async fn take_back(&mut self, stream: u32) {
+    pub async fn cancel_call(&mut self, stream: u32) {
         self.send(&frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())).await.expect("sent");
     }
 
@@ -175,7 +174,7 @@ impl Peer {
 
     /// The next frame, without a sign of life.
     pub async fn read_silently(&mut self) -> Option<Frame> {
-        let read = timeout(PATIENCE, async {
+        let read = timeout(TEST_TIMEOUT, async {
             let mut head = [0; 9];
             self.socket.read_exact(&mut head).await?;
             let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
@@ -199,7 +198,7 @@ impl Peer {
 
     /// Reads until the connection is closed.
     pub async fn read_to_the_end(&mut self) {
-        let read = timeout(PATIENCE, async { while self.read().await.is_some() {} });
+        let read = timeout(TEST_TIMEOUT, async { while self.read().await.is_some() {} });
         read.await.expect("the connection is closed");
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     watch,
 };
 
-const QUESTION: &str = "requested by tokens:backend? [y/N] ";
+const PROMPT: &str = "requested by tokens:backend? [y/N] ";
 
 async fn state(server: &TestServer, id: &str) -> ApprovalState {
     server.caller("viewer").await.get(id).await.expect("it").state()
@@ -81,7 +81,7 @@ async fn only_yes_approves() {
     let alice = Person::of("alice", server.address);
     for answer in ["n\n", "\n", "\u{4}", "yess\n", "no, yes\n"] {
         let mut terminal = alice.types(&["approve", &approval.id]);
-        terminal.shows(QUESTION).await;
+        terminal.shows(PROMPT).await;
         terminal.types(answer);
         let (code, screen) = terminal.ends().await;
         assert_eq!(code, Some(1), "{answer:?}: {screen}");
@@ -104,7 +104,7 @@ async fn a_missing_reason_is_asked_for() {
     let alice = Person::of("alice", server.address);
     for (reason, exit) in [("\n", 1), (" \u{4}\u{4}", 1), ("still needed \n", 0)] {
         let mut denying = alice.types(&["deny", "w1"]);
-        denying.shows(QUESTION).await;
+        denying.shows(PROMPT).await;
         denying.types("y\n");
         denying.shows("Reason, for the requester: ").await;
         let mut revoking = alice.types(&["revoke", "w2"]);
@@ -131,9 +131,9 @@ async fn input_from_before_the_question_does_not_count() {
     let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types(&["approve", &one.id, &two.id]);
-    terminal.shows(QUESTION).await;
+    terminal.shows(PROMPT).await;
     terminal.types("y\ny\n");
-    terminal.shows(QUESTION).await;
+    terminal.shows(PROMPT).await;
     terminal.types("n\n");
     let (code, screen) = terminal.ends().await;
     assert_eq!(code, Some(1), "{screen}");
@@ -147,7 +147,7 @@ async fn an_approval_that_changed_since_it_was_shown_is_refused() {
     let approval = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types(&["approve", &approval.id]);
-    terminal.shows(QUESTION).await;
+    terminal.shows(PROMPT).await;
     server.caller("bob").await.decide(&approval.id, Decision::Deny).await.expect("denied");
     terminal.types("y\n");
     let (code, screen) = terminal.ends().await;
@@ -211,9 +211,9 @@ async fn approvers_see_how_many_approvals_are_missing() {
     let approval = asked(&server, request("w1", "org_token_mint")).await;
     let approve = ["approve", &approval.id, "--request-hash", &approval.request_hash];
     let alice = Person::of("alice", server.address);
-    for told in ["recorded: ", "approved by you before: "] {
+    for message in ["recorded: ", "approved by you before: "] {
         let first = alice.runs(&approve).await;
-        assert!(first.out.starts_with(told), "{first:?}");
+        assert!(first.out.starts_with(message), "{first:?}");
         assert!(first.out.contains("; 1 of 2 approvals, 23 h left"), "{first:?}");
     }
     let listed = alice.runs(&["pending"]).await;
@@ -223,10 +223,10 @@ async fn approvers_see_how_many_approvals_are_missing() {
 
     let other = pending(&server, "w2").await;
     let deny = ["deny", &other.id, "--reason", "no", "--request-hash", &other.request_hash];
-    for told in ["denied: ", "denied by you before: "] {
+    for message in ["denied: ", "denied by you before: "] {
         let denied = alice.runs(&deny).await;
         assert_eq!(denied.code, Some(0), "{denied:?}");
-        assert!(denied.out.starts_with(told), "{denied:?}");
+        assert!(denied.out.starts_with(message), "{denied:?}");
     }
 }
 

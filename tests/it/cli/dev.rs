@@ -29,39 +29,39 @@ pub struct Dev {
     pub address: SocketAddr,
     /// The command's output.
     pub output: String,
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub child: Child,
     remove: bool,
 }
 
 impl Dev {
     pub async fn start_fresh() -> Self {
-        Self::start_in(&Self::new_folder()).await
+        Self::start_in(&Self::new_dir()).await
     }
 
-    /// An empty folder for `dev`.
-    pub fn new_folder() -> PathBuf {
-        let folder = tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a folder").keep();
+    /// An empty directory for `dev`.
+    pub fn new_dir() -> PathBuf {
+        let dir = tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a folder").keep();
         // The server's user passes through.
-        std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o711)).expect("opened");
-        folder
+        std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o711)).expect("opened");
+        dir
     }
 
-    /// Removes the folder at the end.
-    pub async fn start_in(folder: &Path) -> Self {
-        Self::start_with(folder, &[]).await
+    /// Removes the directory at the end.
+    pub async fn start_in(dir: &Path) -> Self {
+        Self::start_with(dir, &[]).await
     }
 
     /// The same with more arguments.
-    pub async fn start_with(folder: &Path, arguments: &[&str]) -> Self {
-        let mut dev = Self::start(folder, arguments).await;
+    pub async fn start_with(dir: &Path, arguments: &[&str]) -> Self {
+        let mut dev = Self::start(dir, arguments).await;
         dev.remove = true;
         dev
     }
 
-    async fn start(folder: &Path, arguments: &[&str]) -> Self {
+    async fn start(dir: &Path, arguments: &[&str]) -> Self {
         let mut command = program();
-        command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(folder).args(arguments);
+        command.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir).args(arguments);
         // A developer's shell can have it, for another database.
         command.env("PGPORT", "6543");
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the program");
@@ -76,7 +76,7 @@ impl Dev {
         }
         let address = output.lines().find_map(|line| line.strip_prefix("listening on "));
         let address = address.and_then(|address| address.parse().ok()).expect("an address");
-        Self { address, output, child, folder: folder.to_owned(), remove: false }
+        Self { address, output, child, dir: dir.to_owned(), remove: false }
     }
 
     /// The line that it asks people to paste.
@@ -86,12 +86,12 @@ impl Dev {
 
     /// A caller with the token that was kept for it.
     pub async fn caller(&self, subject: &str) -> Caller {
-        let token = std::fs::read_to_string(self.folder.join(format!("{subject}.token")));
+        let token = std::fs::read_to_string(self.dir.join(format!("{subject}.token")));
         Caller::with_token(self.address, token.expect("kept").trim()).await
     }
 
     fn postgres(&self) -> i32 {
-        let pid = self.folder.join("postgres/data/postmaster.pid");
+        let pid = self.dir.join("postgres/data/postmaster.pid");
         let pid = std::fs::read_to_string(pid).expect("running");
         pid.lines().next().and_then(|line| line.parse().ok()).expect("a number")
     }
@@ -108,8 +108,8 @@ impl Drop for Dev {
         if !self.remove {
             return;
         }
-        // Its PostgreSQL goes when it goes, and then the folder.
-        let postgres = self.folder.join("postgres/data/postmaster.pid");
+        // Its PostgreSQL goes when it goes, and then the directory.
+        let postgres = self.dir.join("postgres/data/postmaster.pid");
         if let Some(pid) = self.child.id() {
             // After SIGTERM, it would wait for the test's connections, which this thread drives.
             let _ = kill(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
@@ -118,7 +118,7 @@ impl Drop for Dev {
         while postgres.exists() && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(20));
         }
-        let _ = std::fs::remove_dir_all(&self.folder);
+        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -129,7 +129,7 @@ fn mode(path: &Path) -> u32 {
 #[tokio::test]
 async fn dev_keeps_its_data_after_it_was_killed() {
     let mut first = Dev::start_fresh().await;
-    let folder = first.folder.clone();
+    let dir = first.dir.clone();
     let held = first.caller("workspace-server").await.require("w1", "delete_workspace").await;
     let unlisted = first.caller("workspace-server").await.require("w1", "restart_workspace").await;
     assert_eq!(unlisted.outcome(), Outcome::Pending, "it gates every action");
@@ -137,19 +137,19 @@ async fn dev_keeps_its_data_after_it_was_killed() {
     assert_eq!(first.signal_and_wait(Signal::SIGKILL).await, None, "killed");
 
     // The next one starts at once, whatever the killed one's server is doing.
-    let mut second = Dev::start(&folder, &[]).await;
+    let mut second = Dev::start(&dir, &[]).await;
     assert_ne!(second.postgres(), postgres);
     let again = second.caller("workspace-server").await.require("w1", "delete_workspace").await;
     assert_eq!(id(&again), id(&held), "the tokens and the data are still there");
 
     assert_eq!(second.signal_and_wait(Signal::SIGINT).await, Some(0));
-    assert!(!folder.join("postgres/data/postmaster.pid").exists(), "it stopped its server");
+    assert!(!dir.join("postgres/data/postmaster.pid").exists(), "it stopped its server");
 
-    let mut third = Dev::start(&folder, &[]).await;
+    let mut third = Dev::start(&dir, &[]).await;
     third.caller("alice").await.approve(&id(&held)).await;
     let through = third.caller("workspace-server").await.require("w1", "delete_workspace").await;
     assert_eq!(id(&through), id(&held));
-    // The last one removes the folder.
+    // The last one removes the directory.
     (first.remove, third.remove) = (false, true);
 }
 
@@ -157,13 +157,13 @@ async fn dev_keeps_its_data_after_it_was_killed() {
 async fn dev_makes_a_new_database_when_the_schema_has_changed() {
     let mut first = Dev::start_fresh().await;
     let held = first.caller("workspace-server").await.require("w1", "delete_workspace").await;
-    let socket = first.folder.join("postgres/socket");
+    let socket = first.dir.join("postgres/socket");
     let url = format!("host='{}' user=authority dbname=approvals", socket.display());
     let edit = "UPDATE approval_authority.schema_history SET checksum = '1'";
     connect(&url).await.batch_execute(edit).await.expect("edited");
     assert_eq!(first.signal_and_wait(Signal::SIGINT).await, Some(0));
 
-    let mut second = Dev::start(&first.folder, &[]).await;
+    let mut second = Dev::start(&first.dir, &[]).await;
     (first.remove, second.remove) = (false, true);
     assert!(second.output.starts_with("The schema has changed"), "{}", second.output);
     let again = second.caller("workspace-server").await.require("w1", "delete_workspace").await;
@@ -182,17 +182,17 @@ async fn only_its_user_can_use_dev() {
         ("postgres/socket", 0o700),
         ("postgres/data", 0o700),
     ] {
-        assert_eq!(mode(&dev.folder.join(file)), expected, "{file}");
+        assert_eq!(mode(&dev.dir.join(file)), expected, "{file}");
     }
-    let tokens = std::fs::read_to_string(dev.folder.join("tokens.toml")).expect("kept");
-    let secret = std::fs::read_to_string(dev.folder.join("alice.token")).expect("kept");
+    let tokens = std::fs::read_to_string(dev.dir.join("tokens.toml")).expect("kept");
+    let secret = std::fs::read_to_string(dev.dir.join("alice.token")).expect("kept");
     assert!(!tokens.contains(secret.trim()), "the file of hashes holds no secret");
     let command = std::fs::read(format!("/proc/{}/cmdline", dev.postgres())).expect("running");
     let command = String::from_utf8_lossy(&command).into_owned();
     assert!(command.contains("listen_addresses=\0"), "no TCP: {command:?}");
 
     let mut another = program();
-    another.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&dev.folder);
+    another.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(&dev.dir);
     let refused = another.stderr(Stdio::piped()).output().await.expect("the program");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("another dev"), "{refused:?}");
     let mut open = program();
@@ -209,7 +209,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
         policy.expect("a policy").into_inner().digest
     };
     let before = digest().await;
-    let file = dev.folder.join("policy.toml");
+    let file = dev.dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).expect("a policy");
     std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).expect("written");
     kill(Pid::from_raw(dev.child.id().expect("running").cast_signed()), Signal::SIGHUP)
@@ -220,12 +220,12 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
 }
 
 #[tokio::test]
-async fn dev_ends_with_its_terminal() {
-    let folder = Dev::new_folder();
+async fn dev_exits_when_its_terminal_closes() {
+    let dir = Dev::new_dir();
     let dev = format!(
         "exec {} dev --listen 127.0.0.1:0 --data-dir {}",
         env!("CARGO_BIN_EXE_approval-authority"),
-        folder.display()
+        dir.display()
     );
     // `script` gives it a terminal, which ends with `script`.
     let mut terminal = tokio::process::Command::new("script");
@@ -233,11 +233,11 @@ async fn dev_ends_with_its_terminal() {
     let mut terminal = terminal.kill_on_drop(true).spawn().expect("started");
     let mut lines = BufReader::new(terminal.stdout.take().expect("piped")).lines();
     while !lines.next_line().await.expect("output").expect("it runs").starts_with("Ctrl-C") {}
-    let postgres = folder.join("postgres/data/postmaster.pid");
+    let postgres = dir.join("postgres/data/postmaster.pid");
     assert!(postgres.exists());
     terminal.kill().await.expect("killed");
     while postgres.exists() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    std::fs::remove_dir_all(folder).expect("removed");
+    std::fs::remove_dir_all(dir).expect("removed");
 }

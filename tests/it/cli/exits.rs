@@ -177,10 +177,10 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
         assert_eq!(alice.runs(&approve).await.code, Some(0));
     }
     // As when the answer to the first is lost, and the command asks again.
-    for told in ["revoked: ", "revoked already: "] {
+    for message in ["revoked: ", "revoked already: "] {
         let revoked = alice.runs(&["revoke", &one.id, "--reason", "x"]).await;
         assert_eq!(revoked.code, Some(0), "{revoked:?}");
-        assert!(revoked.out.starts_with(told), "{revoked:?}");
+        assert!(revoked.out.starts_with(message), "{revoked:?}");
     }
     let approved = alice.runs(&approve).await;
     assert_eq!(approved.code, Some(6), "{approved:?}");
@@ -193,10 +193,10 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     let unasked = alice.runs(&["withdraw", &two.id]).await;
     assert_eq!(unasked.code, Some(5), "{unasked:?}");
     assert!(unasked.err.contains("only whoever asked can withdraw it"), "{unasked:?}");
-    for told in ["withdrawn: ", "withdrawn already: "] {
+    for message in ["withdrawn: ", "withdrawn already: "] {
         let withdrawn = backend.runs(&["withdraw", &two.id]).await;
         assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
-        assert!(withdrawn.out.starts_with(told), "{withdrawn:?}");
+        assert!(withdrawn.out.starts_with(message), "{withdrawn:?}");
     }
     let other = backend.runs(&["withdraw", &one.id]).await;
     assert_eq!(other.code, Some(6), "{other:?}");
@@ -216,16 +216,16 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
     let child = ungated.stdout(full()).stderr(Stdio::piped()).spawn().expect("the program");
     let ran = child.wait_with_output().await.expect("ended");
     assert_eq!(ran.status.code(), Some(1));
-    let told = String::from_utf8_lossy(&ran.stderr).into_owned();
-    assert!(told.contains("repeat it with --idempotency-key "), "{told}");
+    let message = String::from_utf8_lossy(&ran.stderr).into_owned();
+    assert!(message.contains("repeat it with --idempotency-key "), "{message}");
 }
 
 /// As of a mount that has gone away.
 #[tokio::test]
 async fn a_command_ends_if_its_token_file_hangs() {
     let (_database, server) = TestServer::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let pipe = folder.path().join("token");
+    let dir = tempfile::tempdir().expect("a folder");
+    let pipe = dir.path().join("token");
     let made = std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo");
     assert!(made.success());
     let writer = pipe.clone();

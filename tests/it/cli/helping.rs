@@ -33,7 +33,7 @@ async fn every_command_has_an_example_in_its_help() {
 }
 
 #[tokio::test]
-async fn the_pages_name_every_command() {
+async fn docs_mention_every_command() {
     let pages = texts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
     for command in commands(&run(bare(&["--help"])).await.out) {
         let is_named = |before| pages.contains(&format!("{before}{command}"));
@@ -42,7 +42,7 @@ async fn the_pages_name_every_command() {
 }
 
 /// The typed words, and the completion of the last one.
-const TYPED: &[(&str, &str)] = &[
+const COMPLETIONS: &[(&str, &str)] = &[
     ("app", "approve"),
     ("approve --req", "--request-hash"),
     ("list --state with", "withdrawn"),
@@ -53,16 +53,16 @@ const TYPED: &[(&str, &str)] = &[
 async fn bash_completes() {
     let script = run(bare(&["completions", "bash"])).await;
     assert_eq!(script.code, Some(0), "{script:?}");
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("script"), script.out).expect("written");
+    let dir = tempfile::tempdir().expect("a folder");
+    std::fs::write(dir.path().join("script"), script.out).expect("written");
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
     let ask = r#"source ./script; COMP_WORDS=(approval-authority "$@"); COMP_CWORD=$#
         set -- $(complete -p approval-authority | grep -o -- '-F [^ ]*')
         "$2" approval-authority "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
-    for (words, offered) in TYPED {
+    for (words, offered) in COMPLETIONS {
         let mut bash = Command::new("bash");
-        bash.args(["-c", ask, "bash"]).args(words.split(' ')).current_dir(folder.path());
+        bash.args(["-c", ask, "bash"]).args(words.split(' ')).current_dir(dir.path());
         let ran = run(bash).await;
         assert_eq!((ran.out.trim(), ran.err.as_str()), (*offered, ""), "{words}");
     }
@@ -74,10 +74,11 @@ async fn the_manual_pages_can_be_read() {
     assert!(
         page.starts_with(".ie") && page.contains(".TH approval") && page.contains("Exit codes")
     );
-    let folder = tempfile::tempdir().expect("a folder");
-    let dir = folder.path().join("man1");
-    let ran = run(bare(&["man", "--dir", &dir.display().to_string()])).await;
+    let dir = tempfile::tempdir().expect("a folder");
+    let man_dir = dir.path().join("man1");
+    let ran = run(bare(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let page = std::fs::read_to_string(dir.join("approval-authority-approve.1")).expect("a page");
+    let page =
+        std::fs::read_to_string(man_dir.join("approval-authority-approve.1")).expect("a page");
     assert!(page.contains("Examples:") && page.contains("request\\-hash"), "{page}");
 }

@@ -6,14 +6,14 @@ use approval_client::proto::{Decision, context::context};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{Person, Ran, bare, dev::Dev, run, run_with, short};
+use super::{CommandOutput, Person, bare, dev::Dev, run, run_with, short};
 use crate::{
     database::Database,
     harness::Caller,
     server::{TestServer, policy_text},
 };
 
-const HELD: &str = "Held. Do not repeat it now; go on with something else, or end.\n";
+const HELD_MESSAGE: &str = "Held. Do not repeat it now; go on with something else, or end.\n";
 
 /// A call as Claude Code and Codex write it.
 fn call(command: &str, id: &str) -> String {
@@ -26,7 +26,7 @@ fn tool_call(tool: &str, input: Value) -> Value {
     json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
 }
 
-async fn hook(command: Command, input: &str) -> Ran {
+async fn hook(command: Command, input: &str) -> CommandOutput {
     let mut file = tempfile::tempfile().expect("a file");
     file.write_all(input.as_bytes()).expect("written");
     file.rewind().expect("at its beginning");
@@ -56,7 +56,7 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     let held = ask("t1", "0s").await;
     let approval = pending().await;
     assert_eq!((held.code, held.out.as_str()), (Some(2), ""), "{held:?}");
-    assert!(held.err.starts_with(HELD) && held.err.contains(short(&approval)), "{held:?}");
+    assert!(held.err.starts_with(HELD_MESSAGE) && held.err.contains(short(&approval)), "{held:?}");
     assert!(held.err.contains("/approvals/"), "the page, for people: {held:?}");
     assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
     let mut user = Command::new("id");
@@ -100,7 +100,10 @@ impl Session {
     async fn allows(&self, call: impl ToString) -> bool {
         let command = self.agent.command(&["hook", "--workspace", "prod", "--wait", "0s"]);
         let ran = hook(command, &call.to_string()).await;
-        assert!(ran.code == Some(0) || ran.code == Some(2) && ran.err.starts_with(HELD), "{ran:?}");
+        assert!(
+            ran.code == Some(0) || ran.code == Some(2) && ran.err.starts_with(HELD_MESSAGE),
+            "{ran:?}"
+        );
         ran.code == Some(0)
     }
 
@@ -188,7 +191,7 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
         (list.replace("/srv", " "), 2, "`cwd` is empty"),
         (list.replace("Bash", ""), 2, "`tool_name` is empty"),
         (list.replace(r#""command""#, r#""command":"terraform","command""#), 2, "twice"),
-        (write, 2, HELD),
+        (write, 2, HELD_MESSAGE),
     ] {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
         let ran = hook(session.agent.command(&arguments), &input).await;

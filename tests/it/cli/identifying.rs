@@ -6,7 +6,7 @@ use super::{Person, asked, pending, short};
 use crate::harness::{TestServer, request};
 
 #[tokio::test]
-async fn a_unique_beginning_or_end_of_an_id_is_enough() {
+async fn unique_id_prefix_or_suffix_is_accepted() {
     let (_database, server) = TestServer::new().await;
     let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
     let alice = Person::of("alice", server.address);
@@ -66,7 +66,7 @@ async fn a_workspace_names_its_only_approval() {
 }
 
 #[tokio::test]
-async fn an_id_goes_before_a_workspace_of_the_same_name() {
+async fn id_takes_precedence_over_a_workspace_of_the_same_name() {
     let (_database, server) = TestServer::new().await;
     let one = pending(&server, "w1").await;
     let alice = Person::of("alice", server.address);

@@ -39,9 +39,8 @@ pub struct Person {
     token: Token,
 }
 
-/// The result of a command.
 #[derive(Debug)]
-pub struct Ran {
+pub struct CommandOutput {
     pub code: Option<i32>,
     pub out: String,
     pub err: String,
@@ -61,7 +60,7 @@ impl Person {
     }
 
     /// Without a terminal.
-    pub async fn runs(&self, arguments: &[&str]) -> Ran {
+    pub async fn runs(&self, arguments: &[&str]) -> CommandOutput {
         run(self.command(arguments)).await
     }
 
@@ -92,14 +91,14 @@ pub fn bare(arguments: &[&str]) -> Command {
     command
 }
 
-pub async fn run(command: Command) -> Ran {
+pub async fn run(command: Command) -> CommandOutput {
     run_with(command, Stdio::null()).await
 }
 
-async fn run_with(mut command: Command, input: impl Into<Stdio>) -> Ran {
+async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandOutput {
     let done = command.stdin(input).output().await.expect("the program");
     let text = |bytes| String::from_utf8(bytes).expect("text");
-    Ran { code: done.status.code(), out: text(done.stdout), err: text(done.stderr) }
+    CommandOutput { code: done.status.code(), out: text(done.stdout), err: text(done.stderr) }
 }
 
 /// A pseudo-terminal with a command on it.

@@ -1,4 +1,4 @@
-//! Output: text for people, and the contract's JSON for programs.
+//! Output: text for people, and proto JSON for programs.
 
 use approval_client::proto::{Approval, RequireApprovalRequest};
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ async fn one(server: &TestServer) -> Approval {
 }
 
 #[tokio::test]
-async fn json_output_follows_the_contract() {
+async fn json_output_follows_the_proto_schema() {
     let (_database, server) = TestServer::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
@@ -147,7 +147,7 @@ fn without_times(shown: &str, approval: &Approval) -> String {
 }
 
 #[tokio::test]
-async fn what_matters_comes_first() {
+async fn show_prints_the_operation_before_the_ids() {
     let (_database, server) = TestServer::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
@@ -248,8 +248,8 @@ async fn only_terminals_get_colours() {
 }
 
 #[tokio::test]
-async fn a_request_of_high_severity_comes_first_and_says_so() {
-    const SEVERE: &str = "[HIGH SEVERITY] Drop database in prod";
+async fn high_severity_request_is_listed_first_and_labelled() {
+    const HIGH_SEVERITY_LINE: &str = "[HIGH SEVERITY] Drop database in prod";
     let database = Database::new().await;
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
     let server = TestServer::with_policy(&database.url, &policy).await;
@@ -258,7 +258,7 @@ async fn a_request_of_high_severity_comes_first_and_says_so() {
     let alice = Person::of("alice", server.address);
     let listed = alice.runs(&["pending"]).await.out;
     let (first, second) = listed.split_once('\n').expect("two lines");
-    assert!(first.contains(SEVERE) && !second.contains("SEVERITY"), "{listed}");
-    assert!(alice.runs(&["show", "prod"]).await.out.starts_with(SEVERE));
-    alice.types(&["approve", "prod"]).shows(&format!("Approve: {SEVERE}")).await;
+    assert!(first.contains(HIGH_SEVERITY_LINE) && !second.contains("SEVERITY"), "{listed}");
+    assert!(alice.runs(&["show", "prod"]).await.out.starts_with(HIGH_SEVERITY_LINE));
+    alice.types(&["approve", "prod"]).shows(&format!("Approve: {HIGH_SEVERITY_LINE}")).await;
 }

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Reasons that no command can meet, with the explanation.
-const OUT_OF_REACH: [(ErrorReason, &str); 7] = [
+const UNREACHABLE_REASONS: [(ErrorReason, &str); 7] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::WorkspaceNotFound, "no command changes workspaces"),
     (ErrorReason::ParentNotFound, "nor puts them below another"),
@@ -24,16 +24,16 @@ const OUT_OF_REACH: [(ErrorReason, &str); 7] = [
 ];
 
 /// A reason, its exit code, the caller, the command and the printed text.
-type Run<'a> = (ErrorReason, i32, &'a str, &'a [&'a str], &'a str);
+type Case<'a> = (ErrorReason, i32, &'a str, &'a [&'a str], &'a str);
 
 /// Runs commands against a server, and remembers which reasons they were given.
-struct Runs {
+struct Runner {
     server: SocketAddr,
     met: BTreeSet<ErrorReason>,
 }
 
-impl Runs {
-    async fn lead(&mut self, runs: &[Run<'_>]) {
+impl Runner {
+    async fn run_cases(&mut self, runs: &[Case<'_>]) {
         for (reason, exit, whose, arguments, words) in runs {
             let ran = Person::of(whose, self.server).runs(arguments).await;
             assert_eq!(ran.code, Some(*exit), "{reason:?}: {ran:?}");
@@ -61,7 +61,7 @@ async fn each_error_reason_has_its_exit_code() {
         let answer = backend.ask(request).await.expect("an answer");
         answer.approval.expect("an approval")
     };
-    let mut runs = Runs { server: server.address, met: BTreeSet::new() };
+    let mut runs = Runner { server: server.address, met: BTreeSet::new() };
 
     let one = ask(request("w1", "delete_workspace")).await;
     let in_a_name = RequireApprovalRequest {
@@ -78,7 +78,7 @@ async fn each_error_reason_has_its_exit_code() {
     let revoke = ["revoke", &one.id, "--reason", "a slip"];
     let lift = ["lift-denial", &one.id, "--reason", "a slip"];
     let settle = ["report-result", &one.id, "--result", "failed", "--reason", "it is there"];
-    runs.lead(&[
+    runs.run_cases(&[
         (Reason::FieldInvalid, 2, "alice", &["pending", "--action", "No"], "request is invalid"),
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),
         (Reason::RoleMissing, 5, "stranger", &["pending"], "no role of yours"),
@@ -102,7 +102,7 @@ async fn each_error_reason_has_its_exit_code() {
     };
     ask(attempt).await;
     let reused = ["require", "w3", "delete_workspace", "--idempotency-key", "attempt"];
-    runs.lead(&[
+    runs.run_cases(&[
         (Reason::NotPending, 6, "bob", &approve, "not pending; it is CONSUMED"),
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "used for another operation"),
     ])
@@ -114,7 +114,7 @@ async fn each_error_reason_has_its_exit_code() {
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
-    runs.lead(&[
+    runs.run_cases(&[
         (Reason::IdempotencyKeySpent, 6, "backend", &spent, "attempt of this"),
         (Reason::ResultRecorded, 6, "alice", &settle, "on record: SUCCEEDED"),
     ])
@@ -127,7 +127,7 @@ async fn each_error_reason_has_its_exit_code() {
         others.extend(alice.watch(watch::from(Start::Oldest)).await);
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
-    runs.lead(&[
+    runs.run_cases(&[
         (Reason::Overloaded, 7, "alice", &["watch"], "too many calls or streams of yours"),
         (Reason::CursorInvalid, 2, "bob", &["watch", "--after", "x"], "not one of this namespace"),
     ])
@@ -137,24 +137,26 @@ async fn each_error_reason_has_its_exit_code() {
         UPDATE approval_authority.logs SET floor_revision = 2";
     owner.batch_execute(cut).await.expect("cut");
     let expired = ["watch", "--after", &first.cursor];
-    runs.lead(&[(Reason::CursorExpired, 6, "carol", &expired, "no longer reaches back")]).await;
+    runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "no longer reaches back")])
+        .await;
     let new_history = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     owner.batch_execute(new_history).await.expect("another history");
     let changed = ["watch", "--after", &second.cursor];
-    runs.lead(&[(Reason::HistoryChanged, 6, "viewer", &changed, "another one now")]).await;
+    runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "another one now")]).await;
 
     let stop = ["stop", "--workspace", "w9", "--reason", "an agent runs wild"];
     let stopped = Person::of("bob", server.address).runs(&stop).await;
     assert_eq!(stopped.out, "stopped: everything in w9\n", "{stopped:?}");
     let asked = ["require", "w9", "secret_write"];
-    runs.lead(&[(Reason::Stopped, 5, "backend", &asked, "tokens:bob: an agent runs wild")]).await;
+    runs.run_cases(&[(Reason::Stopped, 5, "backend", &asked, "tokens:bob: an agent runs wild")])
+        .await;
 
     let broken = "ALTER TABLE approval_authority.approvals RENAME TO lost";
     owner.batch_execute(broken).await.expect("renamed");
     let show = ["show", &own.id];
-    runs.lead(&[(Reason::StoreUnavailable, 7, "bob", &show, "internal error")]).await;
+    runs.run_cases(&[(Reason::StoreUnavailable, 7, "bob", &show, "internal error")]).await;
 
-    runs.met.extend(OUT_OF_REACH.map(|(reason, _)| reason));
+    runs.met.extend(UNREACHABLE_REASONS.map(|(reason, _)| reason));
     let all = (0..).map_while(|number| ErrorReason::try_from(number).ok());
     assert_eq!(runs.met, all.collect());
 }

@@ -180,7 +180,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
 
 /// Another website can lead the browser to the terminal with a code of its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_terminal_takes_no_login_that_it_did_not_begin() {
+async fn cli_rejects_a_login_that_it_did_not_start() {
     let database = Database::new().await;
     let (mut server, page, _provider) = serve(&database).await;
     let home = Home::new();

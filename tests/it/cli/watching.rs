@@ -59,7 +59,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let viewer = Person::of("viewer", address);
     let mut text = Watcher::start(&viewer, &[]);
     let mut json = Watcher::start(&viewer, &["--from", "oldest", "--output", "json"]);
-    let mut told = log_of(&mut text.child);
+    let mut log_lines = log_of(&mut text.child);
     let short = |id: &str| format!("{}  Delete workspace w", &id[28..]);
     let first = text.line().await;
     assert!(first.contains("  PENDING          ") && first.contains(&short(&before)), "{first}");
@@ -71,7 +71,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
 
     server.signal(Signal::SIGKILL);
     server.child.wait().await.expect("killed");
-    let lost = until(&mut told, "trying again").await;
+    let lost = until(&mut log_lines, "trying again").await;
     assert!(!lost.join("\n").contains("status:"), "plain words: {lost:?}");
     let listen = address.to_string();
     let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
@@ -79,7 +79,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let third = text.line().await;
     assert!(third.contains("DENIED") && third.contains(&short(&during)), "{third}");
     assert!(third.contains("by tokens:alice: \"as discussed\""), "{third}");
-    until(&mut told, "connected again").await;
+    until(&mut log_lines, "connected again").await;
 
     let mut events = Vec::new();
     for _ in 0..3 {
@@ -132,10 +132,10 @@ async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
     let address = unused_address();
     let viewer = Person::of("viewer", address);
     let mut watch = Watcher::start(&viewer, &["--output", "json"]);
-    let mut told = log_of(&mut watch.child);
-    until(&mut told, "trying again").await;
+    let mut log_lines = log_of(&mut watch.child);
+    until(&mut log_lines, "trying again").await;
     let database = Database::new().await;
     let listen = address.to_string();
     let _server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
-    until(&mut told, "connected").await;
+    until(&mut log_lines, "connected").await;
 }

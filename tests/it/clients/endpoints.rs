@@ -13,7 +13,7 @@ use crate::{gate::fake::Fake, port::unused_address};
 
 /// A connection that takes longer finds the queue full. On a slower machine the endpoint is silent,
 /// which is as bad.
-const FULL: Duration = Duration::from_millis(200);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub struct Endpoints {
     server: Fake,
@@ -21,12 +21,12 @@ pub struct Endpoints {
     closes: SocketAddr,
     silent: SocketAddr,
     http1: SocketAddr,
-    deaf: Deaf,
+    deaf: FullListener,
 }
 
 /// A listener that accepts nothing, and whose queue is full. The system drops what more comes, as
 /// many firewalls do.
-struct Deaf {
+struct FullListener {
     listener: TcpListener,
     _queued: Vec<TcpStream>,
 }
@@ -48,7 +48,7 @@ impl Endpoints {
             let _ = connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
         })
         .await;
-        let deaf = Deaf::listen().await;
+        let deaf = FullListener::listen().await;
         Self { server: script::server().await, gone, closes, silent, http1, deaf }
     }
 
@@ -65,14 +65,14 @@ impl Endpoints {
     }
 }
 
-impl Deaf {
+impl FullListener {
     async fn listen() -> Self {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
         let listener = socket.listen(0).expect("a listener");
         let address = listener.local_addr().expect("an address");
         let mut queued = Vec::new();
-        while let Ok(Ok(one)) = timeout(FULL, TcpStream::connect(address)).await {
+        while let Ok(Ok(one)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             queued.push(one);
         }
         Self { listener, _queued: queued }

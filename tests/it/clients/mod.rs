@@ -21,10 +21,10 @@ mod rust;
 mod script;
 
 /// The exit code of a suite whose language cannot be had on this machine.
-const MISSING: i32 = 77;
+const SKIPPED_EXIT_CODE: i32 = 77;
 
 /// The name in the certificate of the server with TLS.
-const NAME: &str = "approvals.test";
+const SERVER_NAME: &str = "approvals.test";
 
 /// An action whose requests expire after a second, and the action of the hook.
 const ACTIONS: &str = "\n[actions.brief]\npending_ttl = \"1s\"\n[actions.run_command]\n";
@@ -35,14 +35,14 @@ async fn run(language: &str) {
     let server =
         TestServer::with_inbox(&database.url, &format!("{}{ACTIONS}", policy_text())).await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-    let (shown, own) = (authority.certify(&[NAME]), clients.certify(&["backend.test"]));
+    let (shown, own) = (authority.certify(&[SERVER_NAME]), clients.certify(&["backend.test"]));
     let requester = ("requester", "backend.test");
     let secure = Process::with_certificates(&database.url, &shown, &clients, requester).await;
     let (backend, approver) = (Token::of("backend"), Token::of("alice"));
     let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
     let urls: Map<String, Value> =
         urls.map(|(name, url)| (name.to_owned(), url.into())).into_iter().collect();
-    let told = json!({
+    let servers_json = json!({
         "authority": format!("http://{}", server.address),
         "tokens": { "backend": backend.path(), "approver": approver.path() },
         "program": env!("CARGO_BIN_EXE_approval-authority"),
@@ -50,29 +50,29 @@ async fn run(language: &str) {
         "endpoints": urls,
         "secure": {
             "url": format!("https://{}", secure.address),
-            "name": NAME,
+            "name": SERVER_NAME,
             "authorities": authority.pem(),
             "certificate": own.cert,
             "key": own.key,
         },
         "cases": Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/conformance"),
     });
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("run.json");
-    std::fs::write(&file, told.to_string()).expect("written");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("run.json");
+    std::fs::write(&file, servers_json.to_string()).expect("written");
 
     let mut suite = Command::new(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(language).join("test"),
     );
     suite.env("CONFORMANCE", file).stdin(Stdio::null()).kill_on_drop(true);
     let done = suite.output().await.expect("started");
-    let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-    if done.status.code() == Some(MISSING) {
-        assert!(env::var("CI").as_deref() != Ok("true"), "skipped where it must run: {said}");
-        println!("SKIPPED: clients/{language} is not tested here: {said}");
+    let printed = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    if done.status.code() == Some(SKIPPED_EXIT_CODE) {
+        assert!(env::var("CI").as_deref() != Ok("true"), "skipped where it must run: {printed}");
+        println!("SKIPPED: clients/{language} is not tested here: {printed}");
         return;
     }
-    assert!(done.status.success(), "{said}");
+    assert!(done.status.success(), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

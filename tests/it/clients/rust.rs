@@ -30,7 +30,7 @@ fn operation(gates: &Gates, case: &GateCase) -> Operation {
 }
 
 /// The outcome, the reason and the seconds of a denial, as the cases write them.
-fn told(outcome: Outcome) -> (&'static str, String, Option<u64>) {
+fn describe_outcome(outcome: Outcome) -> (&'static str, String, Option<u64>) {
     match outcome {
         Outcome::Permitted(_) => ("permitted", String::new(), None),
         Outcome::Held(Held::Pending(_)) => ("pending", String::new(), None),
@@ -57,8 +57,9 @@ async fn the_gate_passes_every_case() {
         let deadline = Duration::from_secs(case.deadline.unwrap_or(gates.deadline));
         let gate = gate_of("backend", &servers, |gate| gate.deadline(deadline)).await;
         for _ in 0..case.attempts {
-            let (kind, reason, seconds) =
-                told(gate.require_approval(operation(&gates, case), &case.approval_id).await);
+            let (kind, reason, seconds) = describe_outcome(
+                gate.require_approval(operation(&gates, case), &case.approval_id).await,
+            );
             assert_eq!(kind, case.gate, "{}: {reason}", case.name);
             assert_eq!(seconds, case.retry_after, "{}", case.name);
             let expected = case.reason.as_ref().unwrap_or(&reason);
@@ -106,9 +107,9 @@ async fn after_a_pause_only_the_named_approval_is_used() {
     let asked = gate.request_approval(&operation()).await.expect("asked").approval;
     let id = asked.expect("gated").id;
     let require = async || gate.require_approval(operation(), &id).await;
-    assert_eq!(told(require().await).0, "pending");
+    assert_eq!(describe_outcome(require().await).0, "pending");
     server.caller("alice").await.approve(&id).await;
-    assert_eq!(told(require().await).0, "permitted");
+    assert_eq!(describe_outcome(require().await).0, "permitted");
     let Outcome::Held(Held::Unavailable(fault)) = require().await else { panic!("used twice") };
     assert_eq!(fault.state().as_deref(), Some("CONSUMED"));
 }
@@ -136,7 +137,7 @@ async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(
 }
 
 #[tokio::test]
-async fn the_example_of_the_readme_runs_as_it_stands() {
+async fn readme_example_runs_unmodified() {
     let readme = read("clients/rust/README.md")
         .replace(r#""https://approvals.example.com:50051", "/run/secrets/token""#, "url, token");
     let (_, shown) = readme.split_once("```rust\n").expect("an example");

@@ -232,7 +232,7 @@ pub fn message<T: Message + Name + Default>(json: Value) -> T {
 
 fn descriptor<T: Message + Name>(_: &T) -> prost_reflect::MessageDescriptor {
     // Decoding for each call would stall the server until clients give up.
-    static CONTRACT: LazyLock<DescriptorPool> =
+    static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
         LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("descriptors"));
-    CONTRACT.get_message_by_name(&T::full_name()).expect("in the contract")
+    DESCRIPTOR_POOL.get_message_by_name(&T::full_name()).expect("in the contract")
 }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     certificates::{Authority, Certified, expired},
-    database::{cluster_folder, connect, installation},
+    database::{cluster_dir, connect, installation},
     server::{Process, write_deployment},
 };
 
@@ -29,29 +29,29 @@ const HBA: &str = "local all all trust\nhostssl all authority 127.0.0.0/8 scram-
 pub const PASSWORD: &str = "password-for-tests";
 
 /// A cluster that is reached over the network, and an authority that vouches for it.
-pub struct Secured {
+pub struct TlsDatabase {
     cluster: Cluster,
     data: PathBuf,
     address: Ipv4Addr,
     pub authority: Authority,
-    folder: TempDir,
+    dir: TempDir,
 }
 
-impl Secured {
+impl TlsDatabase {
     /// It has no TLS as yet.
     pub async fn new() -> Self {
         // The usual port, on an address of its own: all that begin with 127 are this machine's.
         let [second, third, fourth, ..] = Uuid::new_v4().into_bytes();
         let address = Ipv4Addr::new(127, second | 1, third, fourth);
-        let folder = cluster_folder();
+        let dir = cluster_dir();
         let listen = format!("listen_addresses={address}");
-        let cluster = Cluster::start(&installation(), &folder, &[&listen], Keep::Nothing).await;
+        let cluster = Cluster::start(&installation(), &dir, &[&listen], Keep::Nothing).await;
         let cluster = cluster.expect("a cluster");
         cluster.create_database("approvals").await.expect("a database");
-        let (authority, data) = (Authority::new("databases"), folder.join("data"));
-        let folder = tempfile::tempdir().expect("a folder");
-        fs::write(folder.path().join("ca.pem"), authority.pem()).expect("written");
-        let secured = Self { cluster, data, address, authority, folder };
+        let (authority, data) = (Authority::new("databases"), dir.join("data"));
+        let dir = tempfile::tempdir().expect("a folder");
+        fs::write(dir.path().join("ca.pem"), authority.pem()).expect("written");
+        let secured = Self { cluster, data, address, authority, dir };
         secured.write("pg_hba.conf", HBA);
         let password = format!("ALTER ROLE authority PASSWORD '{PASSWORD}'");
         secured.admin().await.batch_execute(&password).await.expect("set");
@@ -102,7 +102,7 @@ impl Secured {
 
     /// The file with the authority that vouches for it.
     pub fn ca(&self) -> PathBuf {
-        self.folder.path().join("ca.pem")
+        self.dir.path().join("ca.pem")
     }
 
     /// A store that trusts this authority.
@@ -125,7 +125,7 @@ fn opens(url: &str, ca: Option<PathBuf>) -> Result<Store, approval_core::error::
 
 #[tokio::test]
 async fn only_a_database_with_a_valid_certificate_is_used() {
-    let secured = Secured::new().await;
+    let secured = TlsDatabase::new().await;
     let no_tls = refused(secured.store(NAME, "")).await;
     assert!(no_tls.contains("does not support TLS"), "{no_tls}");
 
@@ -134,7 +134,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
         secured.store(NAME, options).schema_status().await.expect("reached");
     }
 
-    let others = secured.folder.path().join("others.pem");
+    let others = secured.dir.path().join("others.pem");
     fs::write(&others, Authority::new("databases").pem()).expect("written");
     for options in ["", "sslmode=require", "sslmode=prefer"] {
         let other_name = refused(secured.store("other.test", options)).await;
@@ -156,18 +156,18 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
 
 #[tokio::test]
 async fn a_server_works_with_a_database_that_requires_tls() {
-    let secured = Secured::new().await;
+    let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
     secured.store(NAME, "").migrate().await.expect("migrated");
-    let folder = tempfile::tempdir().expect("a folder");
-    fs::write(folder.path().join("ca.pem"), secured.authority.pem()).expect("written");
+    let dir = tempfile::tempdir().expect("a folder");
+    fs::write(dir.path().join("ca.pem"), secured.authority.pem()).expect("written");
     let url =
         format!("postgres://authority:{PASSWORD}@{NAME}/approvals?hostaddr={}", secured.address);
-    let config = write_deployment(folder.path(), &url, "");
+    let config = write_deployment(dir.path(), &url, "");
     let text = fs::read_to_string(&config).expect("text");
     let trusting = text.replace("[database]", "[database]\nca = \"ca.pem\"");
     fs::write(&config, trusting).expect("written");
-    let process = Process::of(folder).await;
+    let process = Process::of(dir).await;
     process.caller("backend").await.require("w1", "secret_write").await;
     let sessions = "SELECT count(*) FILTER (WHERE s.ssl), count(*) FILTER (WHERE NOT s.ssl)
         FROM pg_stat_ssl AS s JOIN pg_stat_activity AS a USING (pid) WHERE a.client_addr IS NOT NULL";
@@ -178,8 +178,8 @@ async fn a_server_works_with_a_database_that_requires_tls() {
 
 #[test]
 fn an_unreadable_ca_file_is_an_error() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let ca = folder.path().join("ca.pem");
+    let dir = tempfile::tempdir().expect("a folder");
+    let ca = dir.path().join("ca.pem");
     let fault = || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a fault"));
     assert!(fault().contains("ca.pem cannot be read"), "{}", fault());
     fs::write(&ca, "nothing").expect("written");

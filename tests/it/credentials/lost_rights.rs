@@ -42,7 +42,7 @@ fn without(principal: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_stream_ends_at_once_with_the_right_to_it() {
+async fn stream_ends_as_soon_as_its_permission_is_removed() {
     let (_, server) = TestServer::new().await;
     let (viewer, alice) = (server.caller("viewer").await, server.caller("alice").await);
     let (mut loses_its_role, mut goes_on) =
@@ -61,7 +61,7 @@ async fn a_stream_ends_at_once_with_the_right_to_it() {
 }
 
 #[tokio::test]
-async fn a_stream_shows_no_more_than_its_subscriber_may_see_by_now() {
+async fn stream_is_filtered_by_the_subscribers_current_permissions() {
     let (_, server) = TestServer::new().await;
     let viewer = server.caller("viewer").await;
     let mut stream = watch(&viewer).await.expect("one");
@@ -110,7 +110,7 @@ async fn waiting(
 
 /// An approval that was given while the caller waited stays unconsumed.
 #[tokio::test]
-async fn a_call_that_lost_its_right_while_it_waited_is_not_let_through() {
+async fn waiting_call_that_loses_its_permission_is_not_allowed() {
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let (held, call) = waiting(&backend).await;
@@ -148,7 +148,7 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
 
 /// A waiting call that has to request again does so under the new policy.
 #[tokio::test]
-async fn a_call_that_waits_asks_anew_under_the_new_policy() {
+async fn waiting_call_is_reevaluated_under_the_new_policy() {
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let (held, call) = waiting(&backend).await;

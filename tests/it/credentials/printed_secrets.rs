@@ -26,7 +26,7 @@ use tonic::{
 
 use crate::{
     certificates::{Authority, Certified},
-    credentials::database_tls::{self, Secured},
+    credentials::database_tls::{self, TlsDatabase},
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
@@ -35,15 +35,15 @@ use crate::{
 };
 
 /// The name that the service's certificate is for.
-const NAME: &str = "authority.test";
+const SERVER_NAME: &str = "authority.test";
 
 /// Everything that was printed, by all commands together, and said to callers.
 #[derive(Clone)]
-struct Told(watch::Sender<String>);
+struct Transcript(watch::Sender<String>);
 
-impl Told {
+impl Transcript {
     fn add(&self, text: &str) {
-        self.0.send_modify(|told| told.extend([text, "\n"]));
+        self.0.send_modify(|transcript| transcript.extend([text, "\n"]));
     }
 
     /// All that a status says, details included.
@@ -55,18 +55,18 @@ impl Told {
 
     /// Collects the output of a stream.
     fn follow(&self, stream: impl AsyncRead + Unpin + Send + 'static) {
-        let (told, mut lines) = (self.clone(), BufReader::new(stream).lines());
+        let (transcript, mut lines) = (self.clone(), BufReader::new(stream).lines());
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
-                told.add(&line);
+                transcript.add(&line);
             }
         });
     }
 
     /// Waits until something has been printed so many times.
     async fn until(&self, words: &str, times: usize) {
-        let mut told = self.0.subscribe();
-        let there = told.wait_for(|told| told.matches(words).count() >= times);
+        let mut transcript = self.0.subscribe();
+        let there = transcript.wait_for(|transcript| transcript.matches(words).count() >= times);
         let there = tokio::time::timeout(Duration::from_secs(30), there).await;
         assert!(there.is_ok(), "{words:?} is not printed {times} times");
     }
@@ -74,35 +74,35 @@ impl Told {
 
 /// A deployment with a secret of every kind in it.
 struct Scene {
-    folder: TempDir,
-    database: Secured,
+    dir: TempDir,
+    database: TlsDatabase,
     authority: Authority,
     clients: Authority,
     issuer: Key,
     shown: Certified,
-    told: Told,
+    transcript: Transcript,
     collector: Collector,
     /// The name and the text of each secret.
     secrets: Vec<(&'static str, String)>,
 }
 
-const GOOD: &str = "backend-token-for-tests";
-const WRONG: &str = "aa_unknown-token-for-tests";
-const RAW: &str = "aa_raw-token-for-tests-where-a-hash-belongs";
+const VALID_TOKEN: &str = "backend-token-for-tests";
+const UNKNOWN_TOKEN: &str = "aa_unknown-token-for-tests";
+const RAW_TOKEN: &str = "aa_raw-token-for-tests-where-a-hash-belongs";
 const WRONG_PASSWORD: &str = "another-password-for-tests";
-const COLLECTORS: &str = "collector-token-for-tests";
+const COLLECTOR_TOKEN: &str = "collector-token-for-tests";
 const CONTEXT: &str = "what-is-written-for-tests";
 
 impl Scene {
     async fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let database = Secured::new().await;
+        let dir = tempfile::tempdir().expect("a folder");
+        let database = TlsDatabase::new().await;
         database.show(&database.authority.certify(&[database_tls::NAME])).await;
         let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-        let (shown, issuer) = (authority.certify(&[NAME]), Key::ed());
-        shown.write(folder.path());
+        let (shown, issuer) = (authority.certify(&[SERVER_NAME]), Key::ed());
+        shown.write(dir.path());
         let write = |file: &str, text: &str| {
-            fs::write(folder.path().join(file), text).expect("written");
+            fs::write(dir.path().join(file), text).expect("written");
         };
         write("clients.pem", &clients.pem());
         write("keys.json", &published(&[issuer.jwk("k")]));
@@ -121,22 +121,22 @@ impl Scene {
             ),
         );
         let mut secrets = vec![
-            ("a token", GOOD.to_owned()),
-            ("a token that is wrong", WRONG.to_owned()),
-            ("a token in a file where a hash belongs", RAW.to_owned()),
+            ("a token", VALID_TOKEN.to_owned()),
+            ("a token that is wrong", UNKNOWN_TOKEN.to_owned()),
+            ("a token in a file where a hash belongs", RAW_TOKEN.to_owned()),
             ("the database's password", database_tls::PASSWORD.to_owned()),
             ("a password that is wrong", WRONG_PASSWORD.to_owned()),
             ("what an approval is about", CONTEXT.to_owned()),
-            ("the collector's token", COLLECTORS.to_owned()),
+            ("the collector's token", COLLECTOR_TOKEN.to_owned()),
         ];
         let lines = shown.key.lines().filter(|line| !line.starts_with("-----"));
         secrets.extend(lines.map(|line| ("the key", line.to_owned())));
-        let told = Told(watch::Sender::new(String::new()));
-        Self { folder, database, authority, clients, issuer, shown, told, collector, secrets }
+        let transcript = Transcript(watch::Sender::new(String::new()));
+        Self { dir, database, authority, clients, issuer, shown, transcript, collector, secrets }
     }
 
     fn file(&self, name: &str) -> std::path::PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn command(&self, arguments: &[&str], file: &Path) -> Command {
@@ -150,7 +150,7 @@ impl Scene {
     async fn run(&self, mut command: Command, succeeds: bool) {
         let output = command.output().await.expect("the program");
         for printed in [&output.stdout, &output.stderr] {
-            self.told.add(&String::from_utf8_lossy(printed));
+            self.transcript.add(&String::from_utf8_lossy(printed));
         }
         assert_eq!(
             output.status.success(),
@@ -161,7 +161,7 @@ impl Scene {
     }
 
     /// Runs commands that report mistakes in their input.
-    async fn faults(&self) {
+    async fn run_invalid_commands(&self) {
         let config = self.file("approval-authority.toml");
         let wrong = self.database.url(database_tls::NAME, "");
         let wrong = wrong.replace(database_tls::PASSWORD, WRONG_PASSWORD);
@@ -184,9 +184,9 @@ impl Scene {
         ] {
             self.run(self.command(arguments, &self.file(file)), false).await;
         }
-        let entry = tokens::entry("ci", RAW, &[]).expect("a subject");
+        let entry = tokens::entry("ci", RAW_TOKEN, &[]).expect("a subject");
         let hash = entry.split('"').find(|text| text.len() == 64).expect("a hash");
-        fs::write(self.file("tokens.toml"), entry.replace(hash, RAW)).expect("written");
+        fs::write(self.file("tokens.toml"), entry.replace(hash, RAW_TOKEN)).expect("written");
         self.run(self.command(&["serve", "--config"], &config), false).await;
         fs::write(self.file("tokens.toml"), tokens_text()).expect("written");
     }
@@ -194,7 +194,7 @@ impl Scene {
     async fn channel(&self, port: u16, certified: Option<&Certified>) -> Result<Channel, Status> {
         let mut tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(self.authority.pem()))
-            .domain_name(NAME);
+            .domain_name(SERVER_NAME);
         if let Some(Certified { cert, key }) = certified {
             tls = tls.identity(Identity::from_pem(cert, key));
         }
@@ -210,7 +210,7 @@ impl Scene {
             let value = http_value(authorization);
             Caller::over(plain.clone(), Some(value))
         };
-        let backend = with(format!("Bearer {GOOD}").as_bytes());
+        let backend = with(format!("Bearer {VALID_TOKEN}").as_bytes());
         let alice = with(b"Bearer alice-token-for-tests");
         let mut ask = request("w1", "secret_write");
         ask.context = Some(context(&[(CONTEXT, 1.0)]));
@@ -220,9 +220,9 @@ impl Scene {
         backend.ask(ask.clone()).await.expect("let through");
         let mut stream = alice.watch(WatchApprovalsRequest::default()).await.expect("a stream");
         stream.message().await.expect("a message").expect("a bookmark");
-        self.told.add_refusal(alice.ask(ask.clone()).await, Code::PermissionDenied);
-        let misplaced = request(GOOD, GOOD.to_uppercase().as_str());
-        self.told.add_refusal(backend.ask(misplaced).await, Code::InvalidArgument);
+        self.transcript.add_refusal(alice.ask(ask.clone()).await, Code::PermissionDenied);
+        let misplaced = request(VALID_TOKEN, VALID_TOKEN.to_uppercase().as_str());
+        self.transcript.add_refusal(backend.ask(misplaced).await, Code::InvalidArgument);
 
         let claims = |seconds: i64| {
             let exp = Timestamp::now().as_second() + seconds;
@@ -237,16 +237,20 @@ impl Scene {
             good.replacen("eyJ", "e", 1),
         ];
         let answer = with(format!("Bearer {good}").as_bytes()).ask(ask.clone()).await;
-        self.told.add_refusal(answer, Code::PermissionDenied);
+        self.transcript.add_refusal(answer, Code::PermissionDenied);
         let refused = jwts.iter().map(|jwt| format!("Bearer {jwt}"));
-        let malformed =
-            [WRONG, &WRONG[..9], "aa.raw token.for-tests"].map(|it| format!("Bearer {it}"));
-        let others = [format!("Basic {WRONG}"), WRONG.to_owned(), format!("Bearer{WRONG}")];
+        let malformed = [UNKNOWN_TOKEN, &UNKNOWN_TOKEN[..9], "aa.raw token.for-tests"]
+            .map(|it| format!("Bearer {it}"));
+        let others = [
+            format!("Basic {UNKNOWN_TOKEN}"),
+            UNKNOWN_TOKEN.to_owned(),
+            format!("Bearer{UNKNOWN_TOKEN}"),
+        ];
         let headers = refused.chain(malformed).chain(others).map(String::into_bytes);
-        let no_text = [b"Bearer \xff", WRONG.as_bytes()].concat();
+        let no_text = [b"Bearer \xff", UNKNOWN_TOKEN.as_bytes()].concat();
         for header in headers.chain([no_text]) {
             let answer = with(&header).approvals.get_policy(GetPolicyRequest {}).await;
-            self.told.add_refusal(answer, Code::Unauthenticated);
+            self.transcript.add_refusal(answer, Code::Unauthenticated);
         }
         for jwt in [good].into_iter().chain(jwts) {
             let signature = jwt.rsplit('.').next().expect("parts").trim_end_matches('=').to_owned();
@@ -256,15 +260,16 @@ impl Scene {
         // Two credentials; a certificate of nobody's; no TLS.
         let certified = self.clients.certify(&["spiffe://test/backend"]);
         let channel = self.channel(port, Some(&certified)).await.expect("connected");
-        let two = Caller::over(channel, Some(http_value(format!("Bearer {GOOD}").as_bytes())));
-        self.told.add_refusal(two.ask(ask.clone()).await, Code::Unauthenticated);
+        let two =
+            Caller::over(channel, Some(http_value(format!("Bearer {VALID_TOKEN}").as_bytes())));
+        self.transcript.add_refusal(two.ask(ask.clone()).await, Code::Unauthenticated);
         let nobodys = Authority::new("nobody").certify(&["spiffe://test/backend"]);
         if let Ok(channel) = self.channel(port, Some(&nobodys)).await {
             let answer = Caller::over(channel, None).ask(ask).await;
             answer.expect_err("its handshake fails");
         }
         let mut socket = TcpStream::connect(("127.0.0.1", port)).await.expect("connected");
-        let plain = format!("GET / HTTP/1.1\r\nauthorization: Bearer {GOOD}\r\n\r\n");
+        let plain = format!("GET / HTTP/1.1\r\nauthorization: Bearer {VALID_TOKEN}\r\n\r\n");
         socket.write_all(plain.as_bytes()).await.expect("sent");
     }
 
@@ -274,20 +279,20 @@ impl Scene {
         let entry = |line: &str| format!("[[tokens]]\nsubject = \"ci\"\n{line}\n");
         let wrong = ["sha256 = \"RAW\"", "sha256 = RAW", "token = \"RAW\"", "expires = \"RAW\""];
         for (index, line) in wrong.iter().enumerate() {
-            let text = entry(&line.replace("RAW", RAW));
+            let text = entry(&line.replace("RAW", RAW_TOKEN));
             fs::write(self.file("tokens.toml"), text).expect("written");
             kill(server, Signal::SIGHUP).expect("signalled");
-            self.told.until(stay, index + 1).await;
+            self.transcript.until(stay, index + 1).await;
         }
         fs::write(self.file("tokens.toml"), tokens_text()).expect("written");
         kill(server, Signal::SIGHUP).expect("signalled");
-        self.told.until("reloaded the policy and the tokens", 1).await;
+        self.transcript.until("reloaded the policy and the tokens", 1).await;
         let Certified { cert, key } = &self.shown;
         let stay = "kept the old certificates";
         fs::write(self.file("server.key"), key.replace("PRIVATE KEY", "KEY")).expect("written");
-        self.told.until(stay, 1).await;
+        self.transcript.until(stay, 1).await;
         fs::write(self.file("server.pem"), format!("{key}{cert}{key}")).expect("written");
-        self.told.until(stay, 2).await;
+        self.transcript.until(stay, 2).await;
     }
 
     /// Everything that other users of the machine or the database can see of a running service.
@@ -300,12 +305,12 @@ impl Scene {
         let mut pids = vec![pid];
         for session in sessions {
             pids.push(session.get::<_, i32>(0).to_string());
-            self.told.add(session.get(1));
+            self.transcript.add(session.get(1));
         }
         for pid in pids {
             for file in ["cmdline", "comm"] {
                 let title = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
-                self.told.add(&String::from_utf8_lossy(&title));
+                self.transcript.add(&String::from_utf8_lossy(&title));
             }
         }
     }
@@ -320,17 +325,17 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
     let mut scene = Scene::new().await;
     let config = scene.file("approval-authority.toml");
     scene.run(scene.command(&["migrate", "--config"], &config), true).await;
-    scene.faults().await;
+    scene.run_invalid_commands().await;
 
     let mut server = scene.command(&["serve", "--config"], &config);
-    server.env("OTEL_EXPORTER_OTLP_HEADERS", format!("authorization=Bearer%20{COLLECTORS}"));
+    server.env("OTEL_EXPORTER_OTLP_HEADERS", format!("authorization=Bearer%20{COLLECTOR_TOKEN}"));
     let mut server = server.spawn().expect("the program");
-    scene.told.follow(server.stdout.take().expect("piped"));
-    scene.told.follow(server.stderr.take().expect("piped"));
-    scene.told.until("listening on ", 1).await;
+    scene.transcript.follow(server.stdout.take().expect("piped"));
+    scene.transcript.follow(server.stderr.take().expect("piped"));
+    scene.transcript.until("listening on ", 1).await;
     let port = {
-        let told = scene.told.0.borrow();
-        let (_, after) = told.split_once("listening on 127.0.0.1:").expect("an address");
+        let transcript = scene.transcript.0.borrow();
+        let (_, after) = transcript.split_once("listening on 127.0.0.1:").expect("an address");
         after.lines().next().and_then(|port| port.trim().parse().ok()).expect("a port")
     };
     let pid = Pid::from_raw(server.id().expect("running").cast_signed());
@@ -338,17 +343,17 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
     scene.reloads(pid).await;
     scene.titles(&server).await;
     let admin = {
-        let told = scene.told.0.borrow();
-        let (_, after) = told.rsplit_once("readiness on http://").expect("an address");
+        let transcript = scene.transcript.0.borrow();
+        let (_, after) = transcript.rsplit_once("readiness on http://").expect("an address");
         after.lines().next().and_then(|address| address.trim().parse().ok()).expect("an address")
     };
-    scene.told.add(&get(admin, "/metrics").await.1);
+    scene.transcript.add(&get(admin, "/metrics").await.1);
     kill(pid, Signal::SIGTERM).expect("signalled");
     server.wait().await.expect("exited");
-    scene.told.until("drained", 1).await;
-    scene.told.add(&String::from_utf8_lossy(&scene.collector.bytes()));
+    scene.transcript.until("drained", 1).await;
+    scene.transcript.add(&String::from_utf8_lossy(&scene.collector.bytes()));
 
-    let told = scene.told.0.borrow();
+    let transcript = scene.transcript.0.borrow();
     // The log was at its most detailed level, and has each of these messages.
     for heard in [
         "TRACE",
@@ -364,13 +369,17 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
         "grpc_server_handled_total",
         "rpc.grpc.status_code",
     ] {
-        assert!(told.contains(heard), "nothing is said of {heard:?}");
+        assert!(transcript.contains(heard), "nothing is said of {heard:?}");
     }
     for (what, secret) in &scene.secrets {
-        let lines: Vec<&str> = told.lines().filter(|line| line.contains(secret)).collect();
+        let lines: Vec<&str> = transcript.lines().filter(|line| line.contains(secret)).collect();
         assert!(lines.is_empty(), "{what} is printed: {lines:#?}");
     }
-    println!("{} lines were searched for {} secrets", told.lines().count(), scene.secrets.len());
+    println!(
+        "{} lines were searched for {} secrets",
+        transcript.lines().count(),
+        scene.secrets.len()
+    );
 }
 
 /// The log shows all characters of a name, in their order.

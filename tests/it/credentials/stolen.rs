@@ -23,7 +23,7 @@ fn policy_with(more: &str) -> String {
 
 /// The token is withdrawn between the headers of a call and its body.
 #[tokio::test]
-async fn a_withdrawn_token_decides_nothing() {
+async fn removed_token_cannot_decide() {
     let (_database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
@@ -75,13 +75,13 @@ async fn approvals_of_a_distrusted_principal_are_revoked() {
     let distrust = policy_with("distrusted = [\"tokens:alice\"]");
     server.reload(&distrust, &tokens_text()).await;
     let start = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
-    let told = events(&bob, start, 7).await;
-    let last = told.last().expect("seven events");
+    let received = events(&bob, start, 7).await;
+    let last = received.last().expect("seven events");
     assert_eq!((last.r#type(), last.actor.as_str()), (EventType::Revoked, ""));
     assert_eq!(last.approval.as_ref().map(|approval| &approval.id), Some(&by_alice));
 
     let again = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told_new(&again, &by_alice), (Outcome::Pending, true));
+    assert_eq!(outcome_and_is_new(&again, &by_alice), (Outcome::Pending, true));
     assert_eq!(backend.require("w2", "delete_workspace").await.outcome(), Outcome::Approved);
     assert_eq!(backend.require("w3", "delete_workspace").await.outcome(), Outcome::Denied);
     let refused = alice.decide(&id(&again), Decision::Approve).await.expect_err("distrusted");
@@ -89,7 +89,7 @@ async fn approvals_of_a_distrusted_principal_are_revoked() {
 }
 
 /// The outcome, and whether it is about another approval than before.
-fn told_new(answer: &RequireApprovalResponse, before: &str) -> (Outcome, bool) {
+fn outcome_and_is_new(answer: &RequireApprovalResponse, before: &str) -> (Outcome, bool) {
     (answer.outcome(), id(answer) != before)
 }
 
@@ -106,12 +106,12 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
         "\n[[people]]\nname = \"alice\"\nprincipals = [\"tokens:alice\", \"tokens:bob\"]\n";
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let again = backend.require("w1", "org_token_mint").await;
-    assert_eq!(told_new(&again, &minted), (Outcome::Pending, true));
+    assert_eq!(outcome_and_is_new(&again, &minted), (Outcome::Pending, true));
     assert_eq!(backend.get(&minted).await.expect("it").state(), ApprovalState::Revoked);
 }
 
 #[tokio::test]
-async fn a_request_without_what_its_action_requires_is_refused() {
+async fn request_that_misses_its_actions_requirements_is_refused() {
     let (_database, server) = TestServer::new().await;
     let rule = "[actions.secret_write]\nrequired_context = [\"name\", \"value\"]\nrequire_known_person = true\n\
                 require_reason = true\n";

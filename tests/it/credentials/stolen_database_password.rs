@@ -6,7 +6,7 @@ use approval_authority::{
         Store, StoreError,
         schema::{
             SchemaStatus,
-            role::{ROLE, Rights},
+            role::{LogPrivileges, ROLE},
         },
     },
 };
@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 use tokio_postgres::{Client, error::SqlState};
 
 use crate::{
-    database::{Database, cluster_folder, connect, installation, store},
+    database::{Database, cluster_dir, connect, installation, store},
     harness::{TestServer, id},
     processes::refuses,
     server::{Process, write_deployment},
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Forbidden statements. Each has rows that it could change.
-const FORBIDDEN: &[&str] = &[
+const FORBIDDEN_STATEMENTS: &[&str] = &[
     "CREATE TABLE approval_authority.another (n integer)",
     "CREATE TABLE public.another (n integer)",
     "CREATE FUNCTION approval_authority.another() RETURNS integer LANGUAGE sql AS 'SELECT 1'",
@@ -148,7 +148,7 @@ async fn one_approved() -> (Database, Client) {
 #[tokio::test]
 async fn the_services_password_cannot_change_events() {
     let (_database, thief) = one_approved().await;
-    for statement in FORBIDDEN {
+    for statement in FORBIDDEN_STATEMENTS {
         let error = thief.batch_execute(statement).await.expect_err(statement);
         assert_eq!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE), "{statement}: {error:?}");
     }
@@ -159,7 +159,7 @@ async fn the_services_password_cannot_change_events() {
 
 /// Statements that the triggers refuse. w1 is pending and needs two approvers, w2 is approved, w3
 /// consumed, w4 denied.
-const WITHOUT_TRACE: &[&str] = &[
+const UNLOGGED_CHANGES: &[&str] = &[
     "UPDATE approval_authority.approvals SET state = 'APPROVED', version = version + 1, decide_time = create_time
         WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.approvals SET verdicts = '[{\"approver\": \"tokens:alice\", \"decision\": \"APPROVE\"}]'
@@ -205,7 +205,7 @@ const WITHOUT_TRACE: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn the_services_password_approves_nothing_without_a_trace() {
+async fn service_password_cannot_approve_without_an_event() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "org_token_mint").await;
@@ -222,7 +222,7 @@ async fn the_services_password_approves_nothing_without_a_trace() {
     let stop = StopRequest { requester, reason, ..Default::default() };
     alice.approvals.clone().stop(stop).await.expect("stopped");
     let thief = connect(&database.url).await;
-    for statement in WITHOUT_TRACE {
+    for statement in UNLOGGED_CHANGES {
         for constraints in ["DEFERRED", "IMMEDIATE"] {
             let theft = format!("BEGIN; SET CONSTRAINTS ALL {constraints}; {statement}; COMMIT");
             let error = thief.batch_execute(&theft).await.expect_err(statement);
@@ -261,9 +261,9 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
 #[tokio::test]
 async fn a_login_needs_the_role_and_extra_privileges_are_reported() {
     let database = Database::new().await;
-    assert_eq!(database.store().rights().await.expect("asked"), Rights::Append);
+    assert_eq!(database.store().rights().await.expect("asked"), LogPrivileges::Append);
     let owners = database.owners_store().rights().await.expect("asked");
-    assert_eq!(owners, Rights::Rewrite("authority".to_owned()));
+    assert_eq!(owners, LogPrivileges::Rewrite("authority".to_owned()));
     let create = "CREATE ROLE stranger LOGIN";
     database.connect().await.batch_execute(create).await.expect("a login");
     let stranger = store(&database.url.replace("user=service", "user=stranger"));
@@ -287,10 +287,10 @@ async fn migrate_revokes_other_privileges() {
     ] {
         owner.batch_execute(change).await.expect("changed");
         let rewrites =
-            service.rights().await.expect("asked") == Rights::Rewrite("service".to_owned());
+            service.rights().await.expect("asked") == LogPrivileges::Rewrite("service".to_owned());
         assert_eq!(rewrites, rights, "{change}");
         database.owners_store().migrate().await.expect("migrated");
-        assert_eq!(service.rights().await.expect("asked"), Rights::Append);
+        assert_eq!(service.rights().await.expect("asked"), LogPrivileges::Append);
         assert_granted(&owner).await;
     }
 }
@@ -339,25 +339,25 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
 
 /// The program names the mistake to an operator who configured the wrong login.
 #[tokio::test]
-async fn serve_names_the_fault_of_its_login() {
+async fn serve_reports_what_is_wrong_with_its_database_login() {
     let database = Database::new().await;
     let mut as_owner = Process::serve(&database.owner_url).await;
     as_owner.logs("the database role authority can change events").await;
 
     let create = "CREATE ROLE newcomer LOGIN";
     database.connect().await.batch_execute(create).await.expect("a login");
-    let folder = tempfile::tempdir().expect("a folder");
-    write_deployment(folder.path(), &database.url.replace("user=service", "user=newcomer"), "");
-    let why = refuses(folder.path()).await;
+    let dir = tempfile::tempdir().expect("a folder");
+    write_deployment(dir.path(), &database.url.replace("user=service", "user=newcomer"), "");
+    let why = refuses(dir.path()).await;
     assert!(why.contains("GRANT approval_authority_service TO newcomer"), "{why}");
 
     let older = "DELETE FROM approval_authority.schema_compatibility";
     database.connect().await.batch_execute(older).await.expect("deleted");
-    let config = write_deployment(folder.path(), &database.url, "");
+    let config = write_deployment(dir.path(), &database.url, "");
     let text = std::fs::read_to_string(&config).expect("text");
     let migrating = text.replace("[database]", "[database]\nmigrate_on_start = true");
     std::fs::write(&config, migrating).expect("written");
-    let why = refuses(folder.path()).await;
+    let why = refuses(dir.path()).await;
     assert!(why.contains("permission denied") && why.contains("as the owner"), "{why}");
 }
 
@@ -365,8 +365,8 @@ async fn serve_names_the_fault_of_its_login() {
 /// is the cluster's.
 #[tokio::test]
 async fn migrate_makes_the_role_or_says_what_to_run() {
-    let folder = cluster_folder();
-    let cluster = Cluster::start(&installation(), &folder, &[], Keep::Nothing).await;
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await;
     let cluster = cluster.expect("a cluster");
     let administrator = connect(&cluster.url("postgres")).await;
     for statement in ["CREATE ROLE owner LOGIN", "CREATE DATABASE approvals OWNER owner"] {
@@ -389,5 +389,5 @@ async fn migrate_makes_the_role_or_says_what_to_run() {
     owner.migrate().await.expect("migrated");
     cluster.add_login("service", ROLE).await.expect("a login");
     let service = store(&cluster.url_as("service", "approvals"));
-    assert_eq!(service.rights().await.expect("asked"), Rights::Append);
+    assert_eq!(service.rights().await.expect("asked"), LogPrivileges::Append);
 }

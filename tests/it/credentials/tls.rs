@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The name in the server's certificate.
-const NAME: &str = "authority.test";
+const SERVER_NAME: &str = "authority.test";
 
 /// A client with a role, by its URI and by its DNS name, and a client without one.
 const BACKEND: &str = "spiffe://test/backend";
@@ -38,11 +38,11 @@ const BACKEND_DNS: &str = "backend.test";
 const STRANGER: &str = "spiffe://test/stranger";
 
 /// Longer than anything here takes, even the server's timeout for handshakes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The log line for changed files that are valid, and for invalid ones.
-const READ_AGAIN: &str = "reloaded the certificates";
-const STAY: &str = "kept the old certificates";
+const RELOADED_MESSAGE: &str = "reloaded the certificates";
+const KEPT_OLD_MESSAGE: &str = "kept the old certificates";
 
 fn mtls(subject: &str) -> String {
     format!(
@@ -52,21 +52,21 @@ fn mtls(subject: &str) -> String {
 }
 
 /// A server with TLS, and the authorities of its certificate and of the clients' certificates.
-struct Secured {
+struct TlsServer {
     process: Process,
     authority: Authority,
     clients: Authority,
     _database: Database,
 }
 
-impl Secured {
+impl TlsServer {
     async fn new(subject: &str) -> Self {
         let database = Database::new().await;
         let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-        let folder = deployment(&database, &mtls(subject));
-        authority.certify(&[NAME]).write(folder.path());
-        std::fs::write(folder.path().join("clients.pem"), clients.pem()).expect("written");
-        let process = Process::of(folder).await;
+        let dir = deployment(&database, &mtls(subject));
+        authority.certify(&[SERVER_NAME]).write(dir.path());
+        std::fs::write(dir.path().join("clients.pem"), clients.pem()).expect("written");
+        let process = Process::of(dir).await;
         Self { process, authority, clients, _database: database }
     }
 
@@ -83,15 +83,15 @@ impl Secured {
 }
 
 fn deployment(database: &Database, more: &str) -> TempDir {
-    let folder = tempfile::tempdir().expect("a folder");
-    write_deployment(folder.path(), &database.url, more);
+    let dir = tempfile::tempdir().expect("a folder");
+    write_deployment(dir.path(), &database.url, more);
     let binding = format!(
         "\n[[bindings]]\nrole = \"requester\"\n\
          principals = [\"mtls:{BACKEND}\", \"mtls:{BACKEND_DNS}\"]\nworkspaces = [\"*\"]\n\
          \n[[bindings]]\nrole = \"viewer\"\nprincipals = [\"mtls:{BACKEND}\"]\nworkspaces = [\"*\"]\n"
     );
-    std::fs::write(folder.path().join("policy.toml"), policy_text() + &binding).expect("written");
-    folder
+    std::fs::write(dir.path().join("policy.toml"), policy_text() + &binding).expect("written");
+    dir
 }
 
 async fn channel(
@@ -101,7 +101,7 @@ async fn channel(
 ) -> Result<Channel, Status> {
     let mut tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(authority.pem()))
-        .domain_name(NAME);
+        .domain_name(SERVER_NAME);
     if let Some(Certified { cert, key }) = shown {
         tls = tls.identity(Identity::from_pem(cert, key));
     }
@@ -135,7 +135,7 @@ fn role_missing() -> (Code, String) {
 
 #[tokio::test]
 async fn plaintext_is_refused() {
-    let secured = Secured::new("uri").await;
+    let secured = TlsServer::new("uri").await;
     let address = secured.process.address;
     secured.ask(None, TOKEN).await.expect("let in");
     assert_eq!(secured.refused(None, None).await, unauthenticated());
@@ -169,30 +169,34 @@ fn client(authority: &Authority, protocols: &[&str]) -> TlsConnector {
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// The kind of the handshake, if the server speaks HTTP/2 after it.
-async fn spoken(client: &TlsConnector, address: SocketAddr) -> Option<HandshakeKind> {
+async fn negotiated_handshake(client: &TlsConnector, address: SocketAddr) -> Option<HandshakeKind> {
     let socket = TcpStream::connect(address).await.expect("there");
-    let name = ServerName::try_from(NAME).expect("a name");
+    let name = ServerName::try_from(SERVER_NAME).expect("a name");
     let mut stream = client.connect(name, socket).await.ok()?;
     stream.write_all(PREFACE).await.ok()?;
-    let read = timeout(PATIENCE, stream.read_u8()).await.expect("an answer or an end");
+    let read = timeout(TEST_TIMEOUT, stream.read_u8()).await.expect("an answer or an end");
     read.ok().and_then(|_| stream.get_ref().1.handshake_kind())
 }
 
 #[tokio::test]
 async fn every_client_gets_a_new_session() {
-    let secured = Secured::new("uri").await;
+    let secured = TlsServer::new("uri").await;
     let address = secured.process.address;
     for protocols in [&["h2"][..], &["http/1.1", "h2"], &["http/1.1"], &[]] {
         let client = client(&secured.authority, protocols);
         for _ in 0..2 {
-            assert_eq!(spoken(&client, address).await, Some(HandshakeKind::Full), "{protocols:?}");
+            assert_eq!(
+                negotiated_handshake(&client, address).await,
+                Some(HandshakeKind::Full),
+                "{protocols:?}"
+            );
         }
     }
 }
 
 #[tokio::test]
 async fn an_invalid_certificate_fails_the_handshake() {
-    let secured = Secured::new("uri").await;
+    let secured = TlsServer::new("uri").await;
     let (clients, names) = (&secured.clients, &[BACKEND]);
     secured.ask(Some(&clients.certify(names)), None).await.expect("a good one is let in");
     for (who, shown) in [
@@ -210,7 +214,7 @@ async fn an_invalid_certificate_fails_the_handshake() {
 
 #[tokio::test]
 async fn the_principal_is_the_only_uri_in_a_certificate() {
-    let mut secured = Secured::new("uri").await;
+    let mut secured = TlsServer::new("uri").await;
     let certify = |names: &[&str]| secured.clients.certify(names);
     for named in [&[BACKEND][..], &[BACKEND_DNS, BACKEND]] {
         secured.ask(Some(&certify(named)), None).await.expect("bound");
@@ -227,7 +231,7 @@ async fn the_principal_is_the_only_uri_in_a_certificate() {
 
 #[tokio::test]
 async fn the_principal_is_the_only_dns_name_in_a_certificate() {
-    let secured = Secured::new("dns").await;
+    let secured = TlsServer::new("dns").await;
     let certify = |names: &[&str]| secured.clients.certify(names);
     for named in [&[BACKEND_DNS][..], &["Backend.TEST"], &[BACKEND_DNS, BACKEND, STRANGER]] {
         secured.ask(Some(&certify(named)), None).await.expect("bound");
@@ -241,7 +245,7 @@ async fn the_principal_is_the_only_dns_name_in_a_certificate() {
 
 #[tokio::test]
 async fn two_credentials_are_refused() {
-    let secured = Secured::new("uri").await;
+    let secured = TlsServer::new("uri").await;
     let backend = secured.clients.certify(&[BACKEND]);
     let stranger = secured.clients.certify(&[STRANGER]);
     for (shown, token) in [
@@ -256,7 +260,7 @@ async fn two_credentials_are_refused() {
 
 #[tokio::test]
 async fn a_stream_ends_when_its_certificate_expires() {
-    let secured = Secured::new("uri").await;
+    let secured = TlsServer::new("uri").await;
     let short = ending_in(Duration::from_secs(6));
     let shown = secured.clients.certify_with(&[BACKEND], short);
     let channel = channel(secured.process.address, &secured.authority, Some(&shown)).await;
@@ -281,20 +285,20 @@ async fn a_stream_ends_when_its_certificate_expires() {
 
 #[tokio::test]
 async fn new_connections_use_changed_certificates_if_they_are_valid() {
-    let mut secured = Secured::new("uri").await;
+    let mut secured = TlsServer::new("uri").await;
     let address = secured.process.address;
     let before = channel(address, &secured.authority, None).await.expect("connected");
     ask(before.clone(), TOKEN).await.expect("let in");
 
     let (next, next_clients) = (Authority::new("next servers"), Authority::new("next clients"));
-    next.certify(&[NAME]).write(secured.process.file("").as_path());
-    secured.process.logs(READ_AGAIN).await;
+    next.certify(&[SERVER_NAME]).write(secured.process.file("").as_path());
+    secured.process.logs(RELOADED_MESSAGE).await;
     let shown = channel(address, &next, None).await.expect("the new one is shown");
     ask(shown, TOKEN).await.expect("let in");
     assert_kept_out(secured.ask(None, TOKEN).await, "who trusts the old one");
     ask(before, TOKEN).await.expect("the connection goes on");
 
-    let bad = Authority::new("bad").certify(&[NAME]);
+    let bad = Authority::new("bad").certify(&[SERVER_NAME]);
     for (file, text) in [
         ("server.key", bad.key.as_str()),
         ("server.key", "no key"),
@@ -304,19 +308,19 @@ async fn new_connections_use_changed_certificates_if_they_are_valid() {
     ] {
         let good = std::fs::read_to_string(secured.process.file(file)).expect("text");
         secured.process.write(file, text);
-        let log = secured.process.logs(STAY).await;
-        assert!(!log.iter().any(|line| line.contains(READ_AGAIN)), "{log:#?}");
+        let log = secured.process.logs(KEPT_OLD_MESSAGE).await;
+        assert!(!log.iter().any(|line| line.contains(RELOADED_MESSAGE)), "{log:#?}");
         let shown = channel(address, &next, None).await.expect("as it was");
         ask(shown, TOKEN).await.expect("let in");
         secured.process.write(file, &good);
-        secured.process.logs(READ_AGAIN).await;
+        secured.process.logs(RELOADED_MESSAGE).await;
     }
     std::fs::remove_file(secured.process.file("server.pem")).expect("removed");
-    let log = secured.process.logs(STAY).await;
+    let log = secured.process.logs(KEPT_OLD_MESSAGE).await;
     assert!(log.iter().any(|line| line.contains("server.pem cannot be read")), "{log:#?}");
     channel(address, &next, None).await.expect("as it was");
-    next.certify(&[NAME]).write(secured.process.file("").as_path());
-    secured.process.logs(READ_AGAIN).await;
+    next.certify(&[SERVER_NAME]).write(secured.process.file("").as_path());
+    secured.process.logs(RELOADED_MESSAGE).await;
 
     // The server reads the clients' authorities again, too.
     secured.authority = next;
@@ -324,33 +328,32 @@ async fn new_connections_use_changed_certificates_if_they_are_valid() {
     secured.ask(Some(&old), None).await.expect("as yet");
     assert_kept_out(secured.ask(Some(&new), None).await, "not yet trusted");
     secured.process.write("clients.pem", &next_clients.pem());
-    secured.process.logs(READ_AGAIN).await;
+    secured.process.logs(RELOADED_MESSAGE).await;
     secured.ask(Some(&new), None).await.expect("trusted");
     assert_kept_out(secured.ask(Some(&old), None).await, "trusted no more");
 }
 
 #[tokio::test]
-async fn an_expired_certificate_replaces_none_and_is_in_the_log() {
-    let mut secured = Secured::new("uri").await;
-    let folder = secured.process.file("");
+async fn expired_certificate_is_logged_and_not_loaded() {
+    let mut secured = TlsServer::new("uri").await;
+    let dir = secured.process.file("");
     let admin = secured.process.admin().await;
-    secured.authority.certify_with(&[NAME], expired).write(&folder);
+    secured.authority.certify_with(&[SERVER_NAME], expired).write(&dir);
     let log = secured.process.logs("cert has expired at 2020-01-01").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
     secured.ask(None, TOKEN).await.expect("the good one is shown");
     until_failing(admin, "reloading the certificates").await;
     let next_week = ending_in(Duration::from_hours(7 * 24));
-    secured.authority.certify_with(&[NAME], next_week).write(&folder);
-    secured.process.logs(READ_AGAIN).await;
+    secured.authority.certify_with(&[SERVER_NAME], next_week).write(&dir);
+    secured.process.logs(RELOADED_MESSAGE).await;
     secured.process.logs("a certificate expires soon").await;
 
     let database = Database::new().await;
-    let folder =
-        deployment(&database, "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n");
-    secured.authority.certify_with(&[NAME], expired).write(folder.path());
+    let dir = deployment(&database, "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n");
+    secured.authority.certify_with(&[SERVER_NAME], expired).write(dir.path());
     let tokens = tokens_text() + "expires = 2021-01-01T00:00:00Z\n";
-    std::fs::write(folder.path().join("tokens.toml"), tokens).expect("written");
-    let mut process = Process::of(folder).await;
+    std::fs::write(dir.path().join("tokens.toml"), tokens).expect("written");
+    let mut process = Process::of(dir).await;
     let admin = process.admin().await;
     for (credential, end) in [("certificate", 1_577_836_800.0), ("token", 1_609_459_200.0)] {
         let series = "approval_authority_expires_timestamp_seconds";
@@ -366,8 +369,8 @@ async fn an_expired_certificate_replaces_none_and_is_in_the_log() {
 }
 
 #[tokio::test]
-async fn unfinished_handshakes_are_closed_and_keep_nobody_out() {
-    let secured = Secured::new("uri").await;
+async fn unfinished_handshakes_are_closed_and_do_not_block_others() {
+    let secured = TlsServer::new("uri").await;
     let mut silent = Vec::new();
     for number in 0..100 {
         let mut socket = TcpStream::connect(secured.process.address).await.expect("accepted");
@@ -377,7 +380,7 @@ async fn unfinished_handshakes_are_closed_and_keep_nobody_out() {
         }
         silent.push(socket);
     }
-    let asked = timeout(PATIENCE, secured.ask(None, TOKEN)).await;
+    let asked = timeout(TEST_TIMEOUT, secured.ask(None, TOKEN)).await;
     asked.expect("nobody is kept out").expect("let in");
     // The unfinished ones were open all the time.
     for socket in &silent {
@@ -385,29 +388,29 @@ async fn unfinished_handshakes_are_closed_and_keep_nobody_out() {
         assert_eq!(nothing.kind(), std::io::ErrorKind::WouldBlock);
     }
     for mut socket in silent {
-        let end = timeout(PATIENCE, socket.read(&mut [0])).await.expect("it is closed");
+        let end = timeout(TEST_TIMEOUT, socket.read(&mut [0])).await.expect("it is closed");
         assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
     }
 }
 
 /// Handshakes count as connections. Unfinished ones give way to others.
 #[tokio::test]
-async fn unfinished_handshakes_give_way_when_the_limit_is_reached() {
-    const SEATS: usize = 20;
+async fn unfinished_handshakes_are_evicted_at_the_connection_limit() {
+    const MAX_CONNECTIONS: usize = 20;
     let database = Database::new().await;
     let authority = Authority::new("servers");
     let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
-    let folder = deployment(&database, &format!("{tls}[limits]\nconnections = {SEATS}\n"));
-    authority.certify(&[NAME]).write(folder.path());
-    let process = Process::of(folder).await;
+    let dir = deployment(&database, &format!("{tls}[limits]\nconnections = {MAX_CONNECTIONS}\n"));
+    authority.certify(&[SERVER_NAME]).write(dir.path());
+    let process = Process::of(dir).await;
     let mut silent = Vec::new();
-    for _ in 0..5 * SEATS {
+    for _ in 0..5 * MAX_CONNECTIONS {
         silent.push(TcpStream::connect(process.address).await.expect("accepted"));
     }
     let channel = channel(process.address, &authority, None).await.expect("let in");
     ask(channel, TOKEN).await.expect("let in");
     let open = silent.iter().filter(|socket| is_open(socket)).count();
-    assert!(open < SEATS, "{open} of them have a seat");
+    assert!(open < MAX_CONNECTIONS, "{open} of them have a seat");
 }
 
 /// Whether the server has left a silent socket open.
@@ -418,34 +421,34 @@ fn is_open(socket: &TcpStream) -> bool {
 #[tokio::test]
 async fn the_server_does_not_start_without_valid_certificate_files() {
     let database = Database::new().await;
-    let folder = deployment(&database, &mtls("uri"));
+    let dir = deployment(&database, &mtls("uri"));
     let authority = Authority::new("servers");
     let refuses = async || {
         let mut command = program();
-        command.arg("serve").arg("--config").arg(folder.path().join("approval-authority.toml"));
+        command.arg("serve").arg("--config").arg(dir.path().join("approval-authority.toml"));
         let output = command.stderr(Stdio::piped()).output().await.expect("the program");
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).expect("text")
     };
     assert!(refuses().await.contains("server.pem cannot be read"));
-    authority.certify(&[NAME]).write(folder.path());
+    authority.certify(&[SERVER_NAME]).write(dir.path());
     assert!(refuses().await.contains("clients.pem cannot be read"));
-    std::fs::write(folder.path().join("clients.pem"), authority.pem()).expect("written");
-    let other = authority.certify(&[NAME]);
-    std::fs::write(folder.path().join("server.key"), other.key).expect("written");
+    std::fs::write(dir.path().join("clients.pem"), authority.pem()).expect("written");
+    let other = authority.certify(&[SERVER_NAME]);
+    std::fs::write(dir.path().join("server.key"), other.key).expect("written");
     assert!(refuses().await.contains("do not fit together"));
 }
 
 #[tokio::test]
 async fn a_client_certificate_works_over_plain_http_too() {
-    let server = Secured::new("uri").await;
-    let folder = tempfile::tempdir().expect("a folder");
-    std::fs::write(folder.path().join("ca.pem"), server.authority.pem()).expect("written");
-    server.clients.certify(&[BACKEND]).write(folder.path());
+    let server = TlsServer::new("uri").await;
+    let dir = tempfile::tempdir().expect("a folder");
+    std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).expect("written");
+    server.clients.certify(&[BACKEND]).write(dir.path());
     let port = server.process.address.port();
-    let found = format!("{NAME}:{port}:{}", server.process.address.ip());
+    let found = format!("{SERVER_NAME}:{port}:{}", server.process.address.ip());
     let call = "approvals.v1.ApprovalService/RequireApproval";
-    let url = format!("https://{NAME}:{port}/{call}");
+    let url = format!("https://{SERVER_NAME}:{port}/{call}");
     let operation = r#"{"workspaceId":"w1","action":"secret_write"}"#;
     let shown = ["--cert", "server.pem", "--key", "server.key"];
     for (version, shown, outcome) in [
@@ -457,11 +460,11 @@ async fn a_client_certificate_works_over_plain_http_too() {
         // Whether a response arrives that is sent before the request is read is a matter of luck.
         for _ in 0..30 {
             let mut curl = Command::new("curl");
-            curl.current_dir(folder.path()).args(["-sS", version, "--cacert", "ca.pem"]);
+            curl.current_dir(dir.path()).args(["-sS", version, "--cacert", "ca.pem"]);
             curl.args(shown).args(["--resolve", &found, "-H", "content-type: application/json"]);
             let output = curl.args(["-d", operation, &url]).output().await.expect("curl");
-            let told = String::from_utf8_lossy(&output.stdout);
-            let is_whole = output.status.success() && told.contains(outcome);
+            let printed = String::from_utf8_lossy(&output.stdout);
+            let is_whole = output.status.success() && printed.contains(outcome);
             assert!(is_whole, "{version} {outcome}: {output:?}");
         }
     }

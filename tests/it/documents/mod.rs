@@ -8,7 +8,7 @@ use std::{
 
 use approval_core::approval::EventKind;
 
-mod places;
+mod shown_fields;
 mod walkthroughs;
 
 pub fn root() -> &'static Path {
@@ -57,7 +57,7 @@ fn anchor(heading: &str) -> String {
 
 /// Pages move, and links to them break silently.
 #[test]
-fn every_link_leads_somewhere() {
+fn no_link_is_broken() {
     for page in pages() {
         let text = fs::read_to_string(&page).expect("a page");
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
@@ -82,9 +82,9 @@ fn the_diagram_of_states_has_every_event() {
     }
 }
 
-/// All texts below a folder.
-pub fn texts(folder: &Path) -> String {
-    let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("it").path());
+/// All texts below a directory.
+pub fn texts(dir: &Path) -> String {
+    let entries = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("it").path());
     let texts = entries.map(|path| match path.is_dir() {
         true => texts(&path),
         false => fs::read_to_string(path).unwrap_or_default(),
@@ -94,9 +94,8 @@ pub fn texts(folder: &Path) -> String {
 
 /// Tests move, too, and the comments, pages and scripts that name their files do not notice.
 #[test]
-fn every_named_file_of_tests_exists() {
-    let texts =
-        ["benches", "crates", "docs", "scripts", "src"].map(|folder| texts(&root().join(folder)));
+fn every_referenced_test_file_exists() {
+    let texts = ["benches", "crates", "docs", "scripts", "src"].map(|dir| texts(&root().join(dir)));
     let texts = texts.concat();
     let named: Vec<&str> = texts.split("tests/it/").skip(1).collect();
     assert!(named.len() >= 5, "{named:?}");
@@ -109,7 +108,7 @@ fn every_named_file_of_tests_exists() {
 
 /// SECURITY.md names the test for each promise, and links to its file.
 #[test]
-fn every_test_named_in_security_md_is_where_its_link_leads() {
+fn every_test_named_in_security_md_is_in_the_linked_file() {
     let page = read("SECURITY.md");
     // Only tests have names of so many words.
     let named = page.split('`').skip(1).step_by(2).filter(|name| name.matches('_').count() >= 3);

@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use crate::{
     cli::{Terminal, dev::Dev},
-    database::{cluster_folder, installation},
+    database::{cluster_dir, installation},
     documents::section,
     port::free_port,
     tool::tool,
@@ -22,10 +22,10 @@ fn commands() -> Vec<String> {
 }
 
 /// A PATH that begins with a directory that contains `grpcurl`.
-fn path_with_grpcurl(folder: &std::path::Path) -> String {
+fn path_with_grpcurl(dir: &std::path::Path) -> String {
     let path = std::env::var("PATH").expect("a PATH");
-    std::os::unix::fs::symlink(tool("grpcurl"), folder.join("grpcurl")).expect("linked");
-    format!("{}:{path}", folder.display())
+    std::os::unix::fs::symlink(tool("grpcurl"), dir.join("grpcurl")).expect("linked");
+    format!("{}:{path}", dir.display())
 }
 
 async fn sh(script: &str, path: &str) -> Output {
@@ -156,7 +156,7 @@ fn restore(guide: &str) -> String {
 /// All blocks of the page for operators, and a restore, in one shell. Only the ports differ, and
 /// the place of the database.
 #[tokio::test]
-async fn the_way_from_nothing_to_two_servers_works() {
+async fn two_server_deployment_guide_works() {
     let section = section("From nothing to two servers");
     let mut blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
     let place = blocks.next().expect("the place of the database");
@@ -167,10 +167,10 @@ async fn the_way_from_nothing_to_two_servers_works() {
     for port in ["9464", "9465", "50051", "50052"] {
         script = script.replace(port, &free_port().to_string());
     }
-    let folder = cluster_folder();
+    let dir = cluster_dir();
     let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("a cluster");
-    let socket = folder.join("socket");
+        Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
+    let socket = dir.join("socket");
     let work = tempfile::tempdir().expect("a folder");
     let program = Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("its folder");
     let path = std::env::var("PATH").expect("a PATH");

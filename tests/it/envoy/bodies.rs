@@ -16,7 +16,7 @@ use tower::ServiceExt;
 use super::{Envoy, Scene};
 
 /// More than Envoy sends to the authority.
-const UPLOAD: usize = 5_000_000;
+const UPLOAD_BYTES: usize = 5_000_000;
 
 async fn http2(envoy: &Envoy) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{}", envoy.address)).expect("a URL");
@@ -26,7 +26,7 @@ async fn http2(envoy: &Envoy) -> Channel {
 #[tokio::test]
 async fn an_upload_passes_where_nothing_is_gated() {
     let scene = Scene::new().await;
-    let upload = "x".repeat(UPLOAD);
+    let upload = "x".repeat(UPLOAD_BYTES);
     assert_eq!(scene.envoy.send("POST /uploads/file", &[], &upload).await.status, 200);
 
     let client = http2(&scene.envoy).await;
@@ -45,7 +45,7 @@ async fn an_upload_passes_where_nothing_is_gated() {
 }
 
 #[tokio::test]
-async fn a_gated_request_without_its_whole_body_is_refused() {
+async fn gated_request_with_an_incomplete_body_is_refused() {
     let partial = [("max_request_bytes: 262144", "max_request_bytes: 10")];
     let scene = Scene::with(&partial, 0).await;
     assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.status, 202);
@@ -67,7 +67,7 @@ async fn a_gated_request_without_its_whole_body_is_refused() {
 
 /// As .NET and Node.js send it.
 #[tokio::test]
-async fn json_without_a_length_is_whole_if_it_ends_with_its_bracket() {
+async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
     let scene = Scene::new().await;
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "application/json")];
     let send = async |json: &str| {

@@ -43,7 +43,7 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
 
 /// The client chooses the key, and the budget counts it once.
 #[tokio::test]
-async fn a_repeated_key_does_not_stretch_a_budget() {
+async fn repeated_key_cannot_exceed_a_budget() {
     let database = Database::new().await;
     let refunds = REFUNDS.replace(
         "allow = true",
@@ -54,9 +54,9 @@ async fn a_repeated_key_does_not_stretch_a_budget() {
     let envoy = Envoy::start(server.address, backend.address).await;
     for (key, status) in [("a", 200), ("a", 409), ("b", 200), ("c", 202)] {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
-        let told =
+        let actual =
             envoy.send("POST /refunds/w1", &headers, r#"{"amount": 10, "currency": "EUR"}"#).await;
-        assert_eq!(told.status, status, "{key}");
+        assert_eq!(actual.status, status, "{key}");
     }
     assert_eq!(backend.executed().len(), 2);
 }

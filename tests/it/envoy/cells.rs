@@ -30,22 +30,22 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     let consoles: String =
         rest.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
 
-    let folder = Dev::new_folder();
+    let dir = Dev::new_dir();
     let ports = ["10000", "50061", "50062"].map(|port| (port, free_port()));
     let here = |text: &str| {
-        let text = text.replace("/tmp/cell", &folder.join("cell").display().to_string());
+        let text = text.replace("/tmp/cell", &dir.join("cell").display().to_string());
         let text =
-            text.replace("examples/cells/envoy.yaml", &format!("{}/envoy.yaml", folder.display()));
+            text.replace("examples/cells/envoy.yaml", &format!("{}/envoy.yaml", dir.display()));
         ports.iter().fold(text, |text, (port, free)| text.replace(port, &free.to_string()))
     };
-    std::fs::write(folder.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
+    std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
         .expect("written");
     let program = Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("its folder");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
 
     // Everything ends when the standard input of this shell is closed, however the test ends.
     let running =
-        format!("{}\nread -r _\nkill %1 %2 %3\nwait\nrm -r {}", here(start), folder.display());
+        format!("{}\nread -r _\nkill %1 %2 %3\nwait\nrm -r {}", here(start), dir.display());
     let mut running = bash(&running);
     running.kill_on_drop(false).env("PATH", &path).stdin(Stdio::piped()).stdout(Stdio::null());
     let mut running = running.stderr(Stdio::null()).spawn().expect("a shell");
@@ -53,7 +53,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
         until_it_listens(port).await;
     }
     for cell in ["cell-1/env", "cell-2/env"] {
-        while !folder.join(cell).exists() {
+        while !dir.join(cell).exists() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -71,7 +71,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     assert!(shown.status.success(), "{shown:?}");
 
     // A stream arrives at the cell too.
-    let token = folder.join("cell-2/alice.token");
+    let token = dir.join("cell-2/alice.token");
     let envoy = format!("http://127.0.0.1:{}", ports[0].1);
     let gate = Gate::connect(&envoy, &token).await.expect("a gate");
     let namespace = "globex".to_owned();
@@ -88,7 +88,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     let (_, cursor) = events.next().await.expect("a bookmark");
 
     // The namespace moves to the other cell. Its subscribers have to start again.
-    let token = std::fs::read_to_string(folder.join("cell-1/alice.token")).expect("a token");
+    let token = std::fs::read_to_string(dir.join("cell-1/alice.token")).expect("a token");
     let cell = SocketAddr::from(([127, 0, 0, 1], ports[1].1));
     let moved = Caller::with_token(cell, token.trim()).await;
     let resumed = WatchApprovalsRequest { namespace: namespace.clone(), ..after(&cursor) };

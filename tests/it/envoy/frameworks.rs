@@ -22,9 +22,9 @@ const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded")
 async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
     let port = free_port();
     let arguments = arguments.iter().map(|argument| argument.replace("PORT", &port.to_string()));
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/envoy/backends");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/envoy/backends");
     let mut command = Command::new(program);
-    command.args(arguments).current_dir(folder).kill_on_drop(true);
+    command.args(arguments).current_dir(dir).kill_on_drop(true);
     let child = command.spawn().expect("a backend");
     until_it_listens(port).await;
     (child, SocketAddr::from(([127, 0, 0, 1], port)))
@@ -129,13 +129,13 @@ async fn no_gated_operation_runs_unapproved_in_django() {
 /// WebDAV: a file that is moved to a gated path replaces the one there.
 #[tokio::test]
 async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("workspaces/w1");
-    std::fs::create_dir(folder.path().join("workspaces")).expect("a folder");
-    for (path, text) in [(&file, "old"), (&folder.path().join("draft"), "new")] {
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("workspaces/w1");
+    std::fs::create_dir(dir.path().join("workspaces")).expect("a folder");
+    for (path, text) in [(&file, "old"), (&dir.path().join("draft"), "new")] {
         std::fs::write(path, text).expect("written");
     }
-    let shared = folder.path().display().to_string();
+    let shared = dir.path().display().to_string();
     let python = tool("python-backends");
     let (_child, address) = backend(&python, &["webdav.py", "PORT", &shared]).await;
     let (_database, server, envoy) = scene(address, &[]).await;

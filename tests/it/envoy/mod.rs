@@ -159,7 +159,7 @@ async fn execute(
 pub struct Envoy {
     address: SocketAddr,
     _child: Child,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 /// A response through a proxy.
@@ -188,7 +188,7 @@ impl Envoy {
 
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).expect("the example");
         let ports = [
@@ -204,11 +204,11 @@ impl Envoy {
         // A busy machine takes longer.
         config = config.replace("timeout: 2s", "timeout: 30s");
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
-        let file = folder.path().join("envoy.yaml");
+        let file = dir.path().join("envoy.yaml");
         std::fs::write(&file, config).expect("written");
 
         let mut command = Command::new(tool("envoy"));
-        let admin = folder.path().join("admin");
+        let admin = dir.path().join("admin");
         command.args(["--disable-hot-restart", "--concurrency", "1", "-c"]).arg(&file);
         command.arg("--admin-address-path").arg(&admin);
         command.env("BACKEND", "backend-token-for-tests").kill_on_drop(true);
@@ -221,7 +221,7 @@ impl Envoy {
         let listeners = send(admin.parse().expect("an address"), "GET /listeners", &[], "").await;
         let (_, address) = listeners.body.split_once("::").expect("a listener");
         let address = address.lines().next().expect("a line");
-        Self { address: address.parse().expect("an address"), _child: child, _folder: folder }
+        Self { address: address.parse().expect("an address"), _child: child, _dir: dir }
     }
 
     /// Sends a request exactly as it is written.

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 
 use super::{Backend, CONFIG, Envoy, Scene, policy};
 use crate::{
-    database::{cluster_folder, deploy, installation},
+    database::{cluster_dir, deploy, installation},
     harness::{Caller, TestServer},
     processes::{processes, signal},
     server::Process,
@@ -21,8 +21,7 @@ use crate::{
 /// Gated requests, of which every second is approved.
 const REQUESTS: usize = 1_000;
 
-/// Requests at once.
-const AT_ONCE: usize = 32;
+const CONCURRENCY: usize = 32;
 
 /// The second endpoint of the authority, in Envoy's configuration.
 fn two_endpoints(port: u16) -> String {
@@ -35,7 +34,7 @@ fn two_endpoints(port: u16) -> String {
 }
 
 /// Sends a request until neither the authority nor the database is missing.
-async fn insist(envoy: &Envoy, workspace: usize) -> u16 {
+async fn send_with_retries(envoy: &Envoy, workspace: usize) -> u16 {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let status = envoy.delete(&format!("w{workspace}")).await.status;
@@ -49,8 +48,8 @@ async fn insist(envoy: &Envoy, workspace: usize) -> u16 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed() {
-    let folder = cluster_folder();
-    let cluster = Cluster::start(&installation(), &folder, &[], Keep::Data).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let policy = policy();
     let server = async || Process::with_config(&url, &policy, CONFIG).await;
@@ -70,15 +69,15 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
         }
         (number, held.id())
     });
-    let held: BTreeMap<usize, String> = held.buffer_unordered(AT_ONCE).collect().await;
+    let held: BTreeMap<usize, String> = held.buffer_unordered(CONCURRENCY).collect().await;
 
     let answered = AtomicUsize::new(0);
     let storm = stream::iter(0..REQUESTS).map(async |number| {
-        let status = insist(&envoy, number).await;
+        let status = send_with_retries(&envoy, number).await;
         answered.fetch_add(1, Ordering::Relaxed);
         (number, status)
     });
-    let storm = storm.buffer_unordered(AT_ONCE).collect::<BTreeMap<usize, u16>>();
+    let storm = storm.buffer_unordered(CONCURRENCY).collect::<BTreeMap<usize, u16>>();
     let reach = async |share: usize| {
         while answered.load(Ordering::Relaxed) < REQUESTS * share / 4 {
             crate::poll::pause().await;
@@ -90,7 +89,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
         reach(2).await;
         signal(&processes(&cluster), Signal::SIGKILL);
         drop(cluster);
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("again")
+        Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("again")
     };
     let (statuses, restarted) = tokio::join!(storm, kill);
 
@@ -108,12 +107,12 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
     }
     // An approval whose consumption was not answered in time is spent. That happens to few.
     let spent = REQUESTS / 2 - executed.len();
-    assert!(spent <= 2 * AT_ONCE, "{spent}");
+    assert!(spent <= 2 * CONCURRENCY, "{spent}");
     restarted.stop();
 }
 
 #[tokio::test]
-async fn a_proxy_that_gives_up_first_executes_nothing() {
+async fn proxy_that_times_out_first_executes_nothing() {
     let scene = Scene::new().await;
     let short = [("timeout: 2s", "timeout: 1s")];
     let impatient = Envoy::with(scene.server.address, scene.backend.address, &short).await;
@@ -127,7 +126,7 @@ async fn a_proxy_that_gives_up_first_executes_nothing() {
     assert_eq!(late.status, 503, "{late:?}");
     holder.rollback().await.expect("unlocked");
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);
-    let again = insist(&scene.envoy, 1).await;
+    let again = send_with_retries(&scene.envoy, 1).await;
     assert_eq!(scene.backend.executed().len(), usize::from(again == 200), "{again}");
 }
 
@@ -156,9 +155,8 @@ async fn without_the_authority_nothing_passes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_the_database_only_ungated_requests_pass() {
-    let folder = cluster_folder();
-    let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = TestServer::with_policy(&url, &policy()).await;
     let backend = Backend::start().await;

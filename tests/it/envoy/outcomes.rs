@@ -111,7 +111,7 @@ async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
 }
 
 #[tokio::test]
-async fn an_approval_fits_no_other_body_or_query() {
+async fn approval_does_not_match_another_body_or_query() {
     let scene = Scene::new().await;
     let send = async |query: &str, body: &str| {
         scene.envoy.send(&format!("DELETE /workspaces/w1{query}"), &[], body).await
@@ -126,7 +126,7 @@ async fn an_approval_fits_no_other_body_or_query() {
 }
 
 #[tokio::test]
-async fn an_approval_fits_no_other_header() {
+async fn approval_does_not_match_another_header() {
     let scene = Scene::new().await;
     let send = async |headers: &[(&str, &str)]| {
         scene.envoy.send("DELETE /workspaces/w1", headers, "").await

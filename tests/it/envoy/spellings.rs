@@ -41,7 +41,7 @@ async fn no_spelling_of_a_path_reaches_the_backend() {
 }
 
 #[tokio::test]
-async fn no_other_method_stands_for_a_gated_one() {
+async fn other_methods_cannot_bypass_a_gated_one() {
     let scene = Scene::new().await;
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, headers, body) in [

@@ -23,15 +23,14 @@ fn repository(path: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// An MCP server.
-struct Server {
+struct McpServer {
     address: SocketAddr,
     /// One line for each database that it has deleted.
     deleted: mpsc::UnboundedReceiver<String>,
     _child: Child,
 }
 
-impl Server {
+impl McpServer {
     async fn start(python: &str, script: &str) -> Self {
         let mut command = Command::new(python);
         command.arg(repository(script)).arg("0").kill_on_drop(true);
@@ -57,7 +56,7 @@ impl Server {
 }
 
 /// What the example's client prints when it calls the tool.
-async fn said_by_the_client(python: &str, envoy: &Envoy) -> String {
+async fn client_output(python: &str, envoy: &Envoy) -> String {
     let mut client = Command::new(python);
     client.arg(repository("examples/envoy/mcp_client.py"));
     client.arg(format!("http://{}/mcp", envoy.address));
@@ -70,9 +69,9 @@ async fn said_by_the_client(python: &str, envoy: &Envoy) -> String {
 async fn a_model_reads_that_a_call_waits_for_an_approval() {
     let scene = Scene::new().await;
     let python = tool("python-mcp");
-    let mut server = Server::start(&python, EXAMPLE).await;
+    let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(scene.server.address, server.address).await;
-    let call = async || said_by_the_client(&python, &envoy).await;
+    let call = async || client_output(&python, &envoy).await;
     let pending = call().await;
     let id = pending.strip_prefix("Approval ").and_then(|rest| rest.split(' ').next());
     let id = id.unwrap_or_else(|| panic!("{pending}")).to_owned();
@@ -97,9 +96,9 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     let database = Database::new().await;
     let authority = TestServer::with_inbox(&database.url, &policy()).await;
     let python = tool("python-mcp");
-    let mut server = Server::start(&python, EXAMPLE).await;
+    let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(authority.address, server.address).await;
-    let call = async || said_by_the_client(&python, &envoy).await;
+    let call = async || client_output(&python, &envoy).await;
     let shown = call().await;
     let (page, result) = shown.split_once('\n').expect("two lines");
     let (_, id) = page.rsplit_once("/approvals/").expect("its page");
@@ -152,7 +151,7 @@ async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
     let database = Database::new().await;
     let policy = policy() + "[[tools]]\ntool = \"list_*\"\nallow = true\n";
     let authority = TestServer::with_policy(&database.url, &policy).await;
-    let server = Server::start(&tool("python-mcp"), "tests/it/envoy/backends/versions.py").await;
+    let server = McpServer::start(&tool("python-mcp"), "tests/it/envoy/backends/versions.py").await;
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async |address, account, params: &Value| {
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });

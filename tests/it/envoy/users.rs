@@ -37,7 +37,7 @@ async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend,
 }
 
 #[tokio::test]
-async fn a_header_of_the_proxy_names_the_user_and_one_of_the_client_does_not() {
+async fn user_header_is_trusted_only_from_the_proxy() {
     let documented = section("Who sent the request");
     let filter = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     // sam:secret
@@ -55,10 +55,10 @@ async fn a_header_of_the_proxy_names_the_user_and_one_of_the_client_does_not() {
 #[tokio::test]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    write_deployment(folder.path(), &database.url, "");
-    std::fs::write(folder.path().join("policy.toml"), policy()).expect("written");
-    let why = refuses(folder.path()).await;
+    let dir = tempfile::tempdir().expect("a folder");
+    write_deployment(dir.path(), &database.url, "");
+    std::fs::write(dir.path().join("policy.toml"), policy()).expect("written");
+    let why = refuses(dir.path()).await;
     assert!(why.contains("set proxy.on_behalf_of") && why.contains("set mcp.path"), "{why}");
 
     // So does a reload.
@@ -109,7 +109,7 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
 
 /// The documented cluster, and a policy that gets its routes while the server runs.
 #[tokio::test]
-async fn a_proxy_can_show_a_certificate_instead_of_a_token() {
+async fn proxy_can_authenticate_with_a_certificate() {
     let database = Database::new().await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
     let shown = authority.certify(&["approvals.example.com"]);

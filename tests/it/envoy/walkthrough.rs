@@ -43,10 +43,10 @@ async fn the_commands_of_the_readme_work() {
     let (prepare, start, requests) = (block(), block(), block());
 
     // The ports of the example may be taken here.
-    let (folder, [proxy, backend]) =
+    let (dir, [proxy, backend]) =
         (tempfile::tempdir().expect("a folder"), [(); 2].map(|()| free_port()));
-    let example = folder.path().display().to_string();
-    let data = Dev::new_folder();
+    let example = dir.path().display().to_string();
+    let data = Dev::new_dir();
     let here = |text: &str| {
         text.replace("/tmp/approvals", &data.display().to_string())
             .replace("examples/envoy", &example)
@@ -57,7 +57,7 @@ async fn the_commands_of_the_readme_work() {
         for file in FILES {
             let text = here(&read(&format!("examples/envoy/{file}")));
             let text = text.replace("50051", &authority.to_string());
-            std::fs::write(folder.path().join(file), text).expect("written");
+            std::fs::write(dir.path().join(file), text).expect("written");
         }
     };
     write(50051);

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The owner of a database can switch off all that keeps it consistent.
-const UNPROTECTED: &str = "
+const DISABLE_PROTECTIONS: &str = "
     SET session_replication_role = replica;
     DO $$
     DECLARE c record;
@@ -63,7 +63,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     let tree = site.until_signed().await;
     drop(server);
     let (store, owner) = (site.database.store(), site.database.connect().await);
-    owner.batch_execute(UNPROTECTED).await.expect("unprotected");
+    owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
     let unchanged = site.audit(&store, &tree).await.expect("nothing is altered yet");
     assert_eq!((unchanged.verified, unchanged.is_complete()), (4, true));
 
@@ -111,7 +111,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
 }
 
 /// Rows that are removed, added and swapped, and the events and the tree altered together.
-const ROWS: &[(&str, &str)] = &[
+const ROW_ALTERATIONS: &[(&str, &str)] = &[
     ("revision 2 is missing", "DELETE FROM approval_authority.events WHERE revision = 2"),
     ("revision 8 is missing", "DELETE FROM approval_authority.events WHERE revision = 8"),
     ("revision 1 is missing", "DELETE FROM approval_authority.events"),
@@ -136,8 +136,8 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
     one_operation(&server, "w2").await;
     let tree = site.until_signed().await;
     drop(server);
-    site.database.connect().await.batch_execute(UNPROTECTED).await.expect("unprotected");
-    for (expected, alter) in ROWS {
+    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
+    for (expected, alter) in ROW_ALTERATIONS {
         match site.audit_altered(&tree, alter).await {
             Err(VerifyError::Altered(why)) => assert!(why.contains(expected), "{alter}: {why}"),
             other => panic!("{alter}: {other:?}"),
@@ -149,7 +149,7 @@ async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
 async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
     let tree = site.until_signed().await;
     drop(server);
-    site.database.connect().await.batch_execute(UNPROTECTED).await.expect("unprotected");
+    site.database.connect().await.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
     for change in changes {
         let alter = format!("UPDATE approval_authority.events SET {change}");
         match site.audit_altered(&tree, &alter).await {
@@ -221,12 +221,12 @@ async fn a_log_that_was_emptied_is_noticed() {
     let empty = "TRUNCATE approval_authority.events, approval_authority.approvals CASCADE";
     site.database.connect().await.batch_execute(empty).await.expect("emptied");
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(1));
-    let why = refuses(site.folder.path()).await;
+    let why = refuses(site.dir.path()).await;
     assert!(why.contains("the database was restored"), "{why}");
 }
 
-/// A thief of the database writes events before their head is signed. The tree and the tables agree
-/// with them.
+/// A thief of the database writes events before their checkpoint is signed. The tree and the tables
+/// agree with them.
 #[tokio::test]
 async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved() {
     for (kinds, expected) in [
@@ -285,7 +285,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
 }
 
 #[tokio::test]
-async fn no_bit_of_a_signed_head_can_be_flipped() {
+async fn flipping_any_bit_of_a_checkpoint_is_detected() {
     let site = Site::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;

@@ -11,8 +11,8 @@ use crate::{
 
 /// Runs `erase` as the owner. Returns the exit code and the errors.
 async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), &site.database.owner_url, CONFIG);
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), &site.database.owner_url, CONFIG);
     let mut erase = program();
     erase.args(["erase", approval, "--config"]).arg(config);
     let done = erase.output().await.expect("the program");
@@ -74,7 +74,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     let server = site.server().await;
     let old = one_operation(&server, "w1").await;
     site.until_signed().await;
-    // The keeper deletes what is older than 90 days.
+    // The retention job deletes what is older than 90 days.
     site.database.move_clock("100 days").await;
     let new = one_operation(&server, "w2").await;
     let events = "SELECT count(*) FROM approval_authority.events";
@@ -107,7 +107,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
 }
 
 #[tokio::test]
-async fn events_that_nobody_signs_are_no_proof_for_long() {
+async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
     let site = Site::new().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;

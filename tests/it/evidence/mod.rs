@@ -29,10 +29,10 @@ use crate::{
 pub const CONFIG: &str = "[evidence]\nkey_file = \"evidence.key\"\n";
 
 /// Makes the key of a deployment. Returns the public half.
-pub async fn new_key(folder: &Path) -> String {
-    let _ = std::fs::remove_file(folder.join("evidence.key"));
+pub async fn new_key(dir: &Path) -> String {
+    let _ = std::fs::remove_file(dir.join("evidence.key"));
     let mut new = program();
-    new.current_dir(folder).args(["key", "new", "approvals.example.com", "evidence.key"]);
+    new.current_dir(dir).args(["key", "new", "approvals.example.com", "evidence.key"]);
     let made = new.output().await.expect("the program");
     assert!(made.status.success(), "{made:?}");
     String::from_utf8(made.stdout).expect("text").trim().to_owned()
@@ -41,7 +41,7 @@ pub async fn new_key(folder: &Path) -> String {
 /// A deployment with a key.
 struct Site {
     database: Database,
-    folder: TempDir,
+    dir: TempDir,
     key: String,
 }
 
@@ -51,41 +51,41 @@ impl Site {
     }
 
     async fn on(database: Database) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        write_deployment(folder.path(), &database.url, CONFIG);
-        let site = Self { database, folder, key: String::new() };
-        Self { key: new_key(site.folder.path()).await, ..site }
+        let dir = tempfile::tempdir().expect("a folder");
+        write_deployment(dir.path(), &database.url, CONFIG);
+        let site = Self { database, dir, key: String::new() };
+        Self { key: new_key(site.dir.path()).await, ..site }
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
-    /// Runs a command in the deployment's folder.
+    /// Runs a command in the deployment's directory.
     async fn run(&self, arguments: &[&str]) -> Output {
         let mut command = program();
-        command.current_dir(self.folder.path()).args(arguments);
+        command.current_dir(self.dir.path()).args(arguments);
         command.output().await.expect("the program")
     }
 
-    /// A server with the deployment's files, in a folder of its own.
+    /// A server with the deployment's files, in a directory of its own.
     async fn server(&self) -> Process {
         self.server_with(&crate::server::policy_text()).await
     }
 
     async fn server_with(&self, policy: &str) -> Process {
-        let folder = tempfile::tempdir().expect("a folder");
-        write_deployment(folder.path(), &self.database.url, CONFIG);
-        std::fs::write(folder.path().join("policy.toml"), policy).expect("written");
+        let dir = tempfile::tempdir().expect("a folder");
+        write_deployment(dir.path(), &self.database.url, CONFIG);
+        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         for name in ["evidence.key", "evidence.heads"] {
             if self.file(name).exists() {
-                std::fs::copy(self.file(name), folder.path().join(name)).expect("copied");
+                std::fs::copy(self.file(name), dir.path().join(name)).expect("copied");
             }
         }
-        Process::of(folder).await
+        Process::of(dir).await
     }
 
-    /// Returns the tree once all events of the log are below a signed head.
+    /// Returns the tree once all events of the log are below a checkpoint.
     async fn until_signed(&self) -> Tree {
         let store = self.database.store();
         let signed = async {

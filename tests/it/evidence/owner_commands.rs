@@ -1,4 +1,5 @@
-//! The owner's commands for stops and restores, as the runbook shows them. The log stays verifiable.
+//! The owner's commands for stops and restores, as the runbook shows them. The log still
+//! verifies.
 
 use std::process::Output;
 
@@ -35,7 +36,7 @@ impl Site {
         std::fs::write(self.file("owner_url"), &self.database.owner_url).expect("written");
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", &command, env!("CARGO_BIN_EXE_approval-authority")]);
-        shell.current_dir(self.folder.path()).kill_on_drop(true);
+        shell.current_dir(self.dir.path()).kill_on_drop(true);
         shell.output().await.expect("a shell")
     }
 

@@ -6,13 +6,13 @@ use tokio::process::Command;
 
 use super::{Site, new_key, one_operation};
 
-fn said(output: &Output) -> (Option<i32>, String) {
+fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
 }
 
 #[tokio::test]
-async fn a_receipt_proves_the_story_of_an_approval_to_anybody() {
+async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     let site = Site::new().await;
     let server = site.server().await;
     let approval = one_operation(&server, "w1").await;
@@ -24,12 +24,13 @@ async fn a_receipt_proves_the_story_of_an_approval_to_anybody() {
     let salts = "SELECT count(DISTINCT e.salt) FROM approval_authority.events AS e";
     assert_eq!(site.database.count(salts).await, 8);
 
-    let (code, text) = said(&site.run(&["receipt", &approval, "--output", "r.json"]).await);
+    let (code, text) =
+        code_and_output(&site.run(&["receipt", &approval, "--output", "r.json"]).await);
     assert_eq!((code, &*text), (Some(0), "wrote r.json\n"));
     // Without the configuration, and so without the database.
     std::fs::remove_file(site.file("approval-authority.toml")).expect("removed");
     let check = ["receipt", "check", "r.json", "--key", &site.key];
-    let (code, text) = said(&site.run(&check).await);
+    let (code, text) = code_and_output(&site.run(&check).await);
     assert_eq!(code, Some(0), "{text}");
     for words in [
         "tokens:backend requested delete_workspace in w1 for sam@example.com: because",
@@ -45,7 +46,7 @@ async fn a_receipt_proves_the_story_of_an_approval_to_anybody() {
     let python = async || {
         let mut python = Command::new("python3");
         python.arg(script).arg(site.file("r.json")).arg(&site.key);
-        said(&python.output().await.expect("python3"))
+        code_and_output(&python.output().await.expect("python3"))
     };
     let (code, text) = python().await;
     assert_eq!(code, Some(0), "{text}");
@@ -54,7 +55,7 @@ async fn a_receipt_proves_the_story_of_an_approval_to_anybody() {
     let receipt = std::fs::read_to_string(site.file("r.json")).expect("text");
     let forged = receipt.replace("tokens:alice", "tokens:carol");
     std::fs::write(site.file("r.json"), forged).expect("written");
-    assert_eq!(said(&site.run(&check).await).0, Some(1));
+    assert_eq!(code_and_output(&site.run(&check).await).0, Some(1));
     assert_eq!(python().await.0, Some(1));
 }
 
@@ -64,14 +65,14 @@ async fn the_example_in_python_passes_the_vectors() {
     let root = env!("CARGO_MANIFEST_DIR");
     let vectors = std::fs::read(format!("{root}/examples/receipts.json")).expect("a file");
     let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("JSON");
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("receipt.json");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("receipt.json");
     for case in vectors["cases"].as_array().expect("cases") {
         std::fs::write(&file, case["receipt"].to_string()).expect("written");
         let mut python = Command::new("python3");
         python.arg(format!("{root}/examples/check_receipt.py")).arg(&file);
         let output = python.arg(vectors["key"].as_str().expect("a key")).output().await;
-        let (code, text) = said(&output.expect("python3"));
+        let (code, text) = code_and_output(&output.expect("python3"));
         assert_eq!(serde_json::Value::from(code), case["exit"], "{}: {text}", case["name"]);
     }
 }
@@ -85,7 +86,7 @@ async fn a_new_key_leaves_old_receipts_valid() {
     server.stop().await;
     let write = ["receipt", &approval, "--output"];
     assert!(site.run(&[&write[..], &["old.json"]].concat()).await.status.success());
-    let old = std::mem::replace(&mut site.key, new_key(site.folder.path()).await);
+    let old = std::mem::replace(&mut site.key, new_key(site.dir.path()).await);
     assert_eq!(
         site.run(&["audit"]).await.status.code(),
         Some(2),

@@ -1,4 +1,4 @@
-//! Signed heads: two servers, crashes while they sign, and databases that were restored.
+//! Checkpoints: two servers, crashes while they sign, and databases that were restored.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::{
     server::{Process, program, write_deployment},
 };
 
-/// Keeps every head that is published. While the test holds the lock 7, publishing waits.
-const RECORD: &str = "
+/// Keeps every checkpoint that is published. While the test holds the lock 7, publishing waits.
+const RECORD_CHECKPOINTS: &str = "
     CREATE TABLE published (head text);
     GRANT INSERT ON published TO PUBLIC;
     CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -27,7 +27,7 @@ const RECORD: &str = "
     END $$;
     CREATE TRIGGER record BEFORE UPDATE OF signed_head ON approval_authority.trees FOR EACH ROW EXECUTE FUNCTION record()";
 
-/// Checks that there are no two heads of one size.
+/// Checks that there are no two checkpoints of one size.
 async fn check_published(owner: &Client) {
     let rows = owner.query("SELECT head FROM published", &[]).await.expect("rows");
     let mut roots = BTreeMap::new();
@@ -44,10 +44,10 @@ async fn verified(site: &Site) -> Counts {
 }
 
 #[tokio::test]
-async fn a_server_that_is_killed_while_it_signs_leaves_no_second_head_of_a_size() {
+async fn crash_while_signing_leaves_one_checkpoint_per_size() {
     let site = Site::new().await;
     let (owner, holder) = (site.database.connect().await, site.database.connect().await);
-    owner.batch_execute(RECORD).await.expect("recorded");
+    owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
     let before_it_stores = "BEGIN; LOCK TABLE approval_authority.tree_tiles";
     let before_it_publishes = "BEGIN; SELECT pg_advisory_xact_lock(7)";
     for (place, step) in [before_it_stores, before_it_publishes].into_iter().enumerate() {
@@ -73,7 +73,7 @@ async fn a_server_that_is_killed_while_it_signs_leaves_no_second_head_of_a_size(
 async fn two_servers_sign_one_history() {
     let site = Site::new().await;
     let owner = site.database.connect().await;
-    owner.batch_execute(RECORD).await.expect("recorded");
+    owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
     let servers = [site.server().await, site.server().await];
     for round in 0..3 {
         for (number, server) in servers.iter().enumerate() {
@@ -101,8 +101,8 @@ async fn one_server_at_a_time_appends_to_a_tree() {
     assert_eq!(verified(&site).await.verified, 8);
 }
 
-/// A thief of the service's password can change tiles. The next head would have another root, and
-/// later the right one again.
+/// A thief of the service's password can change tiles. The next checkpoint would have another root,
+/// and later the right one again.
 #[tokio::test]
 async fn a_tree_that_was_altered_is_not_signed() {
     let site = Site::new().await;
@@ -132,7 +132,7 @@ async fn a_tree_that_was_altered_is_not_signed() {
         crate::poll::pause().await;
     }
 
-    // A new server remembers no head, and the thief leaves none.
+    // A new server remembers no checkpoint, and the thief leaves none.
     drop(server);
     let forget = format!("{alter}; UPDATE approval_authority.trees SET signed_head = NULL");
     thief.batch_execute(&forget).await.expect("altered");
@@ -141,10 +141,10 @@ async fn a_tree_that_was_altered_is_not_signed() {
 
 /// Starts a new history, as the owner.
 async fn new_history(site: &Site, database: &Database) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), &database.owner_url, CONFIG);
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), &database.owner_url, CONFIG);
     for name in ["evidence.key", "evidence.heads"].into_iter().filter(|it| site.file(it).exists()) {
-        std::fs::copy(site.file(name), folder.path().join(name)).expect("copied");
+        std::fs::copy(site.file(name), dir.path().join(name)).expect("copied");
     }
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);
@@ -153,7 +153,7 @@ async fn new_history(site: &Site, database: &Database) {
 }
 
 /// What a server remembers outlives it.
-fn keep_heads(site: &Site, server: &Process) {
+fn keep_checkpoints(site: &Site, server: &Process) {
     std::fs::copy(server.file("evidence.heads"), site.file("evidence.heads")).expect("copied");
 }
 
@@ -170,16 +170,16 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let seen = site.until_signed().await;
     let written = site.run(&["receipt", &approval, "--output", "r.json"]).await;
     assert!(written.status.success(), "{written:?}");
-    // Its last round has remembered the head, which was published before.
+    // Its last round has remembered the checkpoint, which was published before.
     while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 8 ") {
         crate::poll::pause().await;
     }
-    keep_heads(&site, &server);
+    keep_checkpoints(&site, &server);
     drop(server);
 
     site.database = backup;
-    write_deployment(site.folder.path(), &site.database.url, CONFIG);
-    let why = refuses(site.folder.path()).await;
+    write_deployment(site.dir.path(), &site.database.url, CONFIG);
+    let why = refuses(site.dir.path()).await;
     assert!(why.contains("the database was restored") && why.contains("--new-history"), "{why}");
     let audit = site.run(&["audit", "--seen", "r.json"]).await;
     assert_eq!(audit.status.code(), Some(1), "{audit:?}");
@@ -202,12 +202,12 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
     while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 4 ") {
         crate::poll::pause().await;
     }
-    keep_heads(&site, &server);
+    keep_checkpoints(&site, &server);
     drop(server);
 
     site.database = backup;
-    write_deployment(site.folder.path(), &site.database.url, CONFIG);
-    assert!(refuses(site.folder.path()).await.contains("the database was restored"));
+    write_deployment(site.dir.path(), &site.database.url, CONFIG);
+    assert!(refuses(site.dir.path()).await.contains("the database was restored"));
     new_history(&site, &site.database).await;
     one_operation(&site.server().await, "w2").await;
 }

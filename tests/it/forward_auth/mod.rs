@@ -115,7 +115,7 @@ impl Backend {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+enum ProxyKind {
     Nginx,
     Caddy,
 }
@@ -123,12 +123,12 @@ enum Kind {
 /// A running proxy. It listens on a Unix socket, because nginx cannot choose a free port.
 struct Proxy {
     _child: Child,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Proxy {
     async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        let connection = UnixStream::connect(self.folder.path().join("socket")).await;
+        let connection = UnixStream::connect(self.dir.path().join("socket")).await;
         exchange(connection.expect("a proxy"), line, headers, body).await
     }
 }
@@ -153,17 +153,19 @@ impl Scene {
     }
 
     /// Starts an example, with parts of its configuration replaced.
-    async fn proxy(&self, kind: Kind, edits: &[(&str, &str)]) -> Proxy {
-        let folder = tempfile::tempdir().expect("a folder");
-        let socket = folder.path().join("socket").display().to_string();
+    async fn proxy(&self, kind: ProxyKind, edits: &[(&str, &str)]) -> Proxy {
+        let dir = tempfile::tempdir().expect("a folder");
+        let socket = dir.path().join("socket").display().to_string();
         let (name, files, arguments, ready): (_, &[&str], &[&str], _) = match kind {
-            Kind::Nginx => (
+            ProxyKind::Nginx => (
                 "nginx",
                 &["nginx.conf", "headers.conf", "no_body.conf"],
                 &["-p", ".", "-c", "nginx.conf", "-g", "master_process off;"],
                 "getrlimit",
             ),
-            Kind::Caddy => ("caddy", &["Caddyfile"], &["run"], "serving initial configuration"),
+            ProxyKind::Caddy => {
+                ("caddy", &["Caddyfile"], &["run"], "serving initial configuration")
+            }
         };
         let texts: Vec<_> =
             files.iter().map(|file| read(&format!("examples/{name}/{file}"))).collect();
@@ -177,19 +179,19 @@ impl Scene {
                 .replace("127.0.0.1:8081", &self.backend.address.to_string())
                 // The machine may be busy.
                 .replace("timeout 2s", "timeout 30s");
-            std::fs::write(folder.path().join(file), text).expect("written");
+            std::fs::write(dir.path().join(file), text).expect("written");
         }
         let token = "backend-token-for-tests";
         let header = format!("proxy_set_header Authorization \"Bearer {token}\";");
-        std::fs::write(folder.path().join("token.conf"), header).expect("written");
+        std::fs::write(dir.path().join("token.conf"), header).expect("written");
 
         let mut command = Command::new(tool(name));
         // nginx reads the variable NGINX as a list of sockets.
-        command.env_clear().env("HOME", folder.path()).env("BACKEND", token);
-        command.args(arguments).current_dir(folder.path()).kill_on_drop(true);
+        command.env_clear().env("HOME", dir.path()).env("BACKEND", token);
+        command.args(arguments).current_dir(dir.path()).kill_on_drop(true);
         let mut child = command.stderr(Stdio::piped()).spawn().expect("a proxy");
         until(&mut log_of(&mut child), ready).await;
-        Proxy { _child: child, folder }
+        Proxy { _child: child, dir }
     }
 
     /// Sends a request that is held, and approves it.
@@ -206,12 +208,12 @@ macro_rules! with_each_proxy {
         mod $name {
             #[tokio::test]
             async fn nginx() {
-                super::$name(super::Kind::Nginx).await;
+                super::$name(super::ProxyKind::Nginx).await;
             }
 
             #[tokio::test]
             async fn caddy() {
-                super::$name(super::Kind::Caddy).await;
+                super::$name(super::ProxyKind::Caddy).await;
             }
         }
     )+};

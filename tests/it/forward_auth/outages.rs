@@ -6,12 +6,12 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{CONFIG, DELETE, Kind, Scene, outcome, with_each_proxy};
+use super::{CONFIG, DELETE, ProxyKind, Scene, outcome, with_each_proxy};
 use crate::{database::Database, proxy::Proxy as DatabaseProxy};
 
 with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_request_is_not_repeated);
 
-async fn nothing_gated_passes_while_the_authority_fails(kind: Kind) {
+async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
     let database = Database::new().await;
     let link = DatabaseProxy::new(&database.url).await;
     let mut scene = Scene::on(&link.url, CONFIG).await;
@@ -33,11 +33,11 @@ async fn nothing_gated_passes_while_the_authority_fails(kind: Kind) {
     assert_eq!(scene.backend.lines(), ["GET /"]);
 }
 
-async fn a_failed_request_is_not_repeated(kind: Kind) {
+async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let two_backends = match kind {
-        Kind::Nginx => "127.0.0.1:8081; server 127.0.0.1:8081",
-        Kind::Caddy => "127.0.0.1:8081 127.0.0.1:8081",
+        ProxyKind::Nginx => "127.0.0.1:8081; server 127.0.0.1:8081",
+        ProxyKind::Caddy => "127.0.0.1:8081 127.0.0.1:8081",
     };
     let proxy = scene.proxy(kind, &[("127.0.0.1:8081", two_backends)]).await;
     let (line, key) = ("DELETE /workspaces/broken", [("idempotency-key", "k")]);
@@ -50,12 +50,12 @@ async fn a_failed_request_is_not_repeated(kind: Kind) {
 }
 
 #[tokio::test]
-async fn nginx_gets_a_lost_yes_again_from_the_next_authority() {
+async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
     let (_database, scene) = Scene::new().await;
-    scene.approve(&scene.proxy(Kind::Nginx, &[]).await, DELETE, &[]).await;
+    scene.approve(&scene.proxy(ProxyKind::Nginx, &[]).await, DELETE, &[]).await;
     let first = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let both = format!("{}; server 127.0.0.1:50051 backup", first.local_addr().expect("bound"));
-    let proxy = scene.proxy(Kind::Nginx, &[("127.0.0.1:50051", &both)]).await;
+    let proxy = scene.proxy(ProxyKind::Nginx, &[("127.0.0.1:50051", &both)]).await;
     let lose_response = async {
         let (mut nginx, _) = first.accept().await.expect("a check");
         let mut server = TcpStream::connect(scene.server.address).await.expect("a server");

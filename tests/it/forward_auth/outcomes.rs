@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::{DELETE, Kind, Scene, outcome, with_each_proxy};
+use super::{DELETE, ProxyKind, Scene, outcome, with_each_proxy};
 
 with_each_proxy!(
     an_approved_request_passes_once,
-    a_client_cannot_speak_for_the_proxy,
+    client_cannot_impersonate_the_proxy,
     no_unseen_body_reaches_a_gated_route,
 );
 
-async fn an_approved_request_passes_once(kind: Kind) {
+async fn an_approved_request_passes_once(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let proxy = scene.proxy(kind, &[]).await;
     let line = "DELETE /workspaces/w1?note=a%20b";
@@ -48,7 +48,7 @@ async fn an_approved_request_passes_once(kind: Kind) {
     assert_eq!(scene.backend.lines(), [line]);
 }
 
-async fn a_client_cannot_speak_for_the_proxy(kind: Kind) {
+async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let proxy = scene.proxy(kind, &[]).await;
     let own = [
@@ -76,7 +76,7 @@ async fn a_client_cannot_speak_for_the_proxy(kind: Kind) {
     assert_eq!(scene.backend.lines(), [DELETE, "GET /workspaces/w1"]);
 }
 
-async fn no_unseen_body_reaches_a_gated_route(kind: Kind) {
+async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let proxy = scene.proxy(kind, &[]).await;
     assert_eq!(proxy.send("POST /uploads", &[], "a=1").await.status, 200);
@@ -86,8 +86,8 @@ async fn no_unseen_body_reaches_a_gated_route(kind: Kind) {
 
     // Over HTTP/2, no header need announce a body. So the proxy must drop it without the 413, too.
     let refusal = match kind {
-        Kind::Nginx => "return 413;",
-        Kind::Caddy => "respond @has_body 413",
+        ProxyKind::Nginx => "return 413;",
+        ProxyKind::Caddy => "respond @has_body 413",
     };
     let silent = scene.proxy(kind, &[(refusal, "")]).await;
     let chunked = [("transfer-encoding", "chunked")];

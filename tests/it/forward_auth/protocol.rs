@@ -33,7 +33,7 @@ async fn check(scene: &Scene, changed: &[(&str, &str)]) -> Answer {
 }
 
 #[tokio::test]
-async fn only_a_proxy_may_ask_and_every_fault_is_403() {
+async fn only_a_proxy_may_ask_and_every_error_is_403() {
     let database = Database::new().await;
     let scene = Scene::on(&database.url, USERS).await;
     scene.alice.approve(&check(&scene, &[]).await.id()).await;
@@ -57,7 +57,7 @@ async fn only_a_proxy_may_ask_and_every_fault_is_403() {
 }
 
 #[tokio::test]
-async fn a_request_id_repeats_the_yes_for_the_same_request_only() {
+async fn request_id_replays_the_allow_response_only_for_the_same_request() {
     let database = Database::new().await;
     let scene = Scene::on(&database.url, &format!("{USERS}request_id = \"x-hop\"\n")).await;
     scene.alice.approve(&check(&scene, &[("x-hop", "1")]).await.id()).await;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::{
     database::Database,
     harness::TestServer,
-    proxy::{Fate, Proxy},
+    proxy::{CommitAction, Proxy},
     server::{Process, policy_text, tokens_text},
     watch,
 };
@@ -163,8 +163,8 @@ async fn denied_operations_are_held_and_ungated_ones_are_not() {
 async fn a_gate_waits_for_the_decision() {
     let (_database, server) = TestServer::new().await;
     let seconds = Duration::from_secs;
-    let patient = |gate: Builder| gate.wait(seconds(30)).deadline(seconds(40));
-    let gate = gate_of("backend", &[server.address], patient).await;
+    let long_wait = |gate: Builder| gate.wait(seconds(30)).deadline(seconds(40));
+    let gate = gate_of("backend", &[server.address], long_wait).await;
     let alice = server.caller("alice").await;
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
     let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
@@ -182,12 +182,12 @@ async fn a_call_without_a_response_is_repeated_and_consumes_once() {
     let id = pending(gate.require(operation("w1")).await);
     beside.caller("alice").await.approve(&id).await;
 
-    proxy.next(&[Fate::AnswerHeld]);
+    proxy.next(&[CommitAction::AnswerHeld]);
     let unanswered = tokio::spawn({
         let gate = gate.clone();
         async move { gate.require(operation("w1")).await }
     });
-    proxy.until_struck(1).await;
+    proxy.until_disrupted(1).await;
     behind.child.kill().await.expect("killed");
     assert_eq!(let_through(unanswered.await.expect("no panic")), id);
     let consumed = "SELECT count(*) FROM approval_authority.events WHERE type = 'CONSUMED'";

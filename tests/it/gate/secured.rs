@@ -7,17 +7,17 @@ use approval_client::{Builder, Fault, Gate};
 use super::{Token, fault, operation, pending};
 use crate::{certificates::Authority, database::Database, server::Process};
 
-const NAME: &str = "approvals.test";
+const SERVER_NAME: &str = "approvals.test";
 
 #[tokio::test]
-async fn a_gate_verifies_the_server_and_shows_its_own_certificate() {
+async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let database = Database::new().await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-    let shown = authority.certify(&[NAME]);
+    let shown = authority.certify(&[SERVER_NAME]);
     let requester = ("requester", "backend.test");
     let server = Process::with_certificates(&database.url, &shown, &clients, requester).await;
 
-    let to = || Gate::builder(format!("https://{}", server.address)).server_name(NAME);
+    let to = || Gate::builder(format!("https://{}", server.address)).server_name(SERVER_NAME);
     let trusting = || to().authorities(authority.pem()).deadline(Duration::from_secs(30));
     let ask = async |builder: Builder| {
         let gate = builder.connect().await.expect("a gate");

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The viewer's gate.
 async fn viewer(server: std::net::SocketAddr) -> Gate {
@@ -29,7 +29,7 @@ async fn viewer(server: std::net::SocketAddr) -> Gate {
 /// The next event and its cursor.
 async fn event(subscription: &mut Subscription) -> (proto::ApprovalEvent, String) {
     loop {
-        let next = timeout(PATIENCE, subscription.next()).await.expect("in time");
+        let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
         let (message, cursor) = next.expect("it goes on");
         assert!(!cursor.is_empty());
         if let Message::Event(event) = message {
@@ -39,7 +39,7 @@ async fn event(subscription: &mut Subscription) -> (proto::ApprovalEvent, String
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_survives_the_end_of_its_server() {
+async fn subscription_survives_a_server_shutdown() {
     let database = Database::new().await;
     let mut server = Process::serve(&database.url).await;
     let address = server.address;
@@ -100,7 +100,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
         cursors.push(event(&mut subscription).await.1);
     }
     let ended = async |request: WatchApprovalsRequest| {
-        let ended = timeout(PATIENCE, async { gate.subscribe(request).next().await }).await;
+        let ended = timeout(TEST_TIMEOUT, async { gate.subscribe(request).next().await }).await;
         ended.expect("in time").expect_err("it cannot go on")
     };
     assert!(matches!(ended(after("no cursor")).await, Ended::CursorInvalid));
@@ -117,7 +117,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
 }
 
 /// Asks in the way of a loop that has other things to do too: it drops the future each time.
-async fn impatiently(subscription: &mut Subscription, turns: usize) -> Option<Message> {
+async fn next_with_cancellation(subscription: &mut Subscription, turns: usize) -> Option<Message> {
     for _ in 0..turns {
         tokio::select! {
             next = subscription.next() => return Some(next.expect("it goes on").0),
@@ -132,14 +132,14 @@ async fn dropping_the_future_makes_no_extra_connection() {
     let (_database, server) = TestServer::new().await;
     let slow = Relay::new(server.address, Duration::from_millis(40)).await;
     let mut subscription = viewer(slow.address).await.subscribe(from(Start::Oldest));
-    let message = impatiently(&mut subscription, 1_500).await;
+    let message = next_with_cancellation(&mut subscription, 1_500).await;
     assert!(matches!(message, Some(Message::Bookmark(_))), "{message:?}");
     assert_eq!(slow.connections(), 1);
 
     let gone = unused_address();
     let broken = Relay::new(gone, Duration::ZERO).await;
     let mut subscription = viewer(broken.address).await.subscribe(from(Start::Oldest));
-    assert!(impatiently(&mut subscription, 100).await.is_none());
+    assert!(next_with_cancellation(&mut subscription, 100).await.is_none());
     // Pauses of at least 50, 100, 200, 400 and 800 ms lie within these two seconds, if they took no
     // longer.
     assert!((1..40).contains(&broken.connections()), "{}", broken.connections());
@@ -158,7 +158,7 @@ async fn a_restarted_snapshot_is_marked() {
     relay.cut();
     let mut anew = Vec::new();
     loop {
-        let next = timeout(PATIENCE, subscription.next()).await.expect("in time");
+        let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
         match next.expect("it goes on").0 {
             Message::PendingApproval(approval) if subscription.beginnings() == 2 => {
                 anew.push(approval.id);

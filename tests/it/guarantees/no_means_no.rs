@@ -7,7 +7,7 @@ use approval_client::proto::{
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, context, id, refusal, request, request_with, told},
+    harness::{Caller, TestServer, context, id, outcome_and_state, refusal, request, request_with},
     server::{Process, policy_text, tokens_text},
     watch::events,
 };
@@ -92,7 +92,7 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
         };
         let refused = caller.ask(again).await.expect("an answer of the gate's");
         assert_eq!(
-            (told(&refused), id(&refused)),
+            (outcome_and_state(&refused), id(&refused)),
             ((Outcome::Denied, ApprovalState::Denied), denied.clone())
         );
     }
@@ -110,7 +110,7 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
 
     database.move_clock("16 minutes").await;
     let anew = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&anew), (Outcome::Pending, ApprovalState::Pending));
+    assert_eq!(outcome_and_state(&anew), (Outcome::Pending, ApprovalState::Pending));
     assert_eq!(anew.approval.expect("it").recent_denials, 1);
     database.move_clock("25 hours").await;
     let next_day = other.require("w1", "delete_workspace").await;
@@ -140,7 +140,7 @@ async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
     assert_eq!(state(&by_another).await, ApprovalState::Revoked);
     assert_eq!(state(&elsewhere).await, ApprovalState::Approved);
     let answer = backend.ask(on_behalf_of("u1")).await.expect("an answer");
-    assert_eq!(told(&answer), (Outcome::Denied, ApprovalState::Denied));
+    assert_eq!(outcome_and_state(&answer), (Outcome::Denied, ApprovalState::Denied));
 }
 
 /// No approval survives a later denial, whichever comes first.
@@ -166,7 +166,7 @@ async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
 }
 
 #[tokio::test]
-async fn neither_an_invisible_text_nor_a_distrusted_principal_counts() {
+async fn invisible_text_and_distrusted_principals_do_not_count() {
     let (_database, server) = TestServer::new().await;
     let policy = format!(
         "distrusted = ['tokens:bob']\n{}[actions.wipe]\nrequired_context = ['disk']\n",

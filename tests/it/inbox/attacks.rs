@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_form_of_another_origin_changes_nothing() {
+async fn cross_origin_form_changes_nothing() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let id = site.request("w1", "delete_workspace").await;
@@ -43,18 +43,18 @@ async fn a_form_of_another_origin_changes_nothing() {
 
 /// How many ports a process listens on, from the kernel's table of sockets (proc(5)).
 fn ports(process: &Process) -> usize {
-    let folder = format!("/proc/{}", process.child.id().expect("running"));
-    let table = std::fs::read_to_string(format!("{folder}/net/tcp")).expect("a table");
+    let dir = format!("/proc/{}", process.child.id().expect("running"));
+    let table = std::fs::read_to_string(format!("{dir}/net/tcp")).expect("a table");
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<&str>>());
     let listening = rows.filter(|row| row[3] == "0A").map(|row| format!("socket:[{}]", row[9]));
     let listening: Vec<String> = listening.collect();
-    let files = std::fs::read_dir(format!("{folder}/fd")).expect("its files");
+    let files = std::fs::read_dir(format!("{dir}/fd")).expect("its files");
     let files = files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
     files.filter(|file| listening.iter().any(|socket| file.as_os_str() == &socket[..])).count()
 }
 
 #[tokio::test]
-async fn without_the_page_there_is_no_port_for_it() {
+async fn disabled_inbox_opens_no_port() {
     let site = Site::new().await;
     let without = Process::serve(&site.database.url).await;
     assert_eq!((ports(&site.process), ports(&without)), (3, 2));
@@ -77,7 +77,7 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
 }
 
 #[tokio::test]
-async fn the_page_answers_to_its_own_name_only_and_forbids_what_it_does_not_need() {
+async fn inbox_checks_the_host_and_sets_security_headers() {
     let site = Site::new().await;
     let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
     let get = |path: &str, host: &str| client.get(site.url(path)).header(header::HOST, host).send();

@@ -16,9 +16,7 @@ use tokio::{
 
 use crate::tool::{optional_tool, tool};
 
-/// A telephone.
 pub const PHONE: (u32, u32) = (390, 844);
-/// A desktop computer.
 pub const DESKTOP: (u32, u32) = (1280, 900);
 
 /// A browser with one page. The page is closed when the test lets go of it.
@@ -79,13 +77,12 @@ impl Browser {
         answer["result"].take()
     }
 
-    /// Opens a page.
     pub async fn open(&mut self, url: &str) {
         self.run(&format!("await page.goto({})", Value::from(url))).await;
     }
 
     /// Opens a page again until it shows a text, or one of several: `this|that`. While the database
-    /// is slow, the page only asks for patience. It can lead to another one.
+    /// is slow, the page only asks the user to wait. It can lead to another one.
     pub async fn open_until(&mut self, url: &str, text: &str) {
         let (url, text) = (Value::from(url), Value::from(text));
         self.run(&format!(
@@ -132,11 +129,11 @@ impl Browser {
         text.as_str().expect("text").to_owned()
     }
 
-    /// Saves a picture of the page for people to look at, if the environment names a folder for
+    /// Saves a picture of the page for people to look at, if the environment names a directory for
     /// them.
     pub async fn picture(&mut self, name: &str) {
-        let Ok(folder) = std::env::var("PICTURES") else { return };
-        let path = Value::from(format!("{folder}/{name}.png"));
+        let Ok(dir) = std::env::var("PICTURES") else { return };
+        let path = Value::from(format!("{dir}/{name}.png"));
         self.run(&format!("await page.screenshot({{ path: {path}, fullPage: true }})")).await;
     }
 

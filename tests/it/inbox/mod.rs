@@ -98,6 +98,6 @@ impl Site {
 }
 
 /// A request with a reason.
-fn because(workspace: &str, action: &str, reason: &str) -> RequireApprovalRequest {
+fn request_with_reason(workspace: &str, action: &str, reason: &str) -> RequireApprovalRequest {
     RequireApprovalRequest { reason: reason.to_owned(), ..request(workspace, action) }
 }

@@ -6,9 +6,10 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::{
-    Site, because,
+    Site,
     browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
+    request_with_reason,
 };
 use crate::harness::{id, request};
 
@@ -91,22 +92,25 @@ async fn bad_night(site: &Site) -> Vec<String> {
     join_all((0..187).map(cleanup)).await;
     let persian = RequireApprovalRequest {
         on_behalf_of: "دستیار ۷".to_owned(),
-        ..because(
+        ..request_with_reason(
             "پروژه-۱۲",
             "secret_write",
             "کلید قدیمی لو رفته است؛ باید همین امشب عوض شود (key-7).",
         )
     };
-    let arabic =
-        because("مشروع 3", "delete_workspace", "لم يعد أحد يستخدمه منذ مايو.\nراجع TICKET-88.");
-    let japanese = because("決済", "org_token_mint", "夜間バッチの鍵を更新します。");
+    let arabic = request_with_reason(
+        "مشروع 3",
+        "delete_workspace",
+        "لم يعد أحد يستخدمه منذ مايو.\nراجع TICKET-88.",
+    );
+    let japanese = request_with_reason("決済", "org_token_mint", "夜間バッチの鍵を更新します。");
     let mut pages = Vec::new();
     for asked in [
         with("prod", "apply_plan", &plan()),
         with("prod", "migrate", &migration()),
         refund("shop-1", 1_900),
         refund("shop-2", 20),
-        because("prod", "drop_database", "The agent says that nobody needs it."),
+        request_with_reason("prod", "drop_database", "The agent says that nobody needs it."),
         persian,
         arabic,
         japanese,
@@ -128,14 +132,14 @@ async fn bad_night(site: &Site) -> Vec<String> {
 }
 
 /// How far the page is wider than the screen, and the words of the header that are broken.
-const FAULTS: &str = "
+const FIND_LAYOUT_PROBLEMS: &str = "
     const wide = document.documentElement.scrollWidth - innerWidth;
     const parts = [...document.querySelectorAll('.top a, .top button')];
     const broken = parts.filter((one) => { const range = document.createRange(); range.selectNodeContents(one); return range.getClientRects().length > 1; });
     return [Math.max(0, wide), broken.map((one) => one.textContent)]";
 
-async fn fits(browser: &mut Browser, what: &str) {
-    let faults = format!("return await page.evaluate(() => {{ {FAULTS} }})");
+async fn assert_fits_screen(browser: &mut Browser, what: &str) {
+    let faults = format!("return await page.evaluate(() => {{ {FIND_LAYOUT_PROBLEMS} }})");
     assert_eq!(browser.run(&faults).await, json!([0, []]), "{what}");
 }
 
@@ -166,16 +170,16 @@ async fn every_page_fits_its_screen() {
             );
             browser.run(&screen).await;
             browser.picture(&format!("{width}-{scheme}-{number}")).await;
-            fits(&mut browser, page).await;
+            assert_fits_screen(&mut browser, page).await;
             browser.check().await;
             browser.run("await page.evaluate(() => { document.documentElement.style.fontSize = '200%' })").await;
-            fits(&mut browser, &format!("{page} at 200 %")).await;
+            assert_fits_screen(&mut browser, &format!("{page} at 200 %")).await;
         }
     }
 }
 
 #[tokio::test]
-async fn what_matters_comes_first() {
+async fn request_page_shows_the_summary_before_the_details() {
     let site = Site::with_policy(ACTIONS).await;
     let pages = bad_night(&site).await;
     let alice = Reader::new(&site, "alice", &["approvers", "finance"]).await;
@@ -244,7 +248,7 @@ async fn the_right_request_among_196_is_three_taps_away() {
 }
 
 #[tokio::test]
-async fn nothing_moves_under_a_finger() {
+async fn refresh_does_not_move_tap_targets() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let first = site.request("w1", "delete_workspace").await;
@@ -289,7 +293,7 @@ async fn two_workspaces_never_look_the_same() {
 }
 
 #[tokio::test]
-async fn a_stop_is_for_whom_the_form_says() {
+async fn stop_targets_the_requester_shown_in_the_form() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let for_bot = RequireApprovalRequest {

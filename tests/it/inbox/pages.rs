@@ -7,8 +7,9 @@ use approval_client::proto::{
 use serde_json::json;
 
 use super::{
-    Site, because,
+    Site,
     browser::{Browser, DESKTOP, PHONE},
+    request_with_reason,
 };
 use crate::harness::{context, id, request};
 
@@ -19,7 +20,7 @@ async fn an_approver_decides_on_a_phone() {
     let asked = RequireApprovalRequest {
         context: Some(context(&[("replicas", 3.0)])),
         on_behalf_of: "agent-7".to_owned(),
-        ..because("w1", "delete_workspace", "Nobody has used it since May.")
+        ..request_with_reason("w1", "delete_workspace", "Nobody has used it since May.")
     };
     let approval = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{approval}")).await;
@@ -84,7 +85,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
 }
 
 #[tokio::test]
-async fn an_open_page_follows_what_happens() {
+async fn open_page_updates_live() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -175,7 +176,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
 }
 
 #[tokio::test]
-async fn an_approver_takes_back_what_they_approved() {
+async fn approver_revokes_an_approval() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;
@@ -280,7 +281,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
 }
 
 #[tokio::test]
-async fn an_approver_stops_everything_and_lets_it_go_on() {
+async fn approver_stops_and_resumes_everything() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     site.request("w1", "delete_workspace").await;

@@ -27,7 +27,7 @@ pub const CLIENT: &str = "approvals";
 pub const SECRET: &str = "a:secret&more";
 
 /// A login that is not finished: the claims of its ID token, and the challenge.
-struct Login {
+struct PendingLogin {
     claims: Value,
     challenge: String,
     redirect_uri: String,
@@ -36,7 +36,7 @@ struct Login {
 pub struct Provider {
     pub issuer: String,
     key: Key,
-    logins: Mutex<HashMap<String, Login>>,
+    logins: Mutex<HashMap<String, PendingLogin>>,
     /// What is changed in the claims of the next ID tokens.
     pub forged: Mutex<Value>,
     /// What the provider says elsewhere about those who log in.
@@ -52,8 +52,9 @@ impl Provider {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let issuer = format!("http://{}", listener.local_addr().expect("an address"));
         let (logins, forged) = (Mutex::default(), Mutex::new(json!({})));
-        let said = Mutex::new(json!({}));
-        let provider = Arc::new(Self { issuer, key: Key::ec(), logins, forged, userinfo: said });
+        let claims_sent = Mutex::new(json!({}));
+        let provider =
+            Arc::new(Self { issuer, key: Key::ec(), logins, forged, userinfo: claims_sent });
         let app = Router::new()
             .route("/.well-known/openid-configuration", get(discovery))
             .route("/keys", get(keys))
@@ -140,7 +141,7 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
         .logins
         .lock()
         .expect("no panic")
-        .insert(code.clone(), Login { claims, challenge, redirect_uri });
+        .insert(code.clone(), PendingLogin { claims, challenge, redirect_uri });
     let mut back = Url::parse(&asked["redirect_uri"]).expect("a URL");
     back.query_pairs_mut().append_pair("code", &code).append_pair("state", &asked["state"]);
     Redirect::to(back.as_str()).into_response()

@@ -51,10 +51,10 @@ impl<'a> Reader<'a> {
         let see = async |url: &str, cookie: &str| {
             client.get(url).header(header::COOKIE, cookie).send().await.expect("an answer")
         };
-        let begun = see(&site.url("/login"), "").await;
-        let provider = format!("{}&name={name}", text(&begun, &header::LOCATION));
+        let started = see(&site.url("/login"), "").await;
+        let provider = format!("{}&name={name}", text(&started, &header::LOCATION));
         let back = see(&provider, "").await;
-        see(text(&back, &header::LOCATION), &cookie(&begun)).await
+        see(text(&back, &header::LOCATION), &cookie(&started)).await
     }
 
     pub async fn send(&self, request: RequestBuilder) -> (StatusCode, String) {
@@ -63,7 +63,6 @@ impl<'a> Reader<'a> {
         (response.status(), response.text().await.expect("a page"))
     }
 
-    /// Reads a page.
     pub async fn read(&self, path: &str) -> String {
         let (status, page) = self.send(self.client.get(self.site.url(path))).await;
         assert_eq!(status, StatusCode::OK, "{page}");
@@ -84,7 +83,7 @@ pub fn check(page: &str, shown: &[&str], hidden: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_long_list_begins_with_what_expires_first_and_a_long_selection_is_cut_aloud() {
+async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let site = Site::new().await;
     let oldest = site.request("oldest", "delete_workspace").await;
     let others = join_all(
@@ -112,7 +111,7 @@ async fn a_long_list_begins_with_what_expires_first_and_a_long_selection_is_cut_
 }
 
 #[tokio::test]
-async fn texts_keep_their_lines_and_a_repeated_request_says_what_ran() {
+async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     let site = Site::new().await;
     let text = |text: &str| prost_types::Value::from(text.to_owned());
     let steps: Vec<_> = (1..=12).map(|step| text(&format!("{step}. {}", "x".repeat(9)))).collect();
@@ -146,7 +145,7 @@ async fn texts_keep_their_lines_and_a_repeated_request_says_what_ran() {
 }
 
 #[tokio::test]
-async fn a_fault_of_the_database_is_no_missing_role_and_no_refusal() {
+async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let only_acme = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\", \"corp:alice\"]\nnamespaces = [\"acme\"]\n\
         workspaces = [\"*\"]\nactions = [\"*\"]\n";
     let site = Site::with_policy(only_acme).await;
@@ -186,7 +185,7 @@ async fn a_fault_of_the_database_is_no_missing_role_and_no_refusal() {
 
 /// Its proofs have the names of all workspaces that were asked.
 #[tokio::test]
-async fn a_receipt_is_for_those_who_see_all_workspaces_that_were_asked() {
+async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a folder");
     crate::evidence::new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
@@ -214,7 +213,7 @@ async fn a_receipt_is_for_those_who_see_all_workspaces_that_were_asked() {
 }
 
 #[tokio::test]
-async fn a_decision_that_comes_too_late_says_what_has_happened() {
+async fn late_decision_shows_the_current_state() {
     let site = Site::new().await;
     let approval = site.backend.require("w1", "delete_workspace").await.approval;
     let approval = approval.expect("an approval");
@@ -240,7 +239,7 @@ async fn a_decision_that_comes_too_late_says_what_has_happened() {
 }
 
 #[tokio::test]
-async fn the_pages_say_why_where_and_what_was_before() {
+async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
     let site = Site::with_policy(payments).await;
     let (admin, bob) = (site.process.caller("admin").await, site.process.caller("bob").await);

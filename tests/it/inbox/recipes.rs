@@ -6,8 +6,9 @@ use approval_client::proto::{
 use serde_json::json;
 
 use super::{
-    Site, because,
+    Site,
     browser::{Browser, PHONE},
+    request_with_reason,
 };
 use crate::{
     documents::recipe,
@@ -96,13 +97,13 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
 }
 
 #[tokio::test]
-async fn somebody_alone_at_night_breaks_the_glass_and_everybody_sees_it() {
+async fn break_glass_approval_is_visible_to_everybody() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let (site, mut chat, _endpoint) = with_chat(&recipe("Alone at night"), "APPROVED").await;
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
         context: deploy("api", 42).context,
-        ..because("prod", "emergency_deploy", reason)
+        ..request_with_reason("prod", "emergency_deploy", reason)
     };
     assert_eq!(
         refusal(&site.backend.ask(asked("")).await.expect_err("no reason")).1,

@@ -8,8 +8,9 @@ use sha2::{Digest, Sha256};
 use tonic::Code;
 
 use super::{
-    APPROVERS, Site, because,
+    APPROVERS, Site,
     browser::{Browser, PHONE},
+    request_with_reason,
 };
 use crate::{
     cli::dev::Dev,
@@ -26,7 +27,7 @@ async fn reload(site: &mut Site, policy: &str) {
 }
 
 #[tokio::test]
-async fn a_session_ends_when_a_reload_takes_the_rights() {
+async fn session_ends_when_a_reload_removes_its_roles() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let mut site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -50,7 +51,7 @@ async fn a_person_without_a_role_sees_nothing() {
 }
 
 #[tokio::test]
-async fn the_person_whom_an_operation_is_for_sees_its_state_alone() {
+async fn on_behalf_of_person_sees_only_the_state() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(
         "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nmembers = { disk = 'number' }\n",
@@ -63,7 +64,7 @@ async fn the_person_whom_an_operation_is_for_sees_its_state_alone() {
         let asked = RequireApprovalRequest {
             on_behalf_of,
             context,
-            ..because(workspace, "wipe", "secret")
+            ..request_with_reason(workspace, "wipe", "secret")
         };
         id(&site.ask(asked).await)
     };
@@ -90,7 +91,7 @@ async fn the_person_whom_an_operation_is_for_sees_its_state_alone() {
 }
 
 #[tokio::test]
-async fn who_signs_out_is_out() {
+async fn signing_out_ends_the_session() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     site.log_in(&mut browser, "alice", "/").await;
@@ -150,7 +151,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
 }
 
 #[tokio::test]
-async fn a_login_that_is_not_for_this_page_signs_nobody_in() {
+async fn login_with_invalid_id_token_claims_is_rejected() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     for forged in [
@@ -261,7 +262,7 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
 
 /// The database is away, and then the session has ended.
 #[tokio::test]
-async fn a_form_comes_back_with_the_reason() {
+async fn failed_form_submission_keeps_the_typed_reason() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;

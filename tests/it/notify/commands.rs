@@ -32,8 +32,8 @@ async fn a_test_message_shows_whether_an_endpoint_works() {
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let server = endpoint.server(&database.url).await;
-    let said = notify(&server, &["test", "audit"]).await.expect("sent");
-    assert_eq!(said, "sent a test message to audit\n");
+    let printed = notify(&server, &["test", "audit"]).await.expect("sent");
+    assert_eq!(printed, "sent a test message to audit\n");
     let test = receiver.next().await;
     check_signature(&test, KEYS[0]);
     assert_eq!(test.body, r#"{"note":"a test of this endpoint"}"#, "no program acts on it");
@@ -61,8 +61,8 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
         backend.require(workspace, "delete_workspace").await;
         ids.push(receiver.next().await.header("webhook-id").to_owned());
     }
-    let said = notify(&server, &["replay", "audit", "--from", "2"]).await.expect("done");
-    assert_eq!(said, "audit gets the events of default from 2 on\n");
+    let printed = notify(&server, &["replay", "audit", "--from", "2"]).await.expect("done");
+    assert_eq!(printed, "audit gets the events of default from 2 on\n");
     for id in &ids[1..] {
         assert_eq!(receiver.next().await.header("webhook-id"), id);
     }
@@ -76,7 +76,7 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
 #[tokio::test]
 async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     for (kind, url, more, why) in [
         (
             "slack",
@@ -100,8 +100,8 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
         ("slack", "https://hooks.example.com/s3cret", "to = [\"b@example.com\"]", "from or to"),
     ] {
         let endpoint = Endpoint::new("bad", kind, url, more);
-        write_deployment(folder.path(), &database.url, &endpoint.config);
-        let fault = refuses(folder.path()).await;
+        write_deployment(dir.path(), &database.url, &endpoint.config);
+        let fault = refuses(dir.path()).await;
         assert!(fault.contains(why) && !fault.contains("s3cret"), "{fault}");
     }
 }

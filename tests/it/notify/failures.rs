@@ -53,7 +53,7 @@ async fn a_refused_event_is_sent_again_before_all_others() {
 
 /// ntfy takes 4,095 bytes of text.
 #[tokio::test]
-async fn a_long_reason_is_cut_to_fit_ntfy() {
+async fn long_reason_is_truncated_for_ntfy() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     phone.refuses_messages_of(4_096);
@@ -71,7 +71,7 @@ async fn a_long_reason_is_cut_to_fit_ntfy() {
 
 /// The receiver refuses the words, then everything.
 #[tokio::test]
-async fn a_refused_message_does_not_silence_the_next() {
+async fn refused_message_does_not_block_the_next() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     phone.refuses_messages_of(200);
@@ -113,11 +113,11 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let mut server = endpoint.server(&database.url).await;
     until_followed(&database, "chat").await;
     let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
-    let told = id(&backend.require("w1", "delete_workspace").await);
+    let notified = id(&backend.require("w1", "delete_workspace").await);
     chat.next().await;
     chat.hangs_once();
     alice.deny(&id(&backend.require("never-told", "delete_workspace").await)).await;
-    alice.deny(&told).await;
+    alice.deny(&notified).await;
     let mut next = async || chat.next().await.json()["text"].to_string();
     let decision = next().await;
     assert!(decision.starts_with("\"`Denied: Delete workspace w1`"), "{decision}");
@@ -131,7 +131,7 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
 
 /// 410 ends the attempts, until somebody asks for a replay.
 #[tokio::test]
-async fn a_receiver_that_is_gone_is_left_alone_until_a_replay() {
+async fn status_410_disables_an_endpoint_until_a_replay() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
@@ -150,7 +150,7 @@ async fn a_receiver_that_is_gone_is_left_alone_until_a_replay() {
 
 /// Cuts the log while nobody delivers, as retention does if a receiver was down for too long.
 #[tokio::test]
-async fn an_endpoint_goes_on_where_the_log_begins_and_says_so() {
+async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);

@@ -33,15 +33,15 @@ const WRITERS: usize = 64;
 const CALLERS: usize = 4;
 
 /// Of servers, and of the receiver in between.
-const DEATHS: usize = 4;
+const KILLS: usize = 4;
 
-/// Between two deaths.
-const PAUSE: Duration = Duration::from_secs(5);
+/// Between two kills.
+const KILL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Without a loss, it takes less than a minute, unless the machine is busy.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-const COUNT: &str = "SELECT count(*) FROM approval_authority.events";
+const COUNT_EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
 
 /// Requests, approves and consumes, until it has written its share of the events.
 async fn write(service: Arc<Service>, call: Require, writer: usize) {
@@ -91,7 +91,7 @@ async fn busy(endpoint: &Endpoint, url: &str, name: &str) -> (Process, AbortOnDr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_event_is_lost_or_out_of_order_whoever_dies() {
+async fn crashes_neither_lose_nor_reorder_events() {
     let service = Arc::new(Service::new().await);
     let (database, began) = (&service.database, Instant::now());
     let mut receiver = Receiver::new().await;
@@ -102,9 +102,9 @@ async fn no_event_is_lost_or_out_of_order_whoever_dies() {
     let writers = (0..WRITERS).map(|writer| write(service.clone(), call(), writer));
     let writing = together(writers);
     let mut deaths = 0;
-    while database.count(COUNT).await < EVENTS || deaths < DEATHS {
-        tokio::time::sleep(PAUSE).await;
-        if deaths == DEATHS {
+    while database.count(COUNT_EVENTS).await < EVENTS || deaths < KILLS {
+        tokio::time::sleep(KILL_INTERVAL).await;
+        if deaths == KILLS {
             continue;
         }
         deaths += 1;
@@ -119,13 +119,17 @@ async fn no_event_is_lost_or_out_of_order_whoever_dies() {
     }
     drop(writing);
     servers.iter().for_each(|(_, calling)| calling.abort());
-    let (events, written) = (database.count(COUNT).await, began.elapsed());
+    let (events, written) = (database.count(COUNT_EVENTS).await, began.elapsed());
 
     let (mut known, mut repeated) = (HashSet::new(), 0);
     let mut versions: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     // Events of calls that were aborted can still come.
-    while (known.len() as i64) < database.count(COUNT).await {
-        assert!(began.elapsed() < PATIENCE, "{} of {events} events were delivered", known.len());
+    while (known.len() as i64) < database.count(COUNT_EVENTS).await {
+        assert!(
+            began.elapsed() < TEST_TIMEOUT,
+            "{} of {events} events were delivered",
+            known.len()
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
         for received in receiver.received() {
             check_signature(&received, KEYS[known.len() % 2]);

@@ -15,27 +15,27 @@ use crate::{
 };
 
 struct MailServer {
-    said: Lines<BufReader<ChildStdout>>,
+    stdout_lines: Lines<BufReader<ChildStdout>>,
     port: u64,
     _child: Child,
 }
 
 impl MailServer {
-    async fn new(folder: &std::path::Path, authority: &Authority) -> Self {
+    async fn new(dir: &std::path::Path, authority: &Authority) -> Self {
         let repository = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-        authority.certify(&["localhost"]).write(folder);
+        authority.certify(&["localhost"]).write(dir);
         let mut command = Command::new(tool("python-smtp"));
         command.arg(repository.join("tests/it/notify/mail_server.py"));
-        command.arg(folder.join("server.pem")).arg(folder.join("server.key"));
+        command.arg(dir.join("server.pem")).arg(dir.join("server.key"));
         let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("Python");
-        let said = BufReader::new(child.stdout.take().expect("piped")).lines();
-        let mut server = Self { said, port: 0, _child: child };
+        let stdout_lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut server = Self { stdout_lines, port: 0, _child: child };
         server.port = server.next().await["port"].as_u64().expect("a port");
         server
     }
 
     async fn next(&mut self) -> Value {
-        let line = self.said.next_line().await.expect("output").expect("a line");
+        let line = self.stdout_lines.next_line().await.expect("output").expect("a line");
         serde_json::from_str(&line).expect("JSON")
     }
 }
@@ -45,16 +45,16 @@ struct Site {
     mail: MailServer,
     server: Process,
     _database: Database,
-    _folder: TempDir,
+    _dir: TempDir,
     _endpoint: Endpoint,
 }
 
 impl Site {
     async fn new(people: &[&str]) -> Self {
-        let (database, folder) = (Database::new().await, tempfile::tempdir().expect("a folder"));
+        let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a folder"));
         let authority = Authority::new("mail");
-        let mail = MailServer::new(folder.path(), &authority).await;
-        let trusted = folder.path().join("authority.pem");
+        let mail = MailServer::new(dir.path(), &authority).await;
+        let trusted = dir.path().join("authority.pem");
         std::fs::write(&trusted, authority.pem()).expect("written");
         let url = format!("smtp://authority:p%40ss@localhost:{}?tls=required", mail.port);
         let people = format!("from = \"Approvals <approvals@example.com>\"\nto = {people:?}");
@@ -62,7 +62,7 @@ impl Site {
         let variables = [("SSL_CERT_FILE", trusted.to_str().expect("text"))];
         let server = Process::with_variables(&database.url, &endpoint.config, &variables).await;
         until_followed(&database, "mail").await;
-        Self { mail, server, _database: database, _folder: folder, _endpoint: endpoint }
+        Self { mail, server, _database: database, _dir: dir, _endpoint: endpoint }
     }
 }
 

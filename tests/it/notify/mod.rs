@@ -35,7 +35,7 @@ login = \"corp\"
 client_id = \"approvals\"
 ";
 
-/// An endpoint of the configuration, with its secrets in a folder.
+/// An endpoint of the configuration, with its secrets in a directory.
 pub struct Endpoint {
     _secrets: TempDir,
     pub config: String,
@@ -44,10 +44,10 @@ pub struct Endpoint {
 impl Endpoint {
     /// `more` is the rest of the section.
     pub fn new(name: &str, kind: &str, url: &str, more: &str) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join("url"), format!("{url}\n")).expect("written");
-        std::fs::write(folder.path().join("keys"), KEYS.join("\n")).expect("written");
-        let file = |name: &str| toml::Value::from(path(&folder.path().join(name)));
+        let dir = tempfile::tempdir().expect("a folder");
+        std::fs::write(dir.path().join("url"), format!("{url}\n")).expect("written");
+        std::fs::write(dir.path().join("keys"), KEYS.join("\n")).expect("written");
+        let file = |name: &str| toml::Value::from(path(&dir.path().join(name)));
         let keys = match kind {
             "webhook" => format!("keys_file = {}\n", file("keys")),
             _ => String::new(),
@@ -56,7 +56,7 @@ impl Endpoint {
         let config = format!(
             "\n[[notify]]\nname = \"{name}\"\nkind = \"{kind}\"\nurl_file = {url}\n{keys}{more}\n"
         );
-        Self { _secrets: folder, config }
+        Self { _secrets: dir, config }
     }
 
     /// A webhook for all events of all namespaces.

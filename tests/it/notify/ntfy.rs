@@ -53,7 +53,7 @@ async fn a_phone_gets_the_beginning_of_a_long_reason() {
 }
 
 #[tokio::test]
-async fn a_phone_rings_as_loudly_if_the_server_refuses_the_words() {
+async fn fallback_message_keeps_its_priority_if_ntfy_refuses_the_text() {
     let Some(message) = message(&["--message-size-limit", "512"]).await else { return };
     assert_eq!(message["message"], "1 request waits for a decision");
 }

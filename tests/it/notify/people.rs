@@ -21,7 +21,7 @@ use crate::{
 /// The team hears of requests below its workspace, and their first escalation is no second message.
 /// Those above hear of what is brought to them.
 #[tokio::test]
-async fn a_request_rings_once_and_its_escalation_reaches_the_people_above() {
+async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let database = Database::new().await;
     let (mut team, mut above) = (Receiver::new().await, Receiver::new().await);
     let url = |receiver: &Receiver| format!("http://{}/services/T0/B0/x", receiver.address);
@@ -85,7 +85,7 @@ async fn a_request_rings_once_and_its_escalation_reaches_the_people_above() {
 }
 
 #[tokio::test]
-async fn a_burst_is_one_message_without_what_is_decided() {
+async fn burst_is_one_message_without_decided_requests() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     // A token is the password of nobody.
@@ -138,7 +138,7 @@ async fn a_burst_is_one_message_without_what_is_decided() {
 }
 
 #[tokio::test]
-async fn a_request_of_high_severity_rings_loudest() {
+async fn high_severity_request_has_the_highest_priority() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
@@ -161,13 +161,13 @@ async fn a_request_of_high_severity_rings_loudest() {
 
 /// The quick start of docs/notifications.md, with a receiver in the place of ntfy.
 #[tokio::test]
-async fn dev_tells_a_phone() {
+async fn dev_sends_ntfy_notifications() {
     let mut phone = Receiver::new().await;
     let topic = format!("http://{}/approvals-1", phone.address);
-    let dev = Dev::start_with(&Dev::new_folder(), &["--ntfy", &topic]).await;
+    let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
     let ask = "approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
     assert!(read("docs/notifications.md").contains(ask));
-    let socket = dev.folder.join("postgres/socket");
+    let socket = dev.dir.join("postgres/socket");
     let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
     let database = Database { url: String::new(), owner_url, name: String::new() };
     until_followed(&database, "phone").await;
@@ -181,7 +181,7 @@ async fn dev_tells_a_phone() {
 
 /// Without an inbox page, the message says how to look at the approval in a terminal.
 #[tokio::test]
-async fn people_can_hear_of_decisions() {
+async fn people_can_be_notified_of_decisions() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
@@ -203,7 +203,7 @@ async fn people_can_hear_of_decisions() {
 /// The request that comes between the two messages waits, so that the phone does not ring all the
 /// time.
 #[tokio::test]
-async fn a_stop_is_told_at_once() {
+async fn stop_is_notified_immediately() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);

@@ -19,10 +19,10 @@ use crate::{
 #[tokio::test]
 async fn a_strict_postfix_delivers_the_mail() {
     let Some(package) = optional_tool("postfix") else { return };
-    let (folder, address) = (tempfile::tempdir().expect("a folder"), address());
+    let (dir, address) = (tempfile::tempdir().expect("a folder"), address());
     let mut postfix =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notify/postfix.sh"));
-    postfix.arg(package).arg(folder.path()).arg(address.to_string());
+    postfix.arg(package).arg(dir.path()).arg(address.to_string());
     let _postfix = listening(postfix.stdin(Stdio::piped()), address).await;
     let people = "from = 'approvals@example.com'\nto = ['gone@example.com', 'alice@example.com']";
     let endpoint = Endpoint::new("mail", "email", &format!("smtp://{address}"), people);
@@ -32,7 +32,7 @@ async fn a_strict_postfix_delivers_the_mail() {
     until_followed(&database, "mail").await;
     server.caller("backend").await.require("決済", "drop_database").await;
 
-    let first = || fs::read_dir(folder.path().join("mail/alice/new")).ok()?.next()?.ok();
+    let first = || fs::read_dir(dir.path().join("mail/alice/new")).ok()?.next()?.ok();
     let delivered = async {
         loop {
             match first() {

@@ -1,4 +1,4 @@
-//! Webhooks: every event once and in order, as the contract's JSON, with signatures.
+//! Webhooks: every event once and in order, as proto JSON, with signatures.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -27,7 +27,7 @@ fn types(received: &[Received]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_program_gets_every_event_once_and_in_order() {
+async fn webhook_gets_every_event_once_and_in_order() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
@@ -78,7 +78,7 @@ pub async fn until_followed(database: &Database, endpoint: &str) {
 }
 
 #[tokio::test]
-async fn a_new_endpoint_begins_now_and_a_new_namespace_at_its_beginning() {
+async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
@@ -113,7 +113,7 @@ async fn a_new_endpoint_begins_now_and_a_new_namespace_at_its_beginning() {
 }
 
 #[tokio::test]
-async fn the_next_server_goes_on_where_the_last_one_ended() {
+async fn next_server_resumes_delivery_where_the_last_one_stopped() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);

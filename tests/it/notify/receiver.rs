@@ -48,7 +48,7 @@ impl Received {
 pub type Answer = (StatusCode, Option<(header::HeaderName, String)>);
 
 #[derive(Clone)]
-struct Desk {
+struct HandlerState {
     received: mpsc::UnboundedSender<Received>,
     answer: Arc<Mutex<Answer>>,
     /// Responses that are given once each, before `answer`.
@@ -61,7 +61,7 @@ struct Desk {
 /// A receiver with a runtime of its own, so that it can die in the middle of anything.
 pub struct Receiver {
     pub address: SocketAddr,
-    desk: Desk,
+    desk: HandlerState,
     requests: mpsc::UnboundedReceiver<Received>,
     runtime: Option<Runtime>,
 }
@@ -71,8 +71,13 @@ impl Receiver {
         let (received, requests) = mpsc::unbounded_channel();
         let answer = Arc::new(Mutex::new((StatusCode::OK, None)));
         let message_size = Arc::new(usize::MAX.into());
-        let desk =
-            Desk { received, answer, first: Arc::default(), message_size, hangs: Arc::default() };
+        let desk = HandlerState {
+            received,
+            answer,
+            first: Arc::default(),
+            message_size,
+            hangs: Arc::default(),
+        };
         let address = crate::port::unused_address();
         let mut receiver = Self { address, desk, requests, runtime: None };
         receiver.start().await;
@@ -84,7 +89,7 @@ impl Receiver {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime");
         let (address, desk) = (self.address, self.desk.clone());
-        let (listening, begun) = tokio::sync::oneshot::channel();
+        let (listening, started) = tokio::sync::oneshot::channel();
         runtime.spawn(async move {
             let listener = loop {
                 match TcpListener::bind(address).await {
@@ -96,7 +101,7 @@ impl Receiver {
             let _ = listening.send(listener.local_addr().expect("an address"));
             axum::serve(listener, Router::new().fallback(take).with_state(desk)).await
         });
-        self.address = begun.await.expect("it listens");
+        self.address = started.await.expect("it listens");
         self.runtime = Some(runtime);
     }
 
@@ -159,7 +164,7 @@ impl Drop for Receiver {
 }
 
 async fn take(
-    State(desk): State<Desk>,
+    State(desk): State<HandlerState>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,

@@ -25,8 +25,8 @@ const IN_TREE: usize = 1_500;
 
 /// So many of the newest approvals are nearly all of workspaces that are in no tree, and the older
 /// ones are not.
-const NEWEST: usize = 2_500;
-const OLDER: usize = 1_500;
+const NEWEST_APPROVALS: usize = 2_500;
+const OLDER_APPROVALS: usize = 1_500;
 
 const LISTS: usize = 60;
 
@@ -37,14 +37,13 @@ struct Row {
     state: State,
 }
 
-/// The approvals in the database.
-struct Held {
+struct StoredApprovals {
     /// Newest first.
     rows: Vec<Row>,
     parents: HashMap<String, String>,
 }
 
-impl Held {
+impl StoredApprovals {
     fn drawn(rng: &mut Rng) -> Self {
         let roots = ["tree", "few"].map(|root| (root.to_owned(), "top".to_owned()));
         let mut parents = HashMap::from(roots);
@@ -57,8 +56,12 @@ impl Held {
         }
         let row = |n: usize| {
             let workspace = match rng.index(0..100) {
-                at if at < if n < NEWEST { 1 } else { 60 } => format!("t{}", rng.index(0..IN_TREE)),
-                at if at < if n < NEWEST { 3 } else { 80 } => format!("f{}", rng.index(0..10)),
+                at if at < if n < NEWEST_APPROVALS { 1 } else { 60 } => {
+                    format!("t{}", rng.index(0..IN_TREE))
+                }
+                at if at < if n < NEWEST_APPROVALS { 3 } else { 80 } => {
+                    format!("f{}", rng.index(0..10))
+                }
                 _ => format!("apart-{}", rng.index(0..2_000)),
             };
             let action = match rng.index(0..500) {
@@ -77,7 +80,7 @@ impl Held {
             let id = uuid::Builder::from_unix_timestamp_millis(time, &[n as u8; 10]).into_uuid();
             Row { id, workspace, action, state }
         };
-        Self { rows: (0..NEWEST + OLDER).map(row).collect(), parents }
+        Self { rows: (0..NEWEST_APPROVALS + OLDER_APPROVALS).map(row).collect(), parents }
     }
 
     async fn write(&self, database: &Database) {
@@ -216,7 +219,7 @@ async fn all_pending(caller: &Caller, request: proto::WatchApprovalsRequest) -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_list_equals_a_simple_search() {
     let mut rng = Rng::drawn("lists");
-    let held = Held::drawn(&mut rng);
+    let held = StoredApprovals::drawn(&mut rng);
     let database = Database::new().await;
     held.write(&database).await;
     let server = TestServer::on(&database.url).await;
@@ -264,12 +267,12 @@ async fn every_list_equals_a_simple_search() {
 /// Of a tree of which nothing is among the newest, each of many workspaces was looked at for one
 /// page.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pages_with_rare_approvals_read_no_more() {
+async fn sparse_lists_read_a_bounded_number_of_rows() {
     /// More than are looked at one by one.
     const WORKSPACES: usize = 10_100;
     /// The oldest of all.
     const IN_TREE: usize = 30;
-    const APART: usize = 25_000;
+    const OUTSIDE_TREE: usize = 25_000;
     let database = Database::new().await;
     let fill = format!(
         "INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('default', gen_random_uuid());
@@ -284,7 +287,7 @@ async fn pages_with_rare_approvals_read_no_more() {
             CASE WHEN n <= {IN_TREE} THEN 't' || n ELSE 'apart' END, 'delete_workspace', '{{}}',
             sha256(n::text::bytea), 'tokens:backend', '', '', 1, 1, 1, '', 0, t.time, 'PENDING', 1,
             t.time + interval '1 day'
-        FROM generate_series(1, {IN_TREE} + {APART}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
+        FROM generate_series(1, {IN_TREE} + {OUTSIDE_TREE}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
     );
     database.connect().await.batch_execute(&fill).await.expect("filled");
     let server = TestServer::on(&database.url).await;
@@ -310,10 +313,10 @@ async fn pages_with_rare_approvals_read_no_more() {
 /// Five hundred of the largest contexts were fetched for a page of fifty.
 #[tokio::test]
 async fn only_approvals_that_fit_on_a_page_are_read() {
-    const HELD: usize = 60;
+    const PENDING_APPROVALS: usize = 60;
     let service = Service::new().await;
     let mut expected: Vec<Uuid> = Vec::new();
-    for number in 0..HELD {
+    for number in 0..PENDING_APPROVALS {
         let text = format!(r#"{{"text":"{number:02}{}"}}"#, "x".repeat(60_000));
         let mut call = call();
         call.operation = Operation::new(

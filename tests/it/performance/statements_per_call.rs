@@ -11,8 +11,8 @@ use crate::{
     harness::{Caller, TestServer, id},
 };
 
-/// Statements of the keeper and the feed, and those of a new server or connection.
-const BESIDE: [&str; 14] = [
+/// Statements of background jobs and the feed, and those of a new server or connection.
+const BACKGROUND_STATEMENTS: [&str; 14] = [
     "SET",
     "-- check_server()",
     "-- clock()",
@@ -29,14 +29,13 @@ const BESIDE: [&str; 14] = [
     "-- granted()",
 ];
 
-/// Number of calls at once.
-const CROWD: usize = 64;
+const CONCURRENT_CALLS: usize = 64;
 
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
 const LOCK_APPROVALS: &str = "-- lock_free_approvals()";
 const LOCK_LOGS: &str = "-- lock_free_logs()";
-const TIME: &str = "-- heads_and_time()";
+const HEADS_AND_TIME: &str = "-- heads_and_time()";
 
 /// The statements in a database, from PostgreSQL's log.
 struct Statements {
@@ -78,7 +77,9 @@ impl Statements {
             let (how, text) = rest.split_once(": ")?;
             (how == "statement" || how.starts_with("execute ")).then(|| first_words(text))
         });
-        statements.filter(|text| text != "SELECT" && !BESIDE.contains(&text.as_str())).collect()
+        statements
+            .filter(|text| text != "SELECT" && !BACKGROUND_STATEMENTS.contains(&text.as_str()))
+            .collect()
     }
 }
 
@@ -104,7 +105,7 @@ async fn warm_up(backend: &Caller, alice: &Caller) {
 
 /// This is one test, because all databases of the cluster share one log.
 #[tokio::test]
-async fn a_call_costs_no_more_statements_than_it_did() {
+async fn statements_per_call_do_not_regress() {
     let database = Database::new().await;
     let mut statements = Statements::of(&database).await;
     let server = TestServer::on(&database.url).await;
@@ -113,7 +114,7 @@ async fn a_call_costs_no_more_statements_than_it_did() {
     statements.since().await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let inputs = ["-- look_up()", "-- facts()", TIME];
+    let inputs = ["-- look_up()", "-- facts()", HEADS_AND_TIME];
     let new = ["-- append_events()", "-- insert_approvals()", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
     assert_eq!(statements.since().await, created, "nobody has asked before");
@@ -124,20 +125,23 @@ async fn a_call_costs_no_more_statements_than_it_did() {
     alice.approve(&held).await;
     let locks = [BEGIN, LOCK_APPROVALS, LOCK_LOGS];
     let changed = ["-- append_events()", "-- update_approvals()", COMMIT];
-    let decided = [&locks[..], &[TIME], &changed].concat();
+    let decided = [&locks[..], &[HEADS_AND_TIME], &changed].concat();
     assert_eq!(statements.since().await, decided, "who may decide everything needs no lookup");
 
     backend.require("w1", "delete_workspace").await;
-    let consumed = [&locks[..], &["-- look_up()", TIME], &changed].concat();
+    let consumed = [&locks[..], &["-- look_up()", HEADS_AND_TIME], &changed].concat();
     assert_eq!(statements.since().await, consumed, "this server has seen the approval");
 
     // Each transaction waits for the disk, so calls that arrive together must share them.
-    let crowd = (0..CROWD).map(|number| {
+    let crowd = (0..CONCURRENT_CALLS).map(|number| {
         let backend = backend.clone();
         async move { backend.require(&format!("crowd-{number}"), "delete_workspace").await }
     });
     join_all(crowd).await;
     let commits = statements.since().await.iter().filter(|text| *text == COMMIT).count();
     // The first call has its own transaction. Calls that arrive meanwhile share the next one.
-    assert!((1..=CROWD / 4).contains(&commits), "{commits} transactions for {CROWD} calls");
+    assert!(
+        (1..=CONCURRENT_CALLS / 4).contains(&commits),
+        "{commits} transactions for {CONCURRENT_CALLS} calls"
+    );
 }

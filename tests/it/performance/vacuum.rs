@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::plans::fill;
 use crate::{
-    database::{Database, cluster_folder, deploy, installation},
+    database::{Database, cluster_dir, deploy, installation},
     harness::{TestServer, id},
 };
 
@@ -26,8 +26,8 @@ const WRITERS: usize = 8;
 const OPERATIONS: usize = 60;
 
 /// How much the reads of blocks may grow. A B-tree can grow by a level.
-const FACTOR: f64 = 1.5;
-const LEVELS: f64 = 3.0;
+const MAX_GROWTH_FACTOR: f64 = 1.5;
+const MAX_EXTRA_BLOCKS: f64 = 3.0;
 
 const TAKEN_FOR_EMPTY: &str = "SELECT count(*) FROM pg_class
     WHERE relnamespace = 'approval_authority'::regnamespace AND reltuples < 1000
@@ -83,10 +83,10 @@ async fn the_planner_expects_rows_in_a_new_schema() {
 /// comes at once in this cluster. If an operator runs VACUUM that early, PostgreSQL has to look
 /// again soon.
 #[tokio::test]
-async fn the_planner_does_not_take_tables_for_empty_for_long() {
-    let folder = cluster_folder();
+async fn stale_empty_table_statistics_are_refreshed_soon() {
+    let dir = cluster_dir();
     let settings = &["autovacuum_naptime=1s"];
-    let cluster = Cluster::start(&installation(), &folder, settings, Keep::Nothing).await;
+    let cluster = Cluster::start(&installation(), &dir, settings, Keep::Nothing).await;
     let cluster = cluster.expect("a cluster");
     deploy(&cluster, "approvals").await;
     let database = Database::of(&cluster, "approvals");
@@ -150,6 +150,9 @@ async fn appends_do_not_slow_down_under_an_old_snapshot() {
     for (table, first) in &visited[0] {
         let [first, last] = [*first, visited[2][table]].map(|visits| visits as f64 / appended);
         println!("{table}: {first:.2} visits to blocks for an event, then {last:.2}");
-        assert!(last < FACTOR * first + LEVELS, "{table}: from {first:.2} to {last:.2}");
+        assert!(
+            last < MAX_GROWTH_FACTOR * first + MAX_EXTRA_BLOCKS,
+            "{table}: from {first:.2} to {last:.2}"
+        );
     }
 }

@@ -168,7 +168,7 @@ async fn a_cursor_shows_no_hidden_event() {
 }
 
 /// All that a refusal says.
-fn said<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, Vec<u8>) {
+fn error_parts<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, Vec<u8>) {
     let status = answer.expect_err("refused");
     (status.code(), status.message().to_owned(), status.details().to_vec())
 }
@@ -194,22 +194,22 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
             let (mut approvals, namespace) = (approvals.clone(), String::new());
             let reason = "because".to_owned();
             match call {
-                "get" => said(
+                "get" => error_parts(
                     approvals.get_approval(GetApprovalRequest { namespace, approval_id }).await,
                 ),
-                "decide" => said(stranger.decide(&approval_id, Decision::Approve).await),
+                "decide" => error_parts(stranger.decide(&approval_id, Decision::Approve).await),
                 "withdraw" => {
                     let request = WithdrawApprovalRequest { namespace, approval_id, reason };
-                    said(approvals.withdraw_approval(request).await)
+                    error_parts(approvals.withdraw_approval(request).await)
                 }
                 "revoke" => {
                     let request = RevokeApprovalRequest { namespace, approval_id, reason };
-                    said(approvals.revoke_approval(request).await)
+                    error_parts(approvals.revoke_approval(request).await)
                 }
                 _ => {
                     let (result, detail) = (Became::Failed.into(), reason);
                     let request = ReportResultRequest { namespace, approval_id, result, detail };
-                    said(approvals.report_result(request).await)
+                    error_parts(approvals.report_result(request).await)
                 }
             }
         };
@@ -233,14 +233,14 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
         assert_eq!(listed(&list("hidden").await), Vec::<&str>::new());
         assert_eq!(list("hidden").await, list("nowhere").await);
     }
-    let require = async |workspace: &str| said(stranger.ask(request(workspace, "x")).await);
+    let require = async |workspace: &str| error_parts(stranger.ask(request(workspace, "x")).await);
     assert_eq!(require("hidden").await, require("nowhere").await);
-    let below = async |parent: &str| said(stranger.put_workspace("mine", parent).await);
+    let below = async |parent: &str| error_parts(stranger.put_workspace("mine", parent).await);
     assert_eq!(below("hidden").await, below("nowhere").await);
     let delete = async |workspace: &str| {
         let workspace_id = workspace.to_owned();
         let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
-        said(workspaces.clone().delete_workspace(request).await)
+        error_parts(workspaces.clone().delete_workspace(request).await)
     };
     assert_eq!(delete("hidden").await, delete("nowhere").await);
 }

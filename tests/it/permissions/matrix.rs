@@ -57,7 +57,7 @@ const ROUTE: &str =
 
 /// Where a role is bound, as seen from the workspace that a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bound {
+enum BindingScope {
     Here,
     Above,
     Below,
@@ -65,12 +65,12 @@ enum Bound {
     InAnotherNamespace,
     Nowhere,
 }
-use Bound::{Above, Below, Elsewhere, Here, InAnotherNamespace, Nowhere};
+use BindingScope::{Above, Below, Elsewhere, Here, InAnotherNamespace, Nowhere};
 
 const ROLES: [&str; 5] = ["requester", "viewer", "approver", "approver of another action", "admin"];
 
 /// The expected result of a call: "ok", the workspaces in a list, or the reason of the error.
-fn expected(call: &str, role: &str, bound: Bound) -> &'static str {
+fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
     let holds = matches!(bound, Here | Above);
     let holds_in_the_namespace = matches!(bound, Here | Above | Below | Elsewhere);
     let reads = role != "requester" && bound != Nowhere;
@@ -124,7 +124,7 @@ fn expected(call: &str, role: &str, bound: Bound) -> &'static str {
 /// A caller with one role in one place, and the approvals it tries to reach.
 struct Actor {
     role: &'static str,
-    bound: Bound,
+    bound: BindingScope,
     subject: String,
     caller: Caller,
     own_pending: String,
@@ -134,13 +134,13 @@ struct Actor {
     denied: String,
 }
 
-fn everybody() -> Vec<(&'static str, Bound)> {
+fn everybody() -> Vec<(&'static str, BindingScope)> {
     let places = [Here, Above, Below, Elsewhere, InAnotherNamespace];
     let bound = ROLES.iter().flat_map(|role| places.map(|place| (*role, place)));
     bound.chain([("no role", Nowhere)]).collect()
 }
 
-fn subject(role: &str, bound: Bound) -> String {
+fn subject(role: &str, bound: BindingScope) -> String {
     format!("{role} {bound:?}")
 }
 
@@ -343,14 +343,14 @@ async fn versions(database: &Database) -> HashMap<String, i32> {
 }
 
 #[test]
-fn every_call_of_the_contract_is_tested() {
+fn every_rpc_is_tested() {
     let of = |call: &str| call.rsplit('/').next().unwrap_or(call).to_owned();
     let tried: BTreeSet<String> = CALLS.map(|call| call.replace(" of its own", "")).into();
     assert_eq!(tried, calls().iter().map(|path| of(path)).collect());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_role_in_every_place_makes_every_call() {
+async fn every_rpc_is_checked_for_every_role_and_scope() {
     let database = Database::new().await;
     let (_server, actors) = scene(&database.url).await;
     let before = versions(&database).await;
@@ -369,8 +369,9 @@ async fn every_role_in_every_place_makes_every_call() {
         .iter()
         .filter_map(|(call, Actor { role, bound, .. }, came_to)| {
             let expected = expected(call, role, *bound);
-            let told = || format!("{call} by {role}, bound {bound:?}: {came_to}, not {expected}");
-            (came_to != expected).then(told)
+            let describe =
+                || format!("{call} by {role}, bound {bound:?}: {came_to}, not {expected}");
+            (came_to != expected).then(describe)
         })
         .collect();
     assert!(wrong.is_empty(), "{wrong:#?}");

@@ -28,7 +28,7 @@ fn denied(reason: &str) -> (Code, String) {
     (Code::PermissionDenied, reason.to_owned())
 }
 
-/// The path of every call in the contract, and of Envoy's.
+/// The path of every RPC of the API, and of Envoy's.
 fn calls() -> Vec<String> {
     let descriptors = prost_types::FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
     let services = descriptors.file.into_iter().flat_map(|file| {
@@ -43,7 +43,7 @@ fn calls() -> Vec<String> {
 }
 
 #[test]
-fn the_table_has_every_call_of_the_contract_once() {
+fn permission_table_has_every_rpc_once() {
     let mut calls = calls();
     let mut table: Vec<&str> = Rpc::ALL.iter().map(|rpc| rpc.path()).collect();
     calls.sort();
@@ -238,7 +238,7 @@ async fn nobody_approves_their_own_request() {
 
 /// A stream once outlived its credential.
 #[tokio::test]
-async fn a_stream_ends_with_its_credential() {
+async fn stream_ends_when_its_credential_expires() {
     let database = crate::database::Database::new().await;
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(10);
     let token = "brief-token-for-tests";

@@ -92,8 +92,9 @@ async fn the_consumer_reports_one_result() {
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
-    let unsaid = report(&backend, &held, proto::Result::Unspecified).await.expect_err("nothing");
-    assert_eq!(refusal(&unsaid), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
+    let unspecified =
+        report(&backend, &held, proto::Result::Unspecified).await.expect_err("nothing");
+    assert_eq!(refusal(&unspecified), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
     for _ in 0..2 {
         let reported = report(&backend, &held, proto::Result::Failed).await.expect("reported");
         assert_eq!((reported.result(), reported.version), (proto::Result::Failed, 4));
@@ -103,10 +104,10 @@ async fn the_consumer_reports_one_result() {
     assert_eq!(other.get_error_details().error_info().expect("it").metadata["result"], "FAILED");
 
     let watch = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
-    let told: Vec<EventType> =
+    let recorded: Vec<EventType> =
         events(&alice, watch, 4).await.iter().map(|event| event.r#type()).collect();
     assert_eq!(
-        told,
+        recorded,
         [EventType::Requested, EventType::Approved, EventType::Consumed, EventType::ResultReported]
     );
 }
@@ -128,9 +129,9 @@ async fn an_approver_settles_an_unknown_result_once() {
     );
     let again = report(&backend, &held, proto::Result::Succeeded).await.expect_err("settled");
     assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
-    let told = "SELECT count(*) FROM approval_authority.events
+    let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
-    assert_eq!(database.count(told).await, 1);
+    assert_eq!(database.count(recorded).await, 1);
 }
 
 #[tokio::test]

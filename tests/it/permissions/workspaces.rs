@@ -47,7 +47,7 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
 
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.
 #[tokio::test]
-async fn the_log_tells_who_moved_a_workspace_and_by_which_role_it_was_decided() {
+async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let (database, server) = TestServer::new().await;
     let (mut admin, backend) = (server.caller("admin").await, server.caller("backend").await);
     let approver = server.caller("tree-approver").await;
@@ -69,19 +69,19 @@ async fn the_log_tells_who_moved_a_workspace_and_by_which_role_it_was_decided() 
     assert_eq!(database.count(path).await, 1);
     let from = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
     let mut stream = server.caller("viewer").await.watch(from).await.expect("a stream");
-    let mut told = Vec::new();
-    while told.len() < 4 {
+    let mut received = Vec::new();
+    while received.len() < 4 {
         let message = stream.message().await.expect("a message").expect("no end").message;
         if let Some(Message::WorkspaceEvent(event)) = message {
             assert_eq!(event.actor, "tokens:admin");
-            told.push((event.workspace_id, event.parent_id, event.deleted));
+            received.push((event.workspace_id, event.parent_id, event.deleted));
         }
     }
     let expected = [("branch", "tree"), ("w1", "branch"), ("w1", ""), ("w1", "")];
     let expected = expected.map(|(id, parent)| (id.to_owned(), parent.to_owned()));
-    let moves = told.iter().map(|(id, parent, _)| (id.clone(), parent.clone()));
+    let moves = received.iter().map(|(id, parent, _)| (id.clone(), parent.clone()));
     assert_eq!(moves.collect::<Vec<_>>(), expected);
-    assert_eq!(told.iter().filter(|(.., deleted)| *deleted).count(), 1);
+    assert_eq!(received.iter().filter(|(.., deleted)| *deleted).count(), 1);
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ async fn curl_asks_and_is_allowed_once() {
 /// The client sends no more while its call waits for the log. The server ends the connection, so
 /// the call has ended when the client notices.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_has_left_consumes_no_approval() {
+async fn disconnected_client_consumes_no_approval() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
@@ -142,26 +142,26 @@ async fn only_calls_reach_the_services() {
 }
 
 #[tokio::test]
-async fn connects_own_clients_make_calls() {
+async fn official_connect_clients_work() {
     let (_, server) = TestServer::new().await;
     let held = server.caller("backend").await.ask(request("w2", "delete_workspace")).await;
     assert!(!id(&held.expect("held")).is_empty());
-    let folder = tempfile::tempdir().expect("a folder");
-    let descriptors = folder.path().join("approvals.bin");
+    let dir = tempfile::tempdir().expect("a folder");
+    let descriptors = dir.path().join("approvals.bin");
     std::fs::write(&descriptors, DESCRIPTORS).expect("written");
     let url = format!("http://{}", server.address);
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/plain_http");
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/plain_http");
     let read = |output: Output| serde_json::from_slice::<Value>(&output.stdout).expect("JSON");
 
     let details = "google.rpc.ErrorInfo google.rpc.BadRequest";
     let one = ["OUTCOME_PENDING", "InvalidArgument", details, "Unimplemented"];
     for version in ["1.1", "2"] {
         let mut node = Command::new("node");
-        node.arg(format!("{folder}/node.mjs")).arg(tool("node-modules")).arg(&descriptors);
-        let told = read(run(node.args([&url, TOKEN, version])).await);
-        assert_eq!(told, json!([one, one].concat()), "HTTP/{version}");
+        node.arg(format!("{dir}/node.mjs")).arg(tool("node-modules")).arg(&descriptors);
+        let outcomes = read(run(node.args([&url, TOKEN, version])).await);
+        assert_eq!(outcomes, json!([one, one].concat()), "HTTP/{version}");
     }
     let mut python = Command::new(tool("python-connect"));
-    let told = read(run(python.arg(format!("{folder}/python.py")).args([&url, TOKEN])).await);
-    assert_eq!(told, json!(["OUTCOME_PENDING", "unauthenticated"]));
+    let outcomes = read(run(python.arg(format!("{dir}/python.py")).args([&url, TOKEN])).await);
+    assert_eq!(outcomes, json!(["OUTCOME_PENDING", "unauthenticated"]));
 }

@@ -62,7 +62,7 @@ pub async fn use_190(backend: &Caller) {
 }
 
 #[tokio::test]
-async fn approvers_are_asked_beyond_the_total_of_a_principal_and_read_why() {
+async fn call_over_budget_needs_approval_and_shows_why() {
     let (_database, server, backend) = start(&policy()).await;
     use_190(&backend).await;
     let held = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
@@ -91,7 +91,7 @@ async fn approvers_are_asked_beyond_the_total_of_a_principal_and_read_why() {
 }
 
 #[tokio::test]
-async fn a_denial_and_an_open_request_come_before_a_budget_that_is_free_again() {
+async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     let (database, server, backend) =
         start(&policy().replace("within = \"24h\"", "within = \"5m\"")).await;
     let alice = server.caller("alice").await;
@@ -135,8 +135,8 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
         ..refund("w1", amount)
     };
     for replayed in [false, true] {
-        let told = backend.ask(keyed(5.0)).await.expect("allowed");
-        assert_eq!((told.outcome(), told.replayed), (Outcome::NotRequired, replayed));
+        let reply = backend.ask(keyed(5.0)).await.expect("allowed");
+        assert_eq!((reply.outcome(), reply.replayed), (Outcome::NotRequired, replayed));
         // The key comes before this request for the same.
         let excess = ask().await.and_then(|held| held.budget_excess).expect("beyond the budget");
         assert_eq!(excess.limit(), BudgetLimit::Calls);
@@ -185,14 +185,14 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
         (json!({ "euros": 10 }), None),
         (json!({ "euros": 1 }), Some(2)),
     ] {
-        let told =
+        let reply =
             backend.ask(request_with("w1", "credit", context.clone())).await.expect("a response");
-        assert_eq!(told.approval.map(|held| held.approvals_required), quorum, "{context}");
+        assert_eq!(reply.approval.map(|held| held.approvals_required), quorum, "{context}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_at_two_servers_uses_exactly_the_budget_while_one_is_killed() {
+async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_killed() {
     let database = Database::new().await;
     let policy = policy().replace("calls = 50, ", "");
     let mut doomed = Process::with_policy(&database.url, &policy).await;
@@ -206,11 +206,11 @@ async fn a_crowd_at_two_servers_uses_exactly_the_budget_while_one_is_killed() {
             let idempotency_key = format!("{caller}-{allowed}");
             let asked =
                 RequireApprovalRequest { idempotency_key, ..refund(&format!("w{caller}"), 0.7) };
-            let told = match servers[caller % 2].ask(asked.clone()).await {
-                Ok(told) => told,
+            let reply = match servers[caller % 2].ask(asked.clone()).await {
+                Ok(reply) => reply,
                 Err(_) => servers[1].ask(asked).await.expect("a response"),
             };
-            if told.outcome() == Outcome::Pending {
+            if reply.outcome() == Outcome::Pending {
                 return allowed;
             }
             allowed += 1;
@@ -231,8 +231,8 @@ async fn a_crowd_at_two_servers_uses_exactly_the_budget_while_one_is_killed() {
 async fn after_a_restore_each_budget_is_used_up_for_one_window() {
     // The backup is older than the organisation.
     let database = Database::new().await;
-    let begun = database.owners_store().begin_new_history().await.expect("no server");
-    begun.end().await.expect("ended");
+    let started = database.owners_store().begin_new_history().await.expect("no server");
+    started.end().await.expect("ended");
     let server = TestServer::with_policy(&database.url, &policy()).await;
     let backend = server.caller("backend").await;
     database.move_clock("23 hours").await;
@@ -261,7 +261,7 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
 }
 
 #[tokio::test]
-async fn explain_says_what_is_left_and_compare_what_it_cannot_know() {
+async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
     let database = Database::new().await;
     let server = Process::with_policy(&database.url, &policy()).await;
     use_190(&server.caller("backend").await).await;
@@ -292,7 +292,7 @@ async fn explain_says_what_is_left_and_compare_what_it_cannot_know() {
 }
 
 #[test]
-fn each_fault_of_a_budget_is_named() {
+fn each_budget_error_is_reported() {
     let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', calls = 1, within = '1h' }\n[actions.refund]";
     for (right, wrong, fault) in [
         ("allow = true", "approvals_required = 1", "budget is for a case with allow"),

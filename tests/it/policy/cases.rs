@@ -44,7 +44,7 @@ fn refund_of<const N: usize>(
 }
 
 #[tokio::test]
-async fn the_first_case_that_fits_sets_the_terms() {
+async fn first_matching_case_sets_the_terms() {
     let database = Database::new().await;
     let server =
         TestServer::with_policy(&database.url, &format!("{}{REFUND}", policy_text())).await;
@@ -85,7 +85,7 @@ async fn the_first_case_that_fits_sets_the_terms() {
 
 /// For agents, the context is whatever the model chose.
 #[tokio::test]
-async fn a_small_refund_with_members_that_nobody_read_is_held() {
+async fn small_refund_with_undeclared_fields_is_held() {
     let database = Database::new().await;
     let policy = format!("{}{REFUND}", policy_text());
     let server = TestServer::with_policy(&database.url, &policy).await;
@@ -121,15 +121,15 @@ async fn one_person_of_each_group_must_approve() {
 }
 
 #[tokio::test]
-async fn another_policy_is_compared_with_the_record() {
+async fn another_policy_is_compared_with_past_requests() {
     let database = Database::new().await;
     let process = Process::with_policy(&database.url, &policy_text()).await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
-        let file = folder.path().join(name);
+        let file = dir.path().join(name);
         std::fs::write(&file, text).expect("written");
         file
     };

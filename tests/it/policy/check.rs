@@ -12,19 +12,19 @@ async fn check(file: &Path) -> Output {
 
 /// Checks a policy with this text, under the name `policy.toml`.
 async fn check_text(text: impl AsRef<[u8]>) -> (Option<i32>, String, String) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let path = folder.path().join("policy.toml");
+    let dir = tempfile::tempdir().expect("a folder");
+    let path = dir.path().join("policy.toml");
     std::fs::write(&path, text).expect("written");
     let output = check(&path).await;
-    let told = |bytes: Vec<u8>| {
+    let to_text = |bytes: Vec<u8>| {
         let text = String::from_utf8(bytes).expect("text");
-        text.replace(&format!("{}/", folder.path().display()), "")
+        text.replace(&format!("{}/", dir.path().display()), "")
     };
-    (output.status.code(), told(output.stdout), told(output.stderr))
+    (output.status.code(), to_text(output.stdout), to_text(output.stderr))
 }
 
 /// Names that a list could blur, and text that would tamper with the terminal.
-const GOOD: &str = r#"
+const VALID_POLICY: &str = r#"
 unlisted_actions = "refuse"
 distrusted = ["corp:carol", "tokens:carol"]
 
@@ -81,8 +81,8 @@ approver   -                                     corp:admins  default     *     
 PERSON  PRINCIPALS     ALIASES
 alice   corp:00u1abcd  "A. Smith", a.smith@corp.example
 "#;
-    let digest = file::parse(GOOD).expect("a policy").digest().to_owned();
-    let (code, printed, faults) = check_text(GOOD).await;
+    let digest = file::parse(VALID_POLICY).expect("a policy").digest().to_owned();
+    let (code, printed, faults) = check_text(VALID_POLICY).await;
     assert_eq!(printed, expected.replace("DIGEST", &digest));
     assert_eq!((code, faults.as_str()), (Some(0), ""));
 }
@@ -152,9 +152,9 @@ allow = true
     assert!(printed.ends_with(warning), "{printed}");
     assert_eq!((code, faults.as_str()), (Some(0), ""));
 
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
-        std::fs::write(folder.path().join(name), text).expect("written");
+        std::fs::write(dir.path().join(name), text).expect("written");
     };
     write("policy.toml", refunds);
     write(
@@ -167,7 +167,7 @@ allow = true
             format!("[[tokens]]\nsubject = \"a\"\nsha256 = \"{hash}\"\ngroups = [\"{group}\"]\n");
         write("tokens.toml", &tokens);
         let mut command = program();
-        command.args(["policy", "check", "--config"]).arg(folder.path().join("server.toml"));
+        command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
         let output = command.output().await.expect("the program");
         let printed = String::from_utf8(output.stdout).expect("text");
         let warning = "line 4: no token has the group tokens:finance, so nobody can approve for it";

@@ -82,27 +82,31 @@ async fn an_approval_expires_within_two_seconds_of_its_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_keepers_write_each_event_once() {
-    const LAPSING: usize = 300;
+async fn background_jobs_of_two_servers_write_each_event_once() {
+    const EXPIRING_APPROVALS: usize = 300;
     let (database, server) = TestServer::new().await;
     let other = TestServer::on(&database.url).await;
     let backend = server.caller("backend").await;
-    let asking = (0..LAPSING).map(|number| {
+    let asking = (0..EXPIRING_APPROVALS).map(|number| {
         let backend = backend.clone();
         async move { backend.require(&format!("w{number}"), "delete_workspace").await }
     });
     futures_util::future::join_all(asking).await;
     database.move_clock("25 hours").await;
     let viewer = other.caller("viewer").await;
-    let lapsed = events(&viewer, of_type(EventType::Expired), LAPSING).await;
+    let lapsed = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS).await;
     assert!(lapsed.iter().all(|event| approval(event).version == 2));
     // A second event of the earlier approvals would be in the log by the time this one expires.
     let last = id(&backend.require("w1", "secret_write").await);
     database.move_clock("50 hours").await;
-    let all = events(&viewer, of_type(EventType::Expired), LAPSING + 1).await;
-    assert_eq!(approval(&all[LAPSING]).id, last);
-    let told = "SELECT count(*) FROM approval_authority.events";
-    assert_eq!(database.count(told).await, 2 * (LAPSING as i64 + 1), "asked and expired, each");
+    let all = events(&viewer, of_type(EventType::Expired), EXPIRING_APPROVALS + 1).await;
+    assert_eq!(approval(&all[EXPIRING_APPROVALS]).id, last);
+    let recorded = "SELECT count(*) FROM approval_authority.events";
+    assert_eq!(
+        database.count(recorded).await,
+        2 * (EXPIRING_APPROVALS as i64 + 1),
+        "asked and expired, each"
+    );
 }
 
 #[tokio::test]
@@ -119,10 +123,10 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
     database.move_clock("61 minutes").await;
     assert_eq!(climbed(2).await[1].workspace_id, "area");
     database.move_clock("241 minutes").await;
-    let told = climbed(3).await;
-    assert_eq!(told[2].workspace_id, "root");
+    let recorded = climbed(3).await;
+    assert_eq!(recorded[2].workspace_id, "root");
     let before = asked.approval.expect("it");
-    for (event, version) in told.iter().zip(2..) {
+    for (event, version) in recorded.iter().zip(2..) {
         let after = approval(event);
         assert_eq!((&after.id, after.version), (&before.id, version));
         assert_eq!(after.state(), ApprovalState::Pending);
@@ -133,7 +137,7 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
         workspace_ids: vec!["area".to_owned()],
         ..of_type(EventType::Escalated)
     };
-    assert_eq!(events(&admin, area_only, 1).await[0].revision, told[1].revision);
+    assert_eq!(events(&admin, area_only, 1).await[0].revision, recorded[1].revision);
 }
 
 #[tokio::test]
@@ -145,27 +149,27 @@ async fn a_request_escalates_along_the_tree_as_it_is_now() {
     backend.require("leaf", "delete_workspace").await;
     admin.put_workspace("team", "new-area").await.expect("moved");
     database.move_clock("5 hours").await;
-    let told = events(&admin, of_type(EventType::Escalated), 3).await;
-    let told: Vec<&str> = told.iter().map(|event| event.workspace_id.as_str()).collect();
-    assert_eq!(told, ["team", "new-area", "new-root"]);
+    let recorded = events(&admin, of_type(EventType::Escalated), 3).await;
+    let recorded: Vec<&str> = recorded.iter().map(|event| event.workspace_id.as_str()).collect();
+    assert_eq!(recorded, ["team", "new-area", "new-root"]);
 }
 
 #[tokio::test]
-async fn without_a_parent_the_same_people_are_told_again() {
+async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
     let (database, server) = TestServer::new().await;
     let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
     let root = id(&backend.require("root", "delete_workspace").await);
     for (clock, count) in [("61 minutes", 1), ("241 minutes", 2)] {
         database.move_clock(clock).await;
-        let told = events(&viewer, of_type(EventType::Escalated), count).await;
-        assert!(told.iter().all(|event| event.workspace_id == "root"), "{told:?}");
+        let recorded = events(&viewer, of_type(EventType::Escalated), count).await;
+        assert!(recorded.iter().all(|event| event.workspace_id == "root"), "{recorded:?}");
     }
     let after = backend.get(&root).await.expect("it");
     assert_eq!((after.state(), after.version), (ApprovalState::Pending, 3));
 }
 
 #[tokio::test]
-async fn a_command_finds_an_approval_expired_before_the_keeper_does() {
+async fn command_expires_an_approval_before_the_background_job_does() {
     let service = Service::new().await;
     let lapsed = service.pending().await;
     service.database.move_clock("25 hours").await;

@@ -12,9 +12,9 @@ async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
 
 /// The configuration has no database.
 async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
-        let file = folder.path().join(name);
+        let file = dir.path().join(name);
         std::fs::write(&file, text).expect("written");
         file
     };
@@ -27,7 +27,7 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
     );
     let mut command = program();
     command.arg("explain").arg("--config").arg(config).args(arguments);
-    let output = command.current_dir(folder.path()).output().await.expect("the program");
+    let output = command.current_dir(dir.path()).output().await.expect("the program");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
 }
@@ -114,10 +114,10 @@ context = { amount = "body:/amount" }
 
 #[tokio::test]
 async fn policy_check_compares_the_policy_with_the_configuration() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
-    std::fs::copy(example, folder.path().join("policy.toml")).expect("copied");
-    let config = folder.path().join("authority.toml");
+    std::fs::copy(example, dir.path().join("policy.toml")).expect("copied");
+    let config = dir.path().join("authority.toml");
     for (more, code, words) in [
         ("", 1, "set proxy.on_behalf_of"),
         ("[proxy]\non_behalf_of = \"nobody\"", 1, "set mcp.path"),

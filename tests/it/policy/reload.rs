@@ -18,15 +18,15 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{Caller, id, refusal, told},
+    harness::{Caller, id, outcome_and_state, refusal},
     server::{Process, log_of, policy_text, program, tokens_text, until, write_deployment},
     telemetry::numbers,
 };
 
 /// Logged when both files were good.
-const READ_AGAIN: &str = "reloaded the policy and the tokens";
+const RELOADED_MESSAGE: &str = "reloaded the policy and the tokens";
 /// Logged when one was not.
-const STAY: &str = "kept the old policy and tokens";
+const KEPT_OLD_MESSAGE: &str = "kept the old policy and tokens";
 
 fn digest(policy: &str) -> String {
     file::parse(policy).expect("a policy").digest().to_owned()
@@ -61,14 +61,14 @@ impl Process {
     /// Has the files read again and waits until they are in force.
     async fn reload(&mut self) {
         self.signal(Signal::SIGHUP);
-        let log = self.logs(READ_AGAIN).await;
+        let log = self.logs(RELOADED_MESSAGE).await;
         assert!(!log.iter().any(|line| line.contains("ERROR")), "{log:#?}");
     }
 
-    /// Has the files read again, and returns the faults that are logged.
-    async fn reload_in_vain(&mut self) -> Vec<String> {
+    /// Has the files read again, and returns the errors that are logged.
+    async fn reload_with_errors(&mut self) -> Vec<String> {
         self.signal(Signal::SIGHUP);
-        let mut faults = self.logs(STAY).await;
+        let mut faults = self.logs(KEPT_OLD_MESSAGE).await;
         faults.pop();
         faults.retain(|line| line.contains("ERROR"));
         faults
@@ -163,7 +163,7 @@ async fn approvers_need_their_role_when_they_decide() {
     process.reload().await;
     alice.approve(&id(&held)).await;
     let through = backend.require("w1", "secret_write").await;
-    assert_eq!(told(&through).1, ApprovalState::Consumed);
+    assert_eq!(outcome_and_state(&through).1, ApprovalState::Consumed);
 }
 
 #[tokio::test]
@@ -197,7 +197,7 @@ async fn an_invalid_file_changes_nothing() {
     ] {
         process.write("policy.toml", policy);
         process.write("tokens.toml", tokens);
-        let log = process.reload_in_vain().await;
+        let log = process.reload_with_errors().await;
         assert_eq!(log.len(), faults.len(), "{log:#?}");
         for (line, fault) in log.iter().zip(faults) {
             assert!(line.contains(fault), "{fault}: {line}");
@@ -209,13 +209,13 @@ async fn an_invalid_file_changes_nothing() {
     // As read in the middle of a write.
     process.write("policy.toml", good.trim_end());
     process.write("tokens.toml", "");
-    let log = process.reload_in_vain().await;
+    let log = process.reload_with_errors().await;
     for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
         assert!(line.contains(file) && line.contains("the file may be cut off"), "{line}");
     }
     assert_eq!((log.len(), digest_in_force(&backend).await), (2, digest(&policy_text())));
     std::fs::remove_file(process.file("policy.toml")).expect("removed");
-    let log = process.reload_in_vain().await;
+    let log = process.reload_with_errors().await;
     assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");
     assert_eq!(digest_in_force(&backend).await, digest(&policy_text()));
     assert_eq!(numbers(admin).await[series], 1.0);
@@ -261,21 +261,21 @@ async fn a_signal_during_a_reload_starts_another_one() {
     process.signal(Signal::SIGHUP);
     pipe.write_all(tokens_text().as_bytes()).await.expect("written");
     drop(pipe);
-    let log = process.logs(READ_AGAIN).await;
+    let log = process.logs(RELOADED_MESSAGE).await;
     assert!(log.last().is_some_and(|line| line.contains(&digest(&first))), "{log:#?}");
 
     let mut pipe = read_by_the_program().await;
     pipe.write_all(tokens_text().as_bytes()).await.expect("written");
     drop(pipe);
-    let log = process.logs(READ_AGAIN).await;
+    let log = process.logs(RELOADED_MESSAGE).await;
     assert!(log.last().is_some_and(|line| line.contains(&digest(&second))), "{log:#?}");
 }
 
 #[tokio::test]
 async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let nowhere = format!("host={} user=nobody dbname=none", folder.path().display());
-    let config = write_deployment(folder.path(), &nowhere, "");
+    let dir = tempfile::tempdir().expect("a folder");
+    let nowhere = format!("host={} user=nobody dbname=none", dir.path().display());
+    let config = write_deployment(dir.path(), &nowhere, "");
     let mut command = program();
     command.env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
     let mut child = command.arg("serve").arg("--config").arg(config).spawn().expect("the program");
@@ -283,7 +283,7 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
     until(&mut log, "the database fails").await;
     let pid = Pid::from_raw(child.id().expect("running").cast_signed());
     kill(pid, Signal::SIGHUP).expect("signalled");
-    until(&mut log, READ_AGAIN).await;
+    until(&mut log, RELOADED_MESSAGE).await;
     kill(pid, Signal::SIGTERM).expect("signalled");
     assert_eq!(child.wait().await.expect("exited").code(), Some(0));
 }

@@ -47,14 +47,14 @@ async fn without_a_primary_all_operations_are_held_until_the_standby_takes_over(
         gate.wait(Duration::from_millis(300)).deadline(Duration::from_secs(1))
     };
     let load = Load::start(&addresses, impatient).await;
-    load.goes_on().await;
+    load.until_progress().await;
     pair.lose_primary();
     let lost = load.now();
     load.is_held().await;
     assert_eq!(get(admin, "/readyz").await, (200, "ready\n".to_owned()));
     let restored = load.now();
     let (dead, promoted) = pair.promote().await;
-    load.goes_on().await;
+    load.until_progress().await;
     assert_eq!(get(admin, "/readyz").await, (200, "ready\n".to_owned()));
     assert!(status.message().now_or_never().is_none(), "health has not changed meanwhile");
     drop((status, health));

@@ -42,7 +42,7 @@ fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
 }
 
-/// A pod's only container, with its files in a folder instead of the root.
+/// A pod's only container, with its files in a directory instead of the root.
 struct Pod<'a> {
     root: TempDir,
     container: &'a Value,
@@ -70,10 +70,10 @@ impl<'a> Pod<'a> {
                 }
             };
             assert_eq!(files.is_empty(), claim.is_some(), "the files of {volume}");
-            let folder = pod.root.path().join(text(&mount["mountPath"]).trim_start_matches('/'));
-            std::fs::create_dir_all(&folder).expect("made");
+            let dir = pod.root.path().join(text(&mount["mountPath"]).trim_start_matches('/'));
+            std::fs::create_dir_all(&dir).expect("made");
             for (file, text) in files {
-                std::fs::write(folder.join(file), pod.moved(text)).expect("written");
+                std::fs::write(dir.join(file), pod.moved(text)).expect("written");
             }
         }
         pod
@@ -135,7 +135,7 @@ async fn the_chart_serves_callers_and_the_page() {
     ];
     let pod = Pod::of(&objects, "Deployment", &secrets);
     let mut command = pod.command();
-    // The image's folder.
+    // The image's directory.
     command.current_dir(pod.root.path().join("etc/approval-authority"));
     pod.listen(&mut command, "SERVER", "grpc").await;
     let admin = pod.listen(&mut command, "ADMIN", "admin").await;

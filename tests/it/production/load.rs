@@ -25,11 +25,11 @@ use crate::{
     guarantees::{
         history::{
             check::check,
-            client::{make, not_done, seen},
+            client::{failure_answer, make, seen},
             outcome::read,
             record::{self, Answer, Ask, Call, History, Row, Seen, Terms},
         },
-        nothing_is_lost::check::{Asked, check_log, check_stream, log},
+        nothing_is_lost::check::{EventCoverage, check_log, check_stream, log},
     },
     harness::Caller,
     server::Process,
@@ -42,13 +42,13 @@ const BACKEND: &str = "tokens:backend";
 const APPROVER: &str = "tokens:alice";
 
 /// So many of a thing that some of them were begun after the last of those before had ended.
-const SOME: usize = 2 * WORKERS;
+const PROGRESS_COUNT: usize = 2 * WORKERS;
 
 /// Longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Before a verdict is tried again that was not taken.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The terms of the built-in policy.
 fn terms() -> Terms {
@@ -64,14 +64,14 @@ fn terms() -> Terms {
 
 /// Everybody who uses the deployment.
 pub struct Load {
-    book: Arc<Book>,
+    recorder: Arc<Recorder>,
     workers: (watch::Sender<bool>, Vec<JoinHandle<()>>),
     approver: (watch::Sender<bool>, JoinHandle<()>),
     subscriber: (watch::Sender<Option<i64>>, JoinHandle<Vec<WatchApprovalsResponse>>),
 }
 
 /// Everything that the clients received.
-struct Book {
+struct Recorder {
     began: Instant,
     calls: Mutex<Vec<Call>>,
     /// Operations that were let through, executed and reported, of each worker.
@@ -80,13 +80,13 @@ struct Book {
     faults: watch::Sender<Vec<String>>,
 }
 
-impl Book {
+impl Recorder {
     fn write(&self, began: Duration, by: &str, ask: Ask, answer: Answer) {
         let call = Call { began, ended: self.began.elapsed(), by: by.to_owned(), ask, answer };
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
     }
 
-    fn fault(&self, fault: &dyn std::fmt::Display) -> Answer {
+    fn record_error(&self, fault: &dyn std::fmt::Display) -> Answer {
         self.faults.send_modify(|faults| faults.push(fault.to_string()));
         Answer::Unknown
     }
@@ -95,7 +95,7 @@ impl Book {
 impl Load {
     /// Begins at servers on one database, with gates that know all of them.
     pub async fn start(servers: &[SocketAddr], change: impl Fn(Builder) -> Builder) -> Self {
-        let book = Arc::new(Book {
+        let recorder = Arc::new(Recorder {
             began: Instant::now(),
             calls: Mutex::default(),
             executed: watch::Sender::default(),
@@ -108,17 +108,17 @@ impl Load {
             let first = worker % servers.len();
             let servers = [&servers[first..], &servers[..first]].concat();
             let gate = gate_of("backend", &servers, &change).await;
-            workers.push(tokio::spawn(work(worker, gate, book.clone(), over.subscribe())));
+            workers.push(tokio::spawn(work(worker, gate, recorder.clone(), over.subscribe())));
         }
         let (decided, deciding) = watch::channel(false);
         let gate = gate_of("alice", servers, |builder| builder).await;
         let callers = servers.iter().map(|server| Caller::lazy(*server, "alice")).collect();
-        let approver = tokio::spawn(approve(gate, callers, book.clone(), deciding));
+        let approver = tokio::spawn(approve(gate, callers, recorder.clone(), deciding));
         let (end, ending) = watch::channel(None);
         let gate = gate_of("viewer", servers, |builder| builder).await;
         let subscriber = tokio::spawn(follow(gate, ending));
         Self {
-            book,
+            recorder,
             workers: (over, workers),
             approver: (decided, approver),
             subscriber: (end, subscriber),
@@ -127,32 +127,31 @@ impl Load {
 
     /// The time, as it is recorded.
     pub fn now(&self) -> Duration {
-        self.book.began.elapsed()
+        self.recorder.began.elapsed()
     }
 
     /// Returns once operations have been executed that were asked for after this.
-    pub async fn goes_on(&self) {
-        let mut executed = self.book.executed.subscribe();
+    pub async fn until_progress(&self) {
+        let mut executed = self.recorder.executed.subscribe();
         // Two more of each: the second was asked for after this.
         let before = *executed.borrow();
         let each =
             |now: &[usize; WORKERS]| now.iter().zip(before).all(|(now, then)| *now >= then + 2);
-        let goes_on = timeout(PATIENCE, executed.wait_for(each)).await;
-        let Ok(executed) = goes_on else { panic!("it stands still: {:?}", self.faults()) };
+        let until_progress = timeout(TEST_TIMEOUT, executed.wait_for(each)).await;
+        let Ok(executed) = until_progress else { panic!("it stands still: {:?}", self.faults()) };
         executed.expect("there is a sender");
     }
 
     /// Returns once operations are held for want of an answer that were asked for after this.
     pub async fn is_held(&self) {
-        let mut faults = self.book.faults.subscribe();
-        let enough = faults.borrow().len() + SOME;
-        let held = timeout(PATIENCE, faults.wait_for(|faults| faults.len() >= enough)).await;
+        let mut faults = self.recorder.faults.subscribe();
+        let enough = faults.borrow().len() + PROGRESS_COUNT;
+        let held = timeout(TEST_TIMEOUT, faults.wait_for(|faults| faults.len() >= enough)).await;
         held.expect("in time").expect("there is a sender");
     }
 
-    /// Every fault so far.
     pub fn faults(&self) -> Vec<String> {
-        self.book.faults.borrow().clone()
+        self.recorder.faults.borrow().clone()
     }
 
     /// Stops the clients and then the servers. Compares the records with the database and returns
@@ -171,22 +170,24 @@ impl Load {
         let log = log(url).await;
         let (end, subscriber) = self.subscriber;
         end.send_replace(log.last().map(|last| last.revision));
-        let told = timeout(PATIENCE, subscriber).await.expect("it is sent all").expect("no panic");
-        assert_eq!(check_stream(&told, Asked::All), []);
-        assert_eq!(check_log(&told, &log), []);
+        let received =
+            timeout(TEST_TIMEOUT, subscriber).await.expect("it is sent all").expect("no panic");
+        assert_eq!(check_stream(&received, EventCoverage::All), []);
+        assert_eq!(check_log(&received, &log), []);
 
         drop(servers);
         let (events, rows) = read(&connect(url).await).await;
-        let calls =
-            std::mem::take(&mut *self.book.calls.lock().unwrap_or_else(PoisonError::into_inner));
+        let calls = std::mem::take(
+            &mut *self.recorder.calls.lock().unwrap_or_else(PoisonError::into_inner),
+        );
         let calls = with_keys(calls, &rows);
         println!(
             "{} calls, {} operations executed, {} events in {} messages, {} faults",
             calls.len(),
-            self.book.executed.borrow().iter().sum::<usize>(),
+            self.recorder.executed.borrow().iter().sum::<usize>(),
             events.len(),
-            told.len(),
-            self.book.faults.borrow().len(),
+            received.len(),
+            self.recorder.faults.borrow().len(),
         );
         let history = History { calls, events, rows, terms: terms(), ..History::default() };
         let broken = check(&history);
@@ -198,7 +199,7 @@ impl Load {
 
 /// Asks for one operation after the other, each until it is let through, and reports what became of
 /// it.
-async fn work(worker: usize, gate: Gate, book: Arc<Book>, over: watch::Receiver<bool>) {
+async fn work(worker: usize, gate: Gate, recorder: Arc<Recorder>, over: watch::Receiver<bool>) {
     for number in 0.. {
         let operation = record::Operation {
             workspace: format!("w{worker}-{number}"),
@@ -211,7 +212,7 @@ async fn work(worker: usize, gate: Gate, book: Arc<Book>, over: watch::Receiver<
             if *over.borrow() {
                 return;
             }
-            let began = book.began.elapsed();
+            let began = recorder.began.elapsed();
             let asked = Operation::new(&operation.workspace, ACTION, User::nobody());
             let outcome = gate.require(asked).await;
             let answer = match &outcome {
@@ -219,9 +220,9 @@ async fn work(worker: usize, gate: Gate, book: Arc<Book>, over: watch::Receiver<
                     Answer::LetThrough { seen: seen(permit.approval()), replayed: false }
                 }
                 Outcome::Held(Held::Pending(approval)) => Answer::Held(seen(Some(approval))),
-                Outcome::Held(held) => book.fault(held),
+                Outcome::Held(held) => recorder.record_error(held),
             };
-            book.write(
+            recorder.write(
                 began,
                 BACKEND,
                 Ask::Require { operation: operation.clone(), key: None },
@@ -232,15 +233,15 @@ async fn work(worker: usize, gate: Gate, book: Arc<Book>, over: watch::Receiver<
             }
         };
         let consumed = seen(permit.approval());
-        let began = book.began.elapsed();
+        let began = recorder.began.elapsed();
         let answer = match permit.report(Report::Succeeded).await {
             Ok(()) => Answer::Done(Seen { version: consumed.version + 1, ..consumed }),
-            Err(fault) => book.fault(&fault),
+            Err(fault) => recorder.record_error(&fault),
         };
         let result = OperationResult::Succeeded;
         let ask = Ask::Report { approval: consumed.approval, result };
-        book.write(began, BACKEND, ask, answer);
-        book.executed.send_modify(|executed| executed[worker] += 1);
+        recorder.write(began, BACKEND, ask, answer);
+        recorder.executed.send_modify(|executed| executed[worker] += 1);
     }
 }
 
@@ -248,7 +249,7 @@ async fn work(worker: usize, gate: Gate, book: Arc<Book>, over: watch::Receiver<
 async fn approve(
     gate: Gate,
     callers: Vec<Caller>,
-    book: Arc<Book>,
+    recorder: Arc<Recorder>,
     mut over: watch::Receiver<bool>,
 ) {
     let mut subscription = gate.subscribe(from(Start::Oldest));
@@ -264,14 +265,14 @@ async fn approve(
         let approval = seen(event.approval.as_ref()).approval;
         let ask = Ask::Decide { approval, decision: Decision::Approve };
         for caller in callers.iter().cycle() {
-            let began = book.began.elapsed();
-            let answer = make(caller, &ask).await.unwrap_or_else(|status| not_done(&status));
-            book.write(began, APPROVER, ask.clone(), answer.clone());
+            let began = recorder.began.elapsed();
+            let answer = make(caller, &ask).await.unwrap_or_else(|status| failure_answer(&status));
+            recorder.write(began, APPROVER, ask.clone(), answer.clone());
             match answer {
                 Answer::Done(_) => break,
                 // A verdict whose answer was lost, and the operation has gone on since.
                 Answer::Refused(reason) if reason == "NOT_PENDING" => break,
-                _ => tokio::time::sleep(PAUSE).await,
+                _ => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -280,15 +281,15 @@ async fn approve(
 /// Follows the log up to the revision that `end` tells at last.
 async fn follow(gate: Gate, mut end: watch::Receiver<Option<i64>>) -> Vec<WatchApprovalsResponse> {
     let mut subscription = gate.subscribe(from(Start::Oldest));
-    let mut told: Vec<WatchApprovalsResponse> = Vec::new();
+    let mut received: Vec<WatchApprovalsResponse> = Vec::new();
     loop {
-        let reached = told.last().map_or(0, revision);
+        let reached = received.last().map_or(0, revision);
         tokio::select! {
             next = subscription.next() => {
                 let (message, cursor) = next.expect("it goes on");
-                told.push(WatchApprovalsResponse { message: Some(message), cursor });
+                received.push(WatchApprovalsResponse { message: Some(message), cursor });
             }
-            _ = end.wait_for(|end| end.is_some_and(|end| reached >= end)) => return told,
+            _ = end.wait_for(|end| end.is_some_and(|end| reached >= end)) => return received,
         }
     }
 }
@@ -297,17 +298,17 @@ async fn follow(gate: Gate, mut end: watch::Receiver<Option<i64>>) -> Vec<WatchA
 /// the approval. A consumed approval without a response belongs to an attempt with an unknown
 /// outcome, if there is one.
 fn with_keys(mut calls: Vec<Call>, rows: &[Row]) -> Vec<Call> {
-    let mut untold: HashMap<Uuid, &Row> = rows.iter().map(|row| (row.id, row)).collect();
+    let mut unreported: HashMap<Uuid, &Row> = rows.iter().map(|row| (row.id, row)).collect();
     for call in &mut calls {
         if let (Ask::Require { key, .. }, Answer::LetThrough { seen, .. }) =
             (&mut call.ask, &call.answer)
         {
             let row = rows.iter().find(|row| row.id == seen.approval);
             *key = row.and_then(|row| row.consumed_key.clone());
-            untold.remove(&seen.approval);
+            unreported.remove(&seen.approval);
         }
     }
-    for row in untold.into_values().filter(|row| row.consumed_key.is_some()) {
+    for row in unreported.into_values().filter(|row| row.consumed_key.is_some()) {
         let cause = calls.iter_mut().find_map(|call| match (&mut call.ask, &call.answer) {
             (Ask::Require { operation, key }, Answer::Unknown)
                 if *operation == row.operation && key.is_none() =>

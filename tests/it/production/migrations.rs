@@ -11,12 +11,12 @@ use approval_authority::{
 };
 
 use crate::{
-    database::{Database, cluster_folder, connect, deploy, installation, store},
+    database::{Database, cluster_dir, connect, deploy, installation, store},
     harness::{TestServer, id, request},
 };
 
 /// Everything that makes up the schema, as text that can be compared.
-const SHAPE: &str = "
+const DESCRIBE_SCHEMA: &str = "
 SELECT coalesce(string_agg(line, E'\\n' ORDER BY line), '') FROM (
     SELECT format('column %s.%s %s %s %s', table_name, column_name, data_type, is_nullable, column_default)
     FROM information_schema.columns WHERE table_schema = 'approval_authority'
@@ -31,13 +31,13 @@ SELECT coalesce(string_agg(line, E'\\n' ORDER BY line), '') FROM (
 WHERE line NOT LIKE '%schema_history%'";
 
 async fn shape(database: &Database) -> String {
-    database.connect().await.query_one(SHAPE, &[]).await.expect("a shape").get(0)
+    database.connect().await.query_one(DESCRIBE_SCHEMA, &[]).await.expect("a shape").get(0)
 }
 
 /// The reversals, newest first.
 fn reversals() -> Vec<(u32, String)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations/revert");
-    let mut files: Vec<(u32, String)> = fs::read_dir(folder)
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations/revert");
+    let mut files: Vec<(u32, String)> = fs::read_dir(dir)
         .expect("a folder")
         .map(|entry| {
             let path = entry.expect("an entry").path();
@@ -75,7 +75,7 @@ async fn migrations_can_be_reverted_and_applied_again() {
 
     assert_eq!(store.migrate().await.expect("migrated").len(), known.len());
     assert_eq!(shape(&database).await, up);
-    assert_eq!(store.schema_status().await.expect("a status"), SchemaStatus::Fits);
+    assert_eq!(store.schema_status().await.expect("a status"), SchemaStatus::Compatible);
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn two_migrations_at_once_both_succeed() {
     let (first, second) = tokio::join!(one.migrate(), two.migrate());
     first.expect("migrated");
     second.expect("migrated");
-    assert_eq!(one.schema_status().await.expect("a status"), SchemaStatus::Fits);
+    assert_eq!(one.schema_status().await.expect("a status"), SchemaStatus::Compatible);
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn a_schema_for_a_newer_server_is_refused() {
     let as_new = "UPDATE approval_authority.schema_compatibility SET oldest_server = '0.1.0'";
     client.batch_execute(as_new).await.expect("updated");
     let status = database.store().schema_status().await.expect("a status");
-    assert_eq!(status, SchemaStatus::Fits, "an old server goes on with a newer schema");
+    assert_eq!(status, SchemaStatus::Compatible, "an old server goes on with a newer schema");
 }
 
 #[tokio::test]
@@ -183,8 +183,8 @@ async fn a_database_that_can_lose_commits_is_refused() {
 /// The settings were read on new connections only, and a running server went on answering.
 #[tokio::test]
 async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
-    let folder = cluster_folder();
-    let cluster = Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("it");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("it");
     let server = TestServer::on(&deploy(&cluster, "approvals").await).await;
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;

@@ -18,15 +18,15 @@ use crate::{
 
 struct Pooler {
     address: SocketAddr,
-    _folder: TempDir,
+    _dir: TempDir,
     _child: Child,
 }
 
 impl Pooler {
     async fn new(program: &str, database: &Database, settings: &str) -> Self {
-        let (folder, address) = (tempfile::tempdir().expect("a folder"), address());
+        let (dir, address) = (tempfile::tempdir().expect("a folder"), address());
         let socket = database.url.split('\'').nth(1).expect("a folder");
-        let users = folder.path().join("users");
+        let users = dir.path().join("users");
         let config = format!(
             "[databases]\n* = host={socket}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\nunix_socket_dir =\n\
              auth_type = trust\nauth_file = {}\n{settings}\n",
@@ -35,17 +35,17 @@ impl Pooler {
             users.display(),
         );
         std::fs::write(&users, "\"service\" \"\"\n\"authority\" \"\"\n").expect("written");
-        std::fs::write(folder.path().join("config"), config).expect("written");
+        std::fs::write(dir.path().join("config"), config).expect("written");
         // PgBouncer refuses to run as root, and PostgreSQL's socket is for its own user.
         let readable = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(folder.path(), readable).expect("changed");
+        std::fs::set_permissions(dir.path(), readable).expect("changed");
         let mut command = Command::new(program);
-        command.arg(folder.path().join("config")).stderr(Stdio::null());
+        command.arg(dir.path().join("config")).stderr(Stdio::null());
         if nix::unistd::geteuid().is_root() {
             command.args(["--user", "postgres"]);
         }
         let child = listening(&mut command, address).await;
-        Self { address, _folder: folder, _child: child }
+        Self { address, _dir: dir, _child: child }
     }
 
     fn url(&self, database: &Database) -> String {
@@ -57,26 +57,26 @@ impl Pooler {
 /// Whether it can keep prepared statements, as versions from 1.21 on can.
 async fn keeps_statements() -> bool {
     let output = Command::new(tool("pgbouncer")).arg("--version").output().await;
-    let said = String::from_utf8(output.expect("PgBouncer").stdout).expect("text");
-    let minor = said.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
+    let printed = String::from_utf8(output.expect("PgBouncer").stdout).expect("text");
+    let minor = printed.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
     minor.expect("a version") >= 21
 }
 
 #[tokio::test]
-async fn a_server_refuses_a_pooler_that_loses_what_it_needs() {
+async fn server_refuses_a_pooler_that_loses_session_state() {
     let (database, is_new) = (Database::new().await, keeps_statements().await);
     let loses = if is_new { "max_prepared_statements = 0" } else { "" };
     let pooler =
         Pooler::new(&tool("pgbouncer"), &database, &format!("pool_mode = transaction\n{loses}"))
             .await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), &pooler.url(&database), "");
-    let why = refuses(folder.path()).await;
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), &pooler.url(&database), "");
+    let why = refuses(dir.path()).await;
     assert!(why.contains("set database.notify_url"), "{why}");
     let text = std::fs::read_to_string(&config).expect("text");
     let notify_url = format!("[database]\nnotify_url = {}\n", toml::Value::from(&database.url[..]));
     std::fs::write(&config, text.replace("[database]\n", &notify_url)).expect("written");
-    let why = refuses(folder.path()).await;
+    let why = refuses(dir.path()).await;
     assert!(why.contains("PgBouncer 1.21"), "{why}");
 
     let pooler = Pooler::new(&tool("pgbouncer"), &database, "pool_mode = session").await;
@@ -86,15 +86,15 @@ async fn a_server_refuses_a_pooler_that_loses_what_it_needs() {
 
 #[tokio::test]
 async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
-    const POOLS: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
-    const LOSES: &str = "the pooler loses settings";
+    const TRANSACTION_POOLING: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
+    const LOST_SETTINGS_MESSAGE: &str = "the pooler loses settings";
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;
-    let pooler = Pooler::new(&pgbouncer, &database, POOLS).await;
+    let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let listens = [("DATABASE__NOTIFY_URL", &database.url[..])];
     let mut server = Process::with_settings(&pooler.url(&database), &listens).await;
     until_failing(server.admin().await, "keeping settings behind the pooler").await;
-    let log = server.logs(LOSES).await;
+    let log = server.logs(LOST_SETTINGS_MESSAGE).await;
     let advice = log.last().and_then(|line| line.split_once("login: ")).expect("advice").1;
     let guide = section("Changing it").replace("approvals_server", "service");
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
@@ -102,13 +102,13 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     let give = advice.replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
     database.connect().await.batch_execute(&give).await.expect("valid");
 
-    let pooler = Pooler::new(&pgbouncer, &database, POOLS).await;
+    let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let server = Process::with_settings(&pooler.url(&database), &listens).await;
     let backend = server.caller("backend").await;
     let ask = async |number| backend.require(&format!("w{number}"), "delete_workspace").await;
     join_all((0..100).map(ask)).await;
     let log = server.stop().await;
-    assert!(!log.iter().any(|line| line.contains(LOSES)), "{log:?}");
+    assert!(!log.iter().any(|line| line.contains(LOST_SETTINGS_MESSAGE)), "{log:?}");
 }
 
 /// Its lock would not keep it from running beside a server.
@@ -117,9 +117,9 @@ async fn a_new_history_does_not_begin_behind_a_pooler() {
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let as_owner = pooler.url(&database).replace("user=service", "user=authority");
-    let config = write_deployment(folder.path(), &as_owner, "");
+    let config = write_deployment(dir.path(), &as_owner, "");
     let mut migrate = program();
     migrate.args(["migrate", "--new-history", "--config"]).arg(config);
     migrate.env("APPROVAL_AUTHORITY_DATABASE__NOTIFY_URL", &database.url);

@@ -55,9 +55,9 @@ fn is_running(pid: &i32) -> bool {
 
 /// A cluster whose processes are there and do nothing, as behind a network that drops everything.
 /// They go on when this is dropped.
-pub struct Silence(Vec<i32>);
+pub struct FrozenCluster(Vec<i32>);
 
-impl Silence {
+impl FrozenCluster {
     pub fn of(cluster: &Cluster) -> Self {
         let silence = Self(processes(cluster));
         signal(&silence.0, Signal::SIGSTOP);
@@ -65,16 +65,16 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for FrozenCluster {
     fn drop(&mut self) {
         signal(&self.0, Signal::SIGCONT);
     }
 }
 
 /// The errors of a `serve` that refuses to start.
-pub async fn refuses(folder: &std::path::Path) -> String {
+pub async fn refuses(dir: &std::path::Path) -> String {
     let mut command = program();
-    command.arg("serve").arg("--config").arg(folder.join("approval-authority.toml"));
+    command.arg("serve").arg("--config").arg(dir.join("approval-authority.toml"));
     let output = command.stderr(Stdio::piped()).output().await.expect("the program");
     assert_eq!(output.status.code(), Some(1));
     String::from_utf8(output.stderr).expect("text")
@@ -84,14 +84,14 @@ pub async fn refuses(folder: &std::path::Path) -> String {
 #[tokio::test]
 async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), "", "");
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), "", "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config);
     for (key, name) in [("URL_FILE", "works"), ("NOTIFY_URL_FILE", "listens")] {
         let url = format!("{} application_name={name}\n", database.url);
-        std::fs::write(folder.path().join(name), url).expect("written");
-        command.env(format!("APPROVAL_AUTHORITY_DATABASE__{key}"), folder.path().join(name));
+        std::fs::write(dir.path().join(name), url).expect("written");
+        command.env(format!("APPROVAL_AUTHORITY_DATABASE__{key}"), dir.path().join(name));
     }
     let (_child, address) = start(command).await;
     Caller::new(address, "backend").await.require("w1", "delete_workspace").await;
@@ -109,33 +109,33 @@ async fn exited(child: &mut Child) -> Option<i32> {
 #[tokio::test]
 async fn the_server_does_not_start_with_invalid_files() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let write = |more: &str| write_deployment(folder.path(), &database.url, more);
+    let dir = tempfile::tempdir().expect("a folder");
+    let write = |more: &str| write_deployment(dir.path(), &database.url, more);
     let edit = |file: &str, from: &str, to: &str| {
-        let path = folder.path().join(file);
+        let path = dir.path().join(file);
         let text = std::fs::read_to_string(&path).expect("text");
         assert!(text.contains(from), "{from}");
         std::fs::write(path, text.replacen(from, to, 1)).expect("written");
     };
     write("");
     edit("approval-authority.toml", "[admin]\nlisten", "[admin]\nlissten");
-    assert!(refuses(folder.path()).await.contains("lissten"), "an unknown key");
+    assert!(refuses(dir.path()).await.contains("lissten"), "an unknown key");
     write("");
     edit("policy.toml", "approvals_required = 2", "approvals_required = 0");
-    assert!(refuses(folder.path()).await.contains("approvals_required"), "a quorum of none");
+    assert!(refuses(dir.path()).await.contains("approvals_required"), "a quorum of none");
     write("");
     edit("approval-authority.toml", "127.0.0.1:0", "0.0.0.0:0");
-    assert!(refuses(folder.path()).await.contains("plaintext"), "plaintext for everybody");
+    assert!(refuses(dir.path()).await.contains("plaintext"), "plaintext for everybody");
     write("");
     edit("approval-authority.toml", "[auth.tokens]\nfile = \"tokens.toml\"\n", "");
-    assert!(refuses(folder.path()).await.contains("auth"), "nobody could be told apart");
+    assert!(refuses(dir.path()).await.contains("auth"), "nobody could be told apart");
     write("");
     edit("tokens.toml", "sha256 = \"", "sha256 = \"zz");
-    assert!(refuses(folder.path()).await.contains("sha256"), "a broken token");
+    assert!(refuses(dir.path()).await.contains("sha256"), "a broken token");
     let newer = "UPDATE approval_authority.schema_compatibility SET oldest_server = '9.0.0'";
     database.connect().await.batch_execute(newer).await.expect("updated");
     write("");
-    assert!(refuses(folder.path()).await.contains("9.0.0"), "a schema from the future");
+    assert!(refuses(dir.path()).await.contains("9.0.0"), "a schema from the future");
 }
 
 #[tokio::test]
@@ -143,9 +143,9 @@ async fn the_server_requires_a_migrated_schema() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");
-    let folder = tempfile::tempdir().expect("a folder");
-    let services = write_deployment(folder.path(), &database.url, "");
-    assert!(refuses(folder.path()).await.contains("migrate"), "an empty database");
+    let dir = tempfile::tempdir().expect("a folder");
+    let services = write_deployment(dir.path(), &database.url, "");
+    assert!(refuses(dir.path()).await.contains("migrate"), "an empty database");
     let owners = tempfile::tempdir().expect("a folder");
     let config = write_deployment(owners.path(), &database.owner_url, "");
 
@@ -181,10 +181,10 @@ async fn the_server_requires_a_migrated_schema() {
 #[tokio::test]
 async fn the_server_waits_for_its_database() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     // A name that does not exist yet, on the same cluster.
     let later = database.url.replace("dbname=", "dbname=later_");
-    let config = write_deployment(folder.path(), &later, "");
+    let config = write_deployment(dir.path(), &later, "");
     let mut command = program();
     command.env("RUST_LOG", "warn").arg("serve").arg("--config").arg(config);
     command.stdout(Stdio::piped()).stderr(Stdio::null());
@@ -289,16 +289,16 @@ async fn a_new_token_is_random_and_matches_its_entry() {
 
 #[tokio::test]
 async fn a_new_token_is_not_written_into_the_file_of_hashes() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("tokens.toml");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("tokens.toml");
     for subject in ["ci", "backend"] {
         let entries =
             std::fs::File::options().append(true).create(true).open(&file).expect("a file");
         let mut new = program();
         new.args(["token", "new", subject]).stdout(entries).stderr(Stdio::piped());
         let new = new.spawn().expect("the program").wait_with_output().await;
-        let said = String::from_utf8(new.expect("it ends").stderr).expect("text");
-        let token = said.lines().next().expect("a token");
+        let printed = String::from_utf8(new.expect("it ends").stderr).expect("text");
+        let token = printed.lines().next().expect("a token");
         let entries = std::fs::read_to_string(&file).expect("written");
         assert!(!entries.contains(token));
         let now = "2026-01-01T00:00:00Z".parse().expect("a time");

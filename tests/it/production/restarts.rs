@@ -30,12 +30,12 @@ async fn a_rolling_restart_fails_no_operation() {
     // The gates wait for the approver, so some calls are in progress whenever a server stops.
     let load = Load::start(&addresses, |gate| gate.wait(Duration::from_secs(2))).await;
     for server in [0, 1, 0, 1] {
-        load.goes_on().await;
+        load.until_progress().await;
         stop(&mut servers[server]).await;
-        load.goes_on().await;
+        load.until_progress().await;
         start_again(&mut servers[server], &database.url).await;
     }
-    load.goes_on().await;
+    load.until_progress().await;
     assert_eq!(load.faults(), [""; 0]);
     load.end(servers, &database.owner_url).await;
 }

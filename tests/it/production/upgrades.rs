@@ -10,7 +10,7 @@ use super::{
     restarts::{start_again, stop},
 };
 use crate::{
-    cli::{Ran, run},
+    cli::{CommandOutput, run},
     database::{Database, connect},
     harness::id,
     processes::refuses,
@@ -28,8 +28,8 @@ INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) V
 
 /// `migrate`, as that release would.
 async fn expand(owner_url: &str) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations");
-    let mut migrations = refinery::load_sql_migrations(folder).expect("ours");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations");
+    let mut migrations = refinery::load_sql_migrations(dir).expect("ours");
     migrations.push(Migration::unapplied("V99__tickets", EXPAND).expect("a migration"));
     let mut runner = Runner::new(&migrations);
     runner.set_migration_table_name("approval_authority.schema_history");
@@ -40,9 +40,9 @@ async fn expand(owner_url: &str) {
 }
 
 /// `migrate` of this release.
-async fn migrate(owner_url: &str, flags: &[&str]) -> Ran {
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = write_deployment(folder.path(), owner_url, "");
+async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
+    let dir = tempfile::tempdir().expect("a folder");
+    let config = write_deployment(dir.path(), owner_url, "");
     let mut command = program();
     command.arg("migrate").arg("--config").arg(config).args(flags);
     run(command).await
@@ -53,23 +53,23 @@ async fn servers_run_and_start_during_a_migration() {
     let database = Database::new().await;
     let mut servers = vec![Process::serve(&database.url).await];
     let load = Load::start(&[servers[0].address], |gate| gate.wait(Duration::from_secs(2))).await;
-    load.goes_on().await;
+    load.until_progress().await;
     let migrated = migrate(&database.owner_url, &[]).await;
     assert_eq!(migrated.code, Some(0), "{migrated:?}");
-    load.goes_on().await;
+    load.until_progress().await;
     expand(&database.owner_url).await;
-    load.goes_on().await;
+    load.until_progress().await;
     stop(&mut servers[0]).await;
     start_again(&mut servers[0], &database.url).await;
-    load.goes_on().await;
+    load.until_progress().await;
     assert_eq!(load.faults(), [""; 0]);
     load.end(servers, &database.owner_url).await;
 
     let contract = "UPDATE approval_authority.schema_compatibility SET oldest_server = '99.0.0' WHERE migration = 99";
     database.connect().await.batch_execute(contract).await.expect("updated");
-    let folder = tempfile::tempdir().expect("a folder");
-    write_deployment(folder.path(), &database.url, "");
-    assert!(refuses(folder.path()).await.contains("99.0.0"), "it is too old for the schema now");
+    let dir = tempfile::tempdir().expect("a folder");
+    write_deployment(dir.path(), &database.url, "");
+    assert!(refuses(dir.path()).await.contains("99.0.0"), "it is too old for the schema now");
 }
 
 /// All that `migrate` could change.

@@ -59,9 +59,9 @@ impl Authority {
 
 impl Certified {
     /// Writes both as `server.pem` and `server.key`.
-    pub fn write(&self, folder: &Path) {
-        std::fs::write(folder.join("server.pem"), &self.cert).expect("written");
-        std::fs::write(folder.join("server.key"), &self.key).expect("written");
+    pub fn write(&self, dir: &Path) {
+        std::fs::write(dir.join("server.pem"), &self.cert).expect("written");
+        std::fs::write(dir.join("server.key"), &self.key).expect("written");
     }
 }
 
@@ -71,7 +71,6 @@ pub fn ending_in(left: Duration) -> impl FnOnce(&mut CertificateParams) {
     move |params| params.not_after = date_time_ymd(1970, 1, 1) + now + left
 }
 
-/// Makes it expired.
 pub fn expired(params: &mut CertificateParams) {
     params.not_after = date_time_ymd(2020, 1, 1);
 }

@@ -12,7 +12,7 @@ use std::{
 
 use approval_authority::{
     commands::postgres::{Cluster, Installation, Keep},
-    config::program_folders,
+    config::postgres_search_paths,
     store::{Store, StoreConfig, schema::role::ROLE},
 };
 use tokio::sync::mpsc;
@@ -27,25 +27,25 @@ const SERVICE: &str = "service";
 /// Many servers and clients share the cluster. Its files may be in memory, so its log is short.
 const SETTINGS: &[&str] = &["max_connections=600", "shared_buffers=256MB", "max_wal_size=256MB"];
 
-static SHARED: OnceLock<Shared> = OnceLock::new();
+static SHARED: OnceLock<SharedCluster> = OnceLock::new();
 static DATABASES: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     /// Each test has a thread of its own, which ends with it.
-    static CREATED: RefCell<Created> = const { RefCell::new(Created(Vec::new())) };
+    static CREATED: RefCell<CreatedDatabases> = const { RefCell::new(CreatedDatabases(Vec::new())) };
 }
 
 /// The cluster of all tests.
-struct Shared {
+struct SharedCluster {
     cluster: Cluster,
     /// Takes the names of databases to drop. No test waits for that: it needs a checkpoint.
     unused: mpsc::UnboundedSender<String>,
 }
 
 /// The databases of a test. They are dropped after it.
-struct Created(Vec<String>);
+struct CreatedDatabases(Vec<String>);
 
-impl Drop for Created {
+impl Drop for CreatedDatabases {
     fn drop(&mut self) {
         for name in self.0.drain(..) {
             let _ = shared().unused.send(name);
@@ -224,15 +224,15 @@ pub fn store(url: &str) -> Store {
 
 /// The PostgreSQL that the tests run on.
 pub fn installation() -> Installation {
-    let (pg_bin, path) = program_folders();
+    let (pg_bin, path) = postgres_search_paths();
     Installation::find(pg_bin, &path).expect("a PostgreSQL")
 }
 
-/// A folder for a cluster, short enough for a socket's path, that nothing else uses. The cluster
+/// A directory for a cluster, short enough for a socket's path, that nothing else uses. The cluster
 /// removes it.
-pub fn cluster_folder() -> PathBuf {
-    let folder = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a folder");
-    folder.keep()
+pub fn cluster_dir() -> PathBuf {
+    let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a folder");
+    dir.keep()
 }
 
 fn cluster() -> &'static Cluster {
@@ -240,18 +240,18 @@ fn cluster() -> &'static Cluster {
 }
 
 /// The first test that needs the cluster starts it, on a thread outside all tests. It is never
-/// dropped: it stops and removes its folder when this process ends.
-fn shared() -> &'static Shared {
+/// dropped: it stops and removes its directory when this process ends.
+fn shared() -> &'static SharedCluster {
     SHARED.get_or_init(|| {
         let (started, shared) = std::sync::mpsc::channel();
         let run = async move {
-            let folder = cluster_folder();
-            let cluster = Cluster::start(&installation(), &folder, SETTINGS, Keep::Nothing).await;
+            let dir = cluster_dir();
+            let cluster = Cluster::start(&installation(), &dir, SETTINGS, Keep::Nothing).await;
             let cluster = cluster.expect("a cluster");
             deploy(&cluster, TEMPLATE).await;
             let admin = connect(&cluster.url("postgres")).await;
             let (unused, mut names) = mpsc::unbounded_channel();
-            started.send(Shared { cluster, unused }).expect("a test waits");
+            started.send(SharedCluster { cluster, unused }).expect("a test waits");
             while let Some(name) = names.recv().await {
                 let remove = format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)");
                 // If it fails, the database stays until the end of the run.

@@ -8,10 +8,10 @@ use std::{
 /// A port that no other test gets. It is below 32768, where the system gives none away. A port that
 /// the system has chosen may be chosen again as soon as it is closed.
 pub fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    static PORTS_TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
         // Two runs on one machine begin at different ports.
-        let number = std::process::id() % 100 * 200 + TAKEN.fetch_add(1, Ordering::Relaxed);
+        let number = std::process::id() % 100 * 200 + PORTS_TAKEN.fetch_add(1, Ordering::Relaxed);
         let port = 12_000 + (number % 20_000) as u16;
         if TcpListener::bind(("0.0.0.0", port)).is_ok() {
             return port;

@@ -30,7 +30,7 @@ const COMMAND_COMPLETE: u8 = b'C';
 
 /// How the proxy handles a COMMIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum CommitAction {
     /// Passes the COMMIT and its response.
     Passed,
     /// Passes the COMMIT, and closes the connection instead of passing the response.
@@ -51,8 +51,8 @@ pub struct Proxy {
 
 struct Shared {
     socket: PathBuf,
-    fates: Mutex<Box<dyn FnMut() -> Fate + Send>>,
-    struck: watch::Sender<usize>,
+    actions: Mutex<Box<dyn FnMut() -> CommitAction + Send>>,
+    disrupted: watch::Sender<usize>,
     swallows: AtomicBool,
     unlistens: AtomicBool,
 }
@@ -61,12 +61,12 @@ impl Proxy {
     /// Starts a proxy that passes everything.
     pub async fn new(url: &str) -> Self {
         let config: Config = url.parse().expect("a URL");
-        let [Host::Unix(folder)] = config.get_hosts() else { panic!("one socket: {url}") };
+        let [Host::Unix(dir)] = config.get_hosts() else { panic!("one socket: {url}") };
         let (user, name) = (config.get_user(), config.get_dbname());
         let shared = Arc::new(Shared {
-            socket: folder.join(".s.PGSQL.5432"),
-            fates: Mutex::new(Box::new(|| Fate::Passed)),
-            struck: watch::Sender::new(0),
+            socket: dir.join(".s.PGSQL.5432"),
+            actions: Mutex::new(Box::new(|| CommitAction::Passed)),
+            disrupted: watch::Sender::new(0),
             swallows: AtomicBool::new(false),
             unlistens: AtomicBool::new(false),
         });
@@ -84,14 +84,14 @@ impl Proxy {
     }
 
     /// Sets the fates of the next COMMITs. The proxy passes all later ones.
-    pub fn next(&self, fates: &[Fate]) {
-        let mut fates: VecDeque<Fate> = fates.iter().copied().collect();
-        self.each(move || fates.pop_front().unwrap_or(Fate::Passed));
+    pub fn next(&self, actions: &[CommitAction]) {
+        let mut actions: VecDeque<CommitAction> = actions.iter().copied().collect();
+        self.each(move || actions.pop_front().unwrap_or(CommitAction::Passed));
     }
 
     /// Sets the function that decides the fate of each COMMIT.
-    pub fn each(&self, fate: impl FnMut() -> Fate + Send + 'static) {
-        *self.shared.fates.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(fate);
+    pub fn each(&self, action: impl FnMut() -> CommitAction + Send + 'static) {
+        *self.shared.actions.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(action);
     }
 
     /// Accepts everything from now on, in both directions, and passes nothing.
@@ -106,14 +106,14 @@ impl Proxy {
 
     /// How many COMMITs did not pass, or their responses. These count once PostgreSQL has
     /// committed.
-    pub fn struck(&self) -> usize {
-        *self.shared.struck.borrow()
+    pub fn disrupted(&self) -> usize {
+        *self.shared.disrupted.borrow()
     }
 
-    /// Waits until `struck` has reached a number.
-    pub async fn until_struck(&self, times: usize) {
-        let mut struck = self.shared.struck.subscribe();
-        struck.wait_for(|struck| *struck >= times).await.expect("the sender is ours");
+    /// Waits until `disrupted` has reached a number.
+    pub async fn until_disrupted(&self, times: usize) {
+        let mut disrupted = self.shared.disrupted.subscribe();
+        disrupted.wait_for(|disrupted| *disrupted >= times).await.expect("the sender is ours");
     }
 }
 
@@ -129,7 +129,7 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>) {
         tokio::select! {
             accepted = listener.accept() => {
                 let (client, _) = accepted.expect("a connection");
-                connections.spawn(carry(client, shared.clone()));
+                connections.spawn(forward_session(client, shared.clone()));
             }
             Some(_) = connections.join_next() => {}
         }
@@ -137,31 +137,31 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>) {
 }
 
 /// Passes the messages of one session until one side closes it, or a fate does.
-async fn carry(client: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
+async fn forward_session(client: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
     client.set_nodelay(true)?;
     let (from_client, to_client) = client.into_split();
     let (from_server, to_server) = UnixStream::connect(&shared.socket).await?.into_split();
-    let fate = Mutex::new(Fate::Passed);
+    let action = Mutex::new(CommitAction::Passed);
     tokio::select! {
-        ended = there(BufReader::new(from_client), BufWriter::new(to_server), &fate, &shared) => ended,
-        ended = back(BufReader::new(from_server), BufWriter::new(to_client), &fate, &shared) => ended,
+        ended = client_to_server(BufReader::new(from_client), BufWriter::new(to_server), &action, &shared) => ended,
+        ended = server_to_client(BufReader::new(from_server), BufWriter::new(to_client), &action, &shared) => ended,
     }
 }
 
-async fn there(
+async fn client_to_server(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
-    fate: &Mutex<Fate>,
+    action: &Mutex<CommitAction>,
     shared: &Shared,
 ) -> io::Result<()> {
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
     loop {
         if message[0] == QUERY && message[HEADER..] == *b"COMMIT\0" {
-            let chosen = shared.fates.lock().unwrap_or_else(PoisonError::into_inner)();
-            *fate.lock().unwrap_or_else(PoisonError::into_inner) = chosen;
-            if chosen == Fate::Lost {
-                shared.struck.send_modify(|struck| *struck += 1);
+            let chosen = shared.actions.lock().unwrap_or_else(PoisonError::into_inner)();
+            *action.lock().unwrap_or_else(PoisonError::into_inner) = chosen;
+            if chosen == CommitAction::Lost {
+                shared.disrupted.send_modify(|disrupted| *disrupted += 1);
                 return Ok(());
             }
         }
@@ -181,21 +181,21 @@ async fn there(
     }
 }
 
-async fn back(
+async fn server_to_client(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
-    fate: &Mutex<Fate>,
+    action: &Mutex<CommitAction>,
     shared: &Shared,
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
-        let fate = *fate.lock().unwrap_or_else(PoisonError::into_inner);
+        let action = *action.lock().unwrap_or_else(PoisonError::into_inner);
         // The responses to the statements that were sent together with the COMMIT come first.
         let is_end = message[0] == COMMAND_COMPLETE
             && [&b"COMMIT\0"[..], b"ROLLBACK\0"].contains(&&message[HEADER..]);
-        if is_end && fate != Fate::Passed {
-            shared.struck.send_modify(|struck| *struck += 1);
-            if fate == Fate::AnswerHeld {
+        if is_end && action != CommitAction::Passed {
+            shared.disrupted.send_modify(|disrupted| *disrupted += 1);
+            if action == CommitAction::AnswerHeld {
                 std::future::pending::<()>().await;
             }
             return Ok(());

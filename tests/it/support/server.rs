@@ -17,7 +17,7 @@ use approval_authority::{
     config::PublicUrl,
     inbox::{
         self,
-        auth::login::{Link, Login},
+        auth::login::{LoginMethod, OneTimeLink},
     },
     proxy::Proxy,
     server::{Drained, Server},
@@ -49,9 +49,9 @@ pub const LIMITS: Limits = Limits {
     calls: 10_000,
     calls_per_principal: 10_000,
     memory: 1024 * 1024 * 1024,
-    unread: Duration::from_secs(60),
+    write_timeout: Duration::from_secs(60),
     // Never: peers that are closed for another reason must not be closed for this one.
-    silent: Duration::from_secs(24 * 3600),
+    ping_interval: Duration::from_secs(24 * 3600),
 };
 
 /// The policy that the tests run under.
@@ -115,13 +115,12 @@ impl TestServer {
         Self::start(url, access(policy, &tokens_text(), issuers), LIMITS).await
     }
 
-    /// With an inbox page.
     pub async fn with_inbox(url: &str, policy: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let public_url = PublicUrl::try_from(format!("http://{address}")).expect("a URL");
-        let (link, _) = Link::new(String::new(), Duration::ZERO);
-        let inbox = inbox::Settings { listener, public_url, login: Login::Link(link) };
+        let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
+        let inbox = inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) };
         let access = access(policy, &tokens_text(), Issuers::default());
         Self::start_with(url, access, LIMITS, Some(inbox)).await
     }
@@ -129,7 +128,7 @@ impl TestServer {
     /// Puts another policy and other tokens in force, as a SIGHUP does; and no issuers.
     pub async fn reload(&self, policy: &str, tokens: &str) {
         let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
-        old.commits.end().await;
+        old.commits.close().await;
     }
 
     async fn start(url: &str, access: Arc<Access>, limits: Limits) -> Self {
@@ -185,7 +184,7 @@ impl TestServer {
 pub struct Process {
     pub address: SocketAddr,
     pub child: Child,
-    folder: TempDir,
+    dir: TempDir,
     log: mpsc::UnboundedReceiver<String>,
 }
 
@@ -207,20 +206,20 @@ impl Process {
         clients: &Authority,
         (role, name): (&str, &str),
     ) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         let mtls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
              [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n";
-        write_deployment(folder.path(), url, mtls);
+        write_deployment(dir.path(), url, mtls);
         let binding = format!(
             "\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"mtls:{name}\"]\nworkspaces = [\"*\"]\n"
         );
         let write = |name: &str, text: String| {
-            std::fs::write(folder.path().join(name), text).expect("written");
+            std::fs::write(dir.path().join(name), text).expect("written");
         };
         write("policy.toml", policy_text() + &binding);
         write("clients.pem", clients.pem());
-        shown.write(folder.path());
-        Self::of(folder).await
+        shown.write(dir.path());
+        Self::of(dir).await
     }
 
     /// With keys of the configuration, as in `("SERVER__DRAIN_GRACE", "3s")`.
@@ -245,42 +244,42 @@ impl Process {
     }
 
     async fn launch(url: &str, policy: &str, more: &str, variables: &[(String, &str)]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        write_deployment(folder.path(), url, more);
-        std::fs::write(folder.path().join("policy.toml"), policy).expect("written");
-        Self::on(folder, variables).await
+        let dir = tempfile::tempdir().expect("a folder");
+        write_deployment(dir.path(), url, more);
+        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
+        Self::on(dir, variables).await
     }
 
-    /// `serve` on the deployment in a folder.
-    pub async fn of(folder: TempDir) -> Self {
-        Self::on(folder, &[]).await
+    /// `serve` on the deployment in a directory.
+    pub async fn of(dir: TempDir) -> Self {
+        Self::on(dir, &[]).await
     }
 
     /// `serve` that may use so much memory. It aborts if it needs more.
     pub async fn with_memory(url: &str, mib: u64) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        write_deployment(folder.path(), url, "");
+        let dir = tempfile::tempdir().expect("a folder");
+        write_deployment(dir.path(), url, "");
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("ulimit -d {} && exec \"$@\"", mib * 1024)).arg("sh");
         command.arg(env!("CARGO_BIN_EXE_approval-authority")).kill_on_drop(true);
         // Each thread takes some of it, and a large machine has many.
         command.env("TOKIO_WORKER_THREADS", "2");
-        Self::run(folder, command).await
+        Self::run(dir, command).await
     }
 
-    async fn on(folder: TempDir, variables: &[(String, &str)]) -> Self {
+    async fn on(dir: TempDir, variables: &[(String, &str)]) -> Self {
         let mut command = program();
         command.envs(variables.iter().map(|(name, value)| (name, value)));
-        Self::run(folder, command).await
+        Self::run(dir, command).await
     }
 
-    async fn run(folder: TempDir, mut command: Command) -> Self {
-        let config = folder.path().join("approval-authority.toml");
+    async fn run(dir: TempDir, mut command: Command) -> Self {
+        let config = dir.path().join("approval-authority.toml");
         command.env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
         command.arg("serve").arg("--config").arg(config);
         let (mut child, address) = start(command).await;
         let log = log_of(&mut child);
-        Self { address, child, folder, log }
+        Self { address, child, dir, log }
     }
 
     /// Replaces one of the deployment's files.
@@ -290,7 +289,7 @@ impl Process {
 
     /// One of the deployment's files.
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// What is logged from where the last look ended up to a line with these words, which ends it.
@@ -336,7 +335,6 @@ impl Process {
         log
     }
 
-    /// Sends a signal.
     pub fn signal(&self, signal: nix::sys::signal::Signal) {
         let id = self.child.id().expect("running").cast_signed();
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(id), signal).expect("signalled");
@@ -398,15 +396,15 @@ pub async fn until(log: &mut mpsc::UnboundedReceiver<String>, words: &str) -> Ve
 }
 
 /// Writes the files of a deployment; returns the configuration's.
-pub fn write_deployment(folder: &Path, url: &str, more: &str) -> PathBuf {
-    std::fs::write(folder.join("tokens.toml"), tokens_text()).expect("written");
-    std::fs::write(folder.join("policy.toml"), policy_text()).expect("written");
+pub fn write_deployment(dir: &Path, url: &str, more: &str) -> PathBuf {
+    std::fs::write(dir.join("tokens.toml"), tokens_text()).expect("written");
+    std::fs::write(dir.join("policy.toml"), policy_text()).expect("written");
     let url = toml::Value::from(url);
     let config = format!(
         "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
          [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n{more}"
     );
-    let file = folder.join("approval-authority.toml");
+    let file = dir.join("approval-authority.toml");
     std::fs::write(&file, config).expect("written");
     file
 }

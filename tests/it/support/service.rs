@@ -1,5 +1,5 @@
 //! The service without its wire: the executor and the feed on a database, driven by hand. There is
-//! no keeper.
+//! no background jobs.
 
 use approval_api::{
     digest::Context,

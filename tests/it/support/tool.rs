@@ -14,10 +14,10 @@ use tokio::{net::TcpStream, process::Child};
 /// fetches all tools up front and passes their paths in variables: `PYTHON_MCP` for `python-mcp`.
 pub fn tool(name: &str) -> String {
     // Parallel tests would otherwise download the same tool several times.
-    static FETCHING: Mutex<()> = Mutex::new(());
+    static FETCH_LOCK: Mutex<()> = Mutex::new(());
     let variable = name.to_uppercase().replace('-', "_");
     std::env::var(variable).unwrap_or_else(|_| {
-        let _guard = FETCHING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = FETCH_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
         let found = script.arg(name).stderr(Stdio::inherit()).output().expect("the script");
         assert!(found.status.success(), "`scripts/tool {name}` failed");

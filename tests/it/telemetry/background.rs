@@ -1,4 +1,4 @@
-//! The metrics of the keeper: its rounds, and the pending approvals that it counts.
+//! The metrics of the background jobs: their rounds, and the count of pending approvals.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ async fn fill(database: &Database, which: &str) {
     database.connect().await.batch_execute(&fill).await.expect("filled");
 }
 
-/// When the keeper last succeeded with this work; 0 before the first time.
+/// When this background job last succeeded; 0 before the first time.
 fn last_run(page: &BTreeMap<String, f64>, work: &str) -> f64 {
     let series =
         format!("approval_authority_background_job_last_run_timestamp_seconds{{work=\"{work}\"}}");
@@ -84,7 +84,7 @@ async fn a_failed_round_does_not_count_as_a_run() {
     for fault in &faults[1..] {
         assert!(
             log.matches(fault).count() <= rounds,
-            "the keeper waits before it tries again: {log}"
+            "the background job waits before it tries again: {log}"
         );
     }
     let each = |page: &BTreeMap<String, f64>| {

@@ -18,18 +18,18 @@ use tonic::{Request, Response, Status, transport::Server};
 /// A collector that listens until the test ends.
 pub struct Collector {
     pub address: SocketAddr,
-    told: watch::Receiver<Vec<ExportTraceServiceRequest>>,
+    exports: watch::Receiver<Vec<ExportTraceServiceRequest>>,
 }
 
-struct Told(watch::Sender<Vec<ExportTraceServiceRequest>>);
+struct TraceSink(watch::Sender<Vec<ExportTraceServiceRequest>>);
 
 #[tonic::async_trait]
-impl TraceService for Told {
+impl TraceService for TraceSink {
     async fn export(
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        self.0.send_modify(|told| told.push(request.into_inner()));
+        self.0.send_modify(|exports| exports.push(request.into_inner()));
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
 }
@@ -41,11 +41,11 @@ impl Collector {
 
     pub fn on(listener: TcpListener) -> Self {
         let address = listener.local_addr().expect("an address");
-        let (sender, told) = watch::channel(Vec::new());
-        let service = TraceServiceServer::new(Told(sender));
+        let (sender, exports) = watch::channel(Vec::new());
+        let service = TraceServiceServer::new(TraceSink(sender));
         let incoming = TcpListenerStream::new(listener);
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
-        Self { address, told }
+        Self { address, exports }
     }
 
     /// The configuration of a server that sends its spans here.
@@ -55,21 +55,21 @@ impl Collector {
 
     /// Waits for the first spans.
     pub async fn first(&mut self) {
-        let told = self.told.wait_for(|told| !told.is_empty());
-        let told = tokio::time::timeout(std::time::Duration::from_secs(30), told).await;
-        told.expect("spans come").expect("it listens");
+        let exports = self.exports.wait_for(|exports| !exports.is_empty());
+        let exports = tokio::time::timeout(std::time::Duration::from_secs(30), exports).await;
+        exports.expect("spans come").expect("it listens");
     }
 
     pub fn spans(&self) -> Vec<Span> {
-        let told = self.told.borrow();
-        let of_resources = told.iter().flat_map(|request| &request.resource_spans);
+        let exports = self.exports.borrow();
+        let of_resources = exports.iter().flat_map(|request| &request.resource_spans);
         let of_scopes = of_resources.flat_map(|resource| &resource.scope_spans);
         of_scopes.flat_map(|scope| scope.spans.clone()).collect()
     }
 
     /// Everything it received, as bytes.
     pub fn bytes(&self) -> Vec<u8> {
-        self.told.borrow().iter().flat_map(Message::encode_to_vec).collect()
+        self.exports.borrow().iter().flat_map(Message::encode_to_vec).collect()
     }
 }
 

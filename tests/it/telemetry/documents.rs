@@ -20,13 +20,13 @@ async fn used_page() -> String {
     let database = Database::new().await;
     // Endpoints and proofs have metrics of their own.
     let endpoint = Endpoint::new("audit", "webhook", "http://127.0.0.1:1/", "");
-    let folder = tempfile::tempdir().expect("a folder");
-    write_deployment(folder.path(), &database.url, &format!("{}{CONFIG}", endpoint.config));
-    new_key(folder.path()).await;
+    let dir = tempfile::tempdir().expect("a folder");
+    write_deployment(dir.path(), &database.url, &format!("{}{CONFIG}", endpoint.config));
+    new_key(dir.path()).await;
     // So does a token that expires.
     let tokens = tokens_text() + "expires = 2099-01-01T00:00:00Z\n";
-    std::fs::write(folder.path().join("tokens.toml"), tokens).expect("written");
-    let mut process = Process::of(folder).await;
+    std::fs::write(dir.path().join("tokens.toml"), tokens).expect("written");
+    let mut process = Process::of(dir).await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let held = id(&backend.require("w1", "delete_workspace").await);
@@ -67,10 +67,10 @@ async fn promtool(arguments: &[&str], input: &str) -> String {
     stdin.write_all(input.as_bytes()).await.expect("read");
     drop(stdin);
     let done = child.wait_with_output().await.expect("promtool");
-    let said =
+    let printed =
         [done.stdout, done.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
-    assert!(done.status.success(), "promtool {arguments:?}: {said}");
-    said
+    assert!(done.status.success(), "promtool {arguments:?}: {printed}");
+    printed
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,7 @@ use super::{SERVICE, numbers, until_page};
 use crate::{
     database::Database,
     harness::{id, request},
-    proxy::{Fate, Proxy},
+    proxy::{CommitAction, Proxy},
     server::Process,
     watch,
 };
@@ -165,14 +165,14 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
         })
     };
     assert_eq!(found(&numbers(admin).await), [0.0; 3]);
-    proxy.next(&[Fate::AnswerLost]);
+    proxy.next(&[CommitAction::AnswerLost]);
     backend.require("w1", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 0.0, 0.0]);
-    proxy.next(&[Fate::Lost]);
+    proxy.next(&[CommitAction::Lost]);
     backend.require("w2", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 0.0]);
     // The executor needs a COMMIT to find out, too.
-    proxy.each(|| Fate::Lost);
+    proxy.each(|| CommitAction::Lost);
     let refused = backend.ask(request("w3", "delete_workspace")).await.expect_err("unknown");
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 1.0]);
@@ -181,7 +181,7 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
 /// While a log is locked, its batch keeps a connection. While a table is locked, the feed can read
 /// the end of the log, and not the events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_busy_pool_and_a_slow_feed_show() {
+async fn busy_pool_and_slow_feed_appear_in_metrics() {
     let database = Database::new().await;
     let mut process = Process::serve(&database.url).await;
     let admin = process.admin().await;

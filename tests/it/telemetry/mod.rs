@@ -18,9 +18,9 @@ use tonic_health::pb::{
 };
 
 use crate::{
-    database::{Database, cluster_folder, deploy, installation},
+    database::{Database, cluster_dir, deploy, installation},
     harness::{id, request},
-    processes::Silence,
+    processes::FrozenCluster,
     server::{Process, admin_of, log_of, policy_text, program, until, write_deployment},
 };
 
@@ -78,8 +78,8 @@ const SERVICE: &str = "approvals.v1.ApprovalService";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_drains() {
-    let folder = cluster_folder();
-    let cluster = Cluster::start(&installation(), &folder, &[], Keep::Data).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     cluster.stop();
 
@@ -104,8 +104,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     assert_eq!(get(admin, "/metrics").await.0, 200);
     assert_eq!(get(admin, "/").await.0, 404);
 
-    let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("again");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("again");
     let mut lines = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(
         child.stdout.take().expect("piped"),
     ));
@@ -120,7 +119,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     assert_eq!(get(admin, "/readyz").await, (200, "ready\n".to_owned()));
 
     // If the database stops responding, calls fail, and the server stays ready.
-    let silence = Silence::of(&cluster);
+    let frozen = FrozenCluster::of(&cluster);
     let backend = crate::harness::Caller::new(address.parse().expect("one"), "backend").await;
     let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("no database");
     assert_eq!(refused.code(), Code::Unavailable);
@@ -128,7 +127,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     assert_eq!(get(admin, "/readyz").await.0, 200);
     let asked = health.check(service).await.expect("an answer").into_inner();
     assert_eq!(asked.status(), ServingStatus::Serving);
-    drop(silence);
+    drop(frozen);
     let held = loop {
         match backend.ask(request("w1", "delete_workspace")).await {
             Ok(answer) => break id(&answer),

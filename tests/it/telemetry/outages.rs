@@ -6,7 +6,7 @@ use approval_authority::commands::postgres::{Cluster, Keep};
 
 use super::{numbers, until_failing};
 use crate::{
-    database::{Database, cluster_folder, deploy, installation},
+    database::{Database, cluster_dir, deploy, installation},
     harness::{TestServer, request},
     inbox::{address, provider},
     server::{Process, log_of, policy_text, program, until, write_deployment},
@@ -14,11 +14,11 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_outage_of_the_database_has_a_line_at_each_end() {
-    let folder = cluster_folder();
+async fn start_and_end_of_a_database_outage_are_logged() {
+    let dir = cluster_dir();
     let start = |keep| {
-        let folder = &folder;
-        async move { Cluster::start(&installation(), folder, &[], keep).await.expect("started") }
+        let dir = &dir;
+        async move { Cluster::start(&installation(), dir, &[], keep).await.expect("started") }
     };
     let cluster = start(Keep::Data).await;
     let mut process = Process::serve(&deploy(&cluster, "approvals").await).await;
@@ -38,11 +38,11 @@ async fn an_outage_of_the_database_has_a_line_at_each_end() {
 }
 
 #[tokio::test]
-async fn a_refused_login_is_called_so() {
+async fn refused_database_login_is_reported_as_such() {
     let database = Database::new().await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a folder");
     let url = database.url.replace("user=service", "user=mallory");
-    let config = write_deployment(folder.path(), &url, "");
+    let config = write_deployment(dir.path(), &url, "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "warn").stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
@@ -54,7 +54,7 @@ async fn a_refused_login_is_called_so() {
 
 /// PostgreSQL reports a full disk with this code.
 #[tokio::test]
-async fn callers_read_that_the_disk_is_full() {
+async fn full_disk_is_reported_to_callers() {
     let (database, server) = TestServer::new().await;
     let fill = "CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql AS
             $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
@@ -66,7 +66,7 @@ async fn callers_read_that_the_disk_is_full() {
 }
 
 #[tokio::test]
-async fn a_server_says_that_its_clock_is_wrong() {
+async fn server_reports_clock_skew() {
     let database = Database::new().await;
     database.move_clock("1 minute").await;
     let mut process = Process::serve(&database.url).await;
@@ -76,7 +76,7 @@ async fn a_server_says_that_its_clock_is_wrong() {
 }
 
 #[tokio::test]
-async fn a_server_says_that_nobody_can_log_in() {
+async fn server_reports_that_nobody_can_log_in() {
     let (database, inbox) = (Database::new().await, address());
     let config = provider::config("http://127.0.0.1:1", inbox);
     let mut process = Process::with_config(&database.url, &policy_text(), &config).await;
@@ -85,11 +85,11 @@ async fn a_server_says_that_nobody_can_log_in() {
     until_failing(process.admin().await, "the login to the inbox page").await;
 }
 
-const GONE: &str = "events that this server has seen are gone";
+const EVENTS_GONE_MESSAGE: &str = "events that this server has seen are gone";
 
 /// The database is restored under a running server that has no subscribers.
 #[tokio::test]
-async fn a_server_says_that_events_are_gone() {
+async fn server_reports_lost_events() {
     let database = Database::new().await;
     let backup = database.copy().await;
     let mut process = Process::serve(&database.url).await;
@@ -102,12 +102,12 @@ async fn a_server_says_that_events_are_gone() {
     while backend.ask(request("w3", "delete_workspace")).await.is_err() {}
     backend.require("w4", "delete_workspace").await;
     assert_eq!(lost().await, 1.0);
-    process.logs(GONE).await;
+    process.logs(EVENTS_GONE_MESSAGE).await;
 }
 
 /// Nobody writes after the restore.
 #[tokio::test]
-async fn a_server_says_that_the_events_of_a_subscriber_are_gone() {
+async fn server_reports_that_a_subscribers_events_were_lost() {
     let database = Database::new().await;
     let mut process = Process::serve(&database.url).await;
     let (viewer, backend) = (process.caller("viewer").await, process.caller("backend").await);
@@ -122,7 +122,7 @@ async fn a_server_says_that_the_events_of_a_subscriber_are_gone() {
     }
     let restore = "DELETE FROM approval_authority.events WHERE revision > 1";
     assert_eq!(database.connect().await.execute(restore, &[]).await.expect("restored"), 1);
-    process.logs(GONE).await;
+    process.logs(EVENTS_GONE_MESSAGE).await;
     viewer.watch(after(&cursor)).await.expect_err("another history");
     process.logs("a cursor is ahead of the log, or of another").await;
 }

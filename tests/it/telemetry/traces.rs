@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The server sends all spans when it drains.
-const AT_THE_END: (&str, &str) = ("OTEL_BSP_SCHEDULE_DELAY", "600000");
+const EXPORT_ON_DRAIN: (&str, &str) = ("OTEL_BSP_SCHEDULE_DELAY", "600000");
 
 const CALLERS_SPAN: &str = "b7ad6b7169203331";
 
@@ -59,16 +59,17 @@ fn of_trace(spans: &[Span], trace: &str, name: &str) -> Vec<Span> {
 async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process = Process::with_variables(&database.url, &collector.config(), &[AT_THE_END]).await;
+    let process =
+        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
     let backend = process.caller("backend").await;
-    let told = RequireApprovalRequest {
+    let attempt = RequireApprovalRequest {
         context: Some(context(&[("context-for-tests", 1.0)])),
         reason: "reason-for-tests".to_owned(),
         idempotency_key: "key-for-tests".to_owned(),
         ..request("workspace-for-tests", "delete_workspace")
     };
     let state = ("tracestate", "vendor=1".to_owned());
-    let first = ask(&backend, told, &[("traceparent", parent(1)), state]).await;
+    let first = ask(&backend, attempt, &[("traceparent", parent(1)), state]).await;
     assert_eq!(first.expect("held"), Outcome::Pending);
     let invalid = ask(&backend, request("", ""), &[("traceparent", parent(2))]).await;
     assert_eq!(invalid.expect_err("no names").code(), Code::InvalidArgument);
@@ -107,9 +108,9 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     let [call] = &calls[..] else { panic!("{spans:#?}") };
     assert_eq!(hex(&call.parent_span_id), CALLERS_SPAN);
     assert_eq!((call.kind(), call.trace_state.as_str()), (SpanKind::Server, "vendor=1"));
-    let said = ["rpc.system", "rpc.service", "rpc.method", "rpc.grpc.status_code"]
+    let rpc_attributes = ["rpc.system", "rpc.service", "rpc.method", "rpc.grpc.status_code"]
         .map(|key| attribute(&call.attributes, key).unwrap_or_default());
-    assert_eq!(said, ["grpc", SERVICE, "RequireApproval", "0"]);
+    assert_eq!(rpc_attributes, ["grpc", SERVICE, "RequireApproval", "0"]);
     assert_eq!(call.attributes.len(), 4, "and nothing else");
     assert!(call.end_time_unix_nano > call.start_time_unix_nano);
 
@@ -137,7 +138,8 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
 async fn the_first_call_for_an_operation_is_not_looked_up() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process = Process::with_variables(&database.url, &collector.config(), &[AT_THE_END]).await;
+    let process =
+        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
     let backend = process.caller("backend").await;
     for number in 1..=2 {
         let it = request("w1", "delete_workspace");
@@ -158,7 +160,8 @@ async fn the_first_call_for_an_operation_is_not_looked_up() {
 async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process = Process::with_variables(&database.url, &collector.config(), &[AT_THE_END]).await;
+    let process =
+        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let held = id(&backend.require("w0", "delete_workspace").await);
 
@@ -211,16 +214,16 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     let database = Database::new().await;
     let collector = Collector::new().await;
     let mut process =
-        Process::with_variables(&database.url, &collector.config(), &[AT_THE_END]).await;
+        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let broken = "ALTER TABLE approval_authority.events RENAME TO elsewhere";
     database.connect().await.batch_execute(broken).await.expect("renamed");
-    let told =
+    let attempt =
         ask(&backend, request("w2", "delete_workspace"), &[("traceparent", parent(1))]).await;
-    let told = told.expect_err("nowhere to write it");
-    assert_eq!(told.code(), Code::Internal, "{told:?}");
-    assert!(told.message().contains(&trace(1)), "{told:?}");
+    let attempt = attempt.expect_err("nowhere to write it");
+    assert_eq!(attempt.code(), Code::Internal, "{attempt:?}");
+    assert!(attempt.message().contains(&trace(1)), "{attempt:?}");
     let log = process.logs("internal error").await;
     assert!(log.last().expect("it").contains(&format!("trace_id={}", trace(1))), "{log:?}");
     process.stop().await;

@@ -24,7 +24,7 @@ pub(super) async fn code(listener: TcpListener) -> io::Result<String> {
     }
 }
 
-/// Answers one request. The code counts when the browser has the answer, because the program ends
+/// Answers one request. The code counts when the browser has the answer, because the command exits
 /// soon after that.
 async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
     let received = OnceLock::new();

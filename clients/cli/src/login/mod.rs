@@ -1,6 +1,6 @@
 //! `login`: signs a person in through the browser.
 //!
-//! The browser hands over a code. It is worth nothing without the verifier, which this program
+//! The browser hands over a code. It is worth nothing without the verifier, which this command
 //! keeps to itself until it gets the token for both (RFC 7636; RFC 8252, section 7.3).
 
 use std::{
@@ -17,11 +17,11 @@ use sha2::{Digest, Sha256};
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
-use self::page::Page;
+use self::page::InboxOrigin;
 use super::{
     environment,
-    exit::{CommandFailure, Exit, root},
-    output::{plain, say, times},
+    exit::{CommandFailure, Exit, root_cause},
+    output::{plain, print_stderr, times},
 };
 
 mod browser;
@@ -29,7 +29,7 @@ mod page;
 pub(super) mod stored;
 
 /// The page asks its OpenID provider before it answers.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -40,8 +40,8 @@ Examples:
   approval-authority login --again")]
 pub struct Login {
     /// The address of the inbox page [default: the one of your last login]
-    #[arg(value_name = "URL", value_parser = Page::parse)]
-    url: Option<Page>,
+    #[arg(value_name = "URL", value_parser = InboxOrigin::parse)]
+    url: Option<InboxOrigin>,
     /// Log in even if your browser is logged in already. Some decisions need it
     #[arg(long)]
     again: bool,
@@ -74,7 +74,9 @@ impl Login {
         let until = times::moment(stored::expire_time(&token));
         plain(&format!("You are logged in until {until}.\n"))?;
         if let Some(variable) = environment::credential_variable() {
-            say(&format!("{variable} is set, so the commands do not use this login: unset it"));
+            print_stderr(&format!(
+                "{variable} is set, so the commands do not use this login: unset it"
+            ));
         }
         Ok(())
     }
@@ -83,7 +85,7 @@ impl Login {
 /// Opens a page if this computer has a screen. Otherwise the person does it, so a failure does not
 /// matter.
 fn open_in_browser(url: &str) {
-    if environment::has_screen() {
+    if environment::has_display() {
         let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
         let mut command = Command::new(program);
         command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -93,18 +95,18 @@ fn open_in_browser(url: &str) {
 }
 
 /// Exchanges the code for the ID token.
-async fn redeem(page: &Page, code: &str, verifier: &str) -> Result<String, CommandFailure> {
+async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String, CommandFailure> {
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("code", code).append_pair("verifier", verifier);
     let request = page
         .client()
         .map_err(io::Error::other)?
         .post(format!("{page}/token"))
-        .timeout(PATIENCE)
+        .timeout(TOKEN_REQUEST_TIMEOUT)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(form.finish());
     let unreachable = |error: reqwest::Error| {
-        let why = root(&error).unwrap_or_else(|| error.to_string());
+        let why = root_cause(&error).unwrap_or_else(|| error.to_string());
         let why = format!("{page} cannot be reached: {}", Sentence(&why));
         CommandFailure::new(Exit::TryAgain, why)
     };

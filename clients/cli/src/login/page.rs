@@ -10,9 +10,9 @@ use reqwest::{Client, Url, redirect::Policy};
 
 /// The page's origin, such as `https://approvals.example.com`. Plaintext only on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Page(String);
+pub(super) struct InboxOrigin(String);
 
-impl Page {
+impl InboxOrigin {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let url =
             Url::parse(text).map_err(|_| "must be a URL, such as https://approvals.example.com")?;
@@ -39,7 +39,7 @@ impl Page {
     }
 }
 
-impl fmt::Display for Page {
+impl fmt::Display for InboxOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -50,12 +50,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_an_origin_over_tls_or_on_this_machine() {
+    fn inbox_url_must_be_an_https_or_loopback_origin() {
         for (text, origin) in [
             ("https://approvals.example.com/", "https://approvals.example.com"),
             ("http://127.0.0.1:8080", "http://127.0.0.1:8080"),
         ] {
-            assert_eq!(Page::parse(text), Ok(Page(origin.to_owned())));
+            assert_eq!(InboxOrigin::parse(text), Ok(InboxOrigin(origin.to_owned())));
         }
         for refused in [
             "approvals.example.com",
@@ -65,7 +65,7 @@ mod tests {
             "https://user@approvals.example.com",
             "file:///tmp",
         ] {
-            assert!(Page::parse(refused).is_err(), "{refused}");
+            assert!(InboxOrigin::parse(refused).is_err(), "{refused}");
         }
     }
 }

@@ -12,35 +12,34 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::page::Page;
+use super::page::InboxOrigin;
 use crate::{
     environment::state_dir,
     exit::{CommandFailure, Exit},
     private_file,
 };
 
-/// The file of the token.
-const TOKEN: &str = "token";
+const TOKEN_FILE: &str = "token";
 /// The file of the page's URL.
-const PAGE: &str = "page";
+const ORIGIN_FILE: &str = "page";
 
 /// The page of the last login.
-pub(super) fn page() -> Option<Page> {
-    let url = fs::read_to_string(state_dir()?.join(PAGE)).ok()?;
-    Page::parse(url.trim()).ok()
+pub(super) fn page() -> Option<InboxOrigin> {
+    let url = fs::read_to_string(state_dir()?.join(ORIGIN_FILE)).ok()?;
+    InboxOrigin::parse(url.trim()).ok()
 }
 
 /// Replaces the last login.
-pub(super) fn write(page: &Page, token: &str) -> io::Result<()> {
-    let folder = state_dir().ok_or_else(|| io::Error::other("HOME is not set"))?;
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-    private_file::write(&folder.join(PAGE), &page.to_string())?;
-    private_file::write(&folder.join(TOKEN), token)
+pub(super) fn write(page: &InboxOrigin, token: &str) -> io::Result<()> {
+    let directory = state_dir().ok_or_else(|| io::Error::other("HOME is not set"))?;
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
+    private_file::write(&directory.join(ORIGIN_FILE), &page.to_string())?;
+    private_file::write(&directory.join(TOKEN_FILE), token)
 }
 
 /// The file with the token of the last login, unless it has expired.
 pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
-    let stored = state_dir().map(|folder| folder.join(TOKEN)).and_then(|file| {
+    let stored = state_dir().map(|directory| directory.join(TOKEN_FILE)).and_then(|file| {
         let token = fs::read_to_string(&file).ok()?;
         Some((file, token))
     });
@@ -74,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_says_when_it_expires() {
+    fn expiry_is_read_from_the_jwt() {
         let seconds = |claims: &str| {
             let token = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(claims));
             expire_time(&token).map(|time| time.seconds)

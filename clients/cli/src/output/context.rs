@@ -9,14 +9,14 @@ use serde_json::{Map, Value};
 use super::json::escaped;
 
 /// The longest value that a question repeats.
-const SHORT: usize = 40;
+const MAX_VALUE_BYTES: usize = 40;
 
 /// The longest summary. Beyond this length it only counts members.
-const SUMMARY: usize = 200;
+const MAX_SUMMARY_BYTES: usize = 200;
 
 /// Every value after its path. Each line of a text with several has a mark, so that none looks like
 /// another value.
-pub(super) fn whole(context: &Context, required: &[String]) -> String {
+pub(super) fn full(context: &Context, required: &[String]) -> String {
     let line = |Row { name, value, .. }: Row| match value.contains('\n') {
         true => format!("{name}:\n  | {}", value.replace('\n', "\n  | ")),
         false => format!("{name}: {value}"),
@@ -34,9 +34,9 @@ pub(super) fn summary(context: &Context, required: &[String]) -> String {
     let (first, rest): (Vec<_>, Vec<_>) =
         context.iter().partition(|(name, _)| required.contains(name));
     for (name, value) in first.into_iter().chain(rest) {
-        let member = format!("{}: {}", Value::from(name.as_str()), in_short(value));
+        let member = format!("{}: {}", Value::from(name.as_str()), abbreviate(value));
         length += member.len();
-        if length > SUMMARY {
+        if length > MAX_SUMMARY_BYTES {
             members.push(format!("{} more", context.len() - members.len()));
             break;
         }
@@ -45,14 +45,14 @@ pub(super) fn summary(context: &Context, required: &[String]) -> String {
     if members.is_empty() { String::new() } else { escaped(&format!("{{{}}}", members.join(", "))) }
 }
 
-fn in_short(value: &Value) -> String {
+fn abbreviate(value: &Value) -> String {
     let line = value.to_string();
     match value {
-        _ if line.len() <= SHORT => line,
+        _ if line.len() <= MAX_VALUE_BYTES => line,
         Value::Array(items) => format!("[{} items]", items.len()),
         Value::Object(members) => format!("{{{} members}}", members.len()),
         _ => {
-            let start: String = line.chars().take(SHORT / 2).collect();
+            let start: String = line.chars().take(MAX_VALUE_BYTES / 2).collect();
             format!("{start}…\" ({} characters)", line.chars().count())
         }
     }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_keeps_its_lines_and_looks_like_no_other_value() {
+    fn multiline_string_cannot_imitate_another_field() {
         let sql = "DELETE FROM a\n    WHERE id = 1\u{202e}\nn: 2";
         let context = context(&json!({"n": 1, "sql": sql}));
         let expected = r"n: 1
@@ -77,11 +77,11 @@ sql:
   | DELETE FROM a
   |     WHERE id = 1\u{202e}
   | n: 2";
-        assert_eq!(whole(&context, &[]), expected);
+        assert_eq!(full(&context, &[]), expected);
     }
 
     #[test]
-    fn a_question_repeats_what_is_short_and_counts_the_rest() {
+    fn summary_shows_short_values_and_abbreviates_long_ones() {
         assert_eq!(summary(&context(&json!({})), &[]), "");
         let long = json!({
             "ids": vec![1_000_000; 32_000],

@@ -16,15 +16,15 @@ use crate::exit::{CommandFailure, Exit};
 
 /// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
 /// probability of 1 in 10,000.
-pub(crate) const SHORT: usize = 8;
+pub(crate) const SHORT_ID_DIGITS: usize = 8;
 
 /// The length of a reason in a list: two lines.
-const REASON: usize = 130;
+const MAX_REASON_CHARS: usize = 130;
 
 /// The whole approval, and the policy's description of its action. The most important comes first:
 /// for an open approval the operation, and for a closed one what became of it.
-pub(crate) fn whole(approval: &Approval, rule: &ActionPolicy) -> Result<String, CommandFailure> {
-    let context = context::whole(&canonical(approval)?, &rule.required_context);
+pub(crate) fn full(approval: &Approval, rule: &ActionPolicy) -> Result<String, CommandFailure> {
+    let context = context::full(&canonical(approval)?, &rule.required_context);
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
     for notice in display::notices::notices(approval) {
@@ -76,7 +76,7 @@ pub(crate) fn after(separator: &str, text: &str) -> String {
 /// The short id of an approval: the random end. Ids begin with the time, so those of one minute
 /// look alike.
 pub fn short(id: &str) -> &str {
-    id.len().checked_sub(SHORT).and_then(|at| id.get(at..)).unwrap_or(id)
+    id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
 }
 
 /// The operation in the policy's words.
@@ -110,12 +110,12 @@ pub(crate) fn question(approval: &Approval, rule: &ActionPolicy) -> Result<Strin
 }
 
 /// A reason in quotes, if there is one. A long reason is shortened; `show` prints all of it.
-pub(crate) fn in_short(reason: &str) -> String {
+pub(crate) fn abbreviate(reason: &str) -> String {
     if reason.is_empty() {
         return String::new();
     }
     let mut seen = Visible(reason).to_string();
-    if let Some((end, _)) = seen.char_indices().nth(REASON) {
+    if let Some((end, _)) = seen.char_indices().nth(MAX_REASON_CHARS) {
         seen.truncate(end);
         seen.push('…');
     }
@@ -123,7 +123,7 @@ pub(crate) fn in_short(reason: &str) -> String {
 }
 
 /// Checks that the hash, which the decision is bound to, matches the text that is shown.
-pub(crate) fn bound(approval: &Approval) -> Result<(), CommandFailure> {
+pub(crate) fn verify_hash(approval: &Approval) -> Result<(), CommandFailure> {
     let context = canonical(approval)?;
     let hash = || {
         let workspace = WorkspaceId::parse(&approval.workspace_id)?;
@@ -157,12 +157,12 @@ impl Lines {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
         };
-        let said =
+        let format_line =
             |line: &Line, time: &str| statement(line, time, &Visible(&line.reason).to_string());
-        let (word, rest) = (state.word.to_uppercase(), said(&state, &time));
+        let (word, rest) = (state.word.to_uppercase(), format_line(&state, &time));
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
         for line in display::approvals(approval) {
-            self.add(line.word, &said(&line, &times::moment(line.time)));
+            self.add(line.word, &format_line(&line, &times::moment(line.time)));
         }
     }
 
@@ -185,13 +185,13 @@ mod tests {
         for self_approval in [false, true] {
             let on_behalf_of = "sam".to_owned();
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
-            let shown = whole(&approval, &ActionPolicy::default()).expect("readable");
+            let shown = full(&approval, &ActionPolicy::default()).expect("readable");
             assert_eq!(shown.contains("lets the person it is for approve"), self_approval);
         }
     }
 
     #[test]
-    fn what_a_requester_wrote_is_no_part_of_the_question() {
+    fn requester_input_is_escaped_in_the_prompt() {
         let asked = |title: &str, on_behalf_of: &str| {
             let approval = Approval {
                 title: title.to_owned(),
@@ -213,9 +213,9 @@ mod tests {
 
     #[test]
     fn a_long_reason_is_cut_short_in_quotes() {
-        assert_eq!(in_short(""), "");
-        assert_eq!(in_short("so \"it\" is\n"), r#""so \"it\" is\n""#);
-        assert_eq!(in_short(&"é".repeat(131)), format!("\"{}…\"", "é".repeat(130)));
-        assert_eq!(in_short(&"\"".repeat(131)), format!("\"{}…\"", "\\\"".repeat(130)));
+        assert_eq!(abbreviate(""), "");
+        assert_eq!(abbreviate("so \"it\" is\n"), r#""so \"it\" is\n""#);
+        assert_eq!(abbreviate(&"é".repeat(131)), format!("\"{}…\"", "é".repeat(130)));
+        assert_eq!(abbreviate(&"\"".repeat(131)), format!("\"{}…\"", "\\\"".repeat(130)));
     }
 }

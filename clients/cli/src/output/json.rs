@@ -1,4 +1,4 @@
-//! The contract's protobuf JSON, and contexts, safe to print in a terminal.
+//! Protobuf JSON of API messages, and contexts, safe to print in a terminal.
 
 use std::{fmt::Write, io, sync::LazyLock};
 
@@ -9,33 +9,34 @@ use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter, PrettyFormatter, Serializer};
 
-static CONTRACT: LazyLock<Option<DescriptorPool>> =
+static DESCRIPTOR_POOL: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).ok());
 
 /// A message on several lines.
 pub(crate) fn pretty<M: Message + Name>(message: &M) -> io::Result<String> {
-    written(message, PrettyFormatter::new())
+    to_json(message, PrettyFormatter::new())
 }
 
 /// A message on one line.
 pub(crate) fn line<M: Message + Name>(message: &M) -> io::Result<String> {
-    written(message, CompactFormatter)
+    to_json(message, CompactFormatter)
 }
 
-fn written<M: Message + Name>(message: &M, formatter: impl Formatter) -> io::Result<String> {
-    let descriptor = CONTRACT.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
+fn to_json<M: Message + Name>(message: &M, formatter: impl Formatter) -> io::Result<String> {
+    let descriptor =
+        DESCRIPTOR_POOL.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
     let descriptor = descriptor.ok_or_else(|| io::Error::other("not in the contract"))?;
     let message = DynamicMessage::decode(descriptor, &*message.encode_to_vec());
-    let (mut json, formatter) = (Vec::new(), WholeNumbers(formatter));
+    let (mut json, formatter) = (Vec::new(), IntegerFormatter(formatter));
     let message = message.map_err(io::Error::other)?;
     message.serialize(&mut Serializer::with_formatter(&mut json, formatter))?;
     String::from_utf8(json).map(|json| escaped(&json)).map_err(io::Error::other)
 }
 
 /// Writes `3`, not `3.0`, as most programs do.
-struct WholeNumbers<F>(F);
+struct IntegerFormatter<F>(F);
 
-macro_rules! as_before {
+macro_rules! delegate {
     ($($name:ident($($argument:ident: $kind:ty),*))+) => {
         $(fn $name<W: ?Sized + io::Write>(&mut self, writer: &mut W $(, $argument: $kind)*) -> io::Result<()> {
             self.0.$name(writer $(, $argument)*)
@@ -43,7 +44,7 @@ macro_rules! as_before {
     };
 }
 
-impl<F: Formatter> Formatter for WholeNumbers<F> {
+impl<F: Formatter> Formatter for IntegerFormatter<F> {
     fn write_f64<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: f64) -> io::Result<()> {
         // A double holds each whole number below this one.
         if value.fract() == 0.0 && value.abs() < 9_007_199_254_740_992.0 {
@@ -52,7 +53,7 @@ impl<F: Formatter> Formatter for WholeNumbers<F> {
         self.0.write_f64(writer, value)
     }
 
-    as_before! {
+    delegate! {
         begin_array()
         end_array()
         begin_array_value(first: bool)
@@ -88,7 +89,7 @@ mod tests {
     use approval_client::proto::ApprovalEvent;
 
     #[test]
-    fn what_a_terminal_would_obey_is_escaped_and_means_the_same() {
+    fn control_characters_are_escaped_without_changing_the_json() {
         let text = "\u{1b}[2J\u{9b}\u{7f}\u{202e}\u{e0041}\n é";
         let json = serde_json::to_string_pretty(&[text]).expect("JSON");
         let escaped = escaped(&json);

@@ -1,4 +1,4 @@
-//! Output on stdout: text for people, or the contract's JSON.
+//! Output on stdout: text for people, or protobuf JSON.
 
 use std::io::{self, Write};
 
@@ -48,10 +48,10 @@ impl Output {
     pub(super) fn print<M: Message + Name>(
         self,
         message: &M,
-        words: impl FnOnce() -> String,
+        text: impl FnOnce() -> String,
     ) -> io::Result<()> {
         match self {
-            Self::Text => paged(&words()),
+            Self::Text => paged(&text()),
             Self::Json => plain(&(json::pretty(message)? + "\n")),
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn plain(text: &str) -> io::Result<()> {
 }
 
 /// Prints a line to stderr.
-pub(super) fn say(line: &str) {
+pub(super) fn print_stderr(line: &str) {
     // Nobody may read stderr, so an error is ignored.
     let _ = writeln!(io::stderr(), "{}", wrapped(line, io::stderr()));
 }

@@ -10,13 +10,13 @@ use terminal_size::{Height, terminal_size_of};
 use super::wrap::wrapped;
 
 /// Moves the cursor up and clears the line, to remove the prompt.
-const ERASE: &str = "\u{1b}[1A\u{1b}[2K";
+const ERASE_PROMPT: &str = "\u{1b}[1A\u{1b}[2K";
 
 /// Prints a wrapped text. In a terminal it pauses after each screen.
-pub(crate) fn print(text: &str, there: impl AsFd, mut out: impl Write) -> io::Result<()> {
-    let text = wrapped(text, &there);
+pub(crate) fn print(text: &str, stream: impl AsFd, mut out: impl Write) -> io::Result<()> {
+    let text = wrapped(text, &stream);
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
-    let rows = match terminal_size_of(&there) {
+    let rows = match terminal_size_of(&stream) {
         // One row is for the prompt.
         Some((_, Height(rows))) if io::stdin().is_terminal() => usize::from(rows).max(2) - 1,
         _ => usize::MAX,
@@ -33,7 +33,7 @@ pub(crate) fn print(text: &str, there: impl AsFd, mut out: impl Write) -> io::Re
         let mut answer = String::new();
         let is_end = io::stdin().read_line(&mut answer)? == 0;
         // Enter has moved the cursor down. The end of the input does not.
-        write!(out, "{}{ERASE}", if is_end { "\n" } else { "" })?;
+        write!(out, "{}{ERASE_PROMPT}", if is_end { "\n" } else { "" })?;
         if is_end || answer.trim().eq_ignore_ascii_case("q") {
             writeln!(out, "-- {left} lines skipped --")?;
             break;

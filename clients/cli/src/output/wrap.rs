@@ -11,26 +11,26 @@ use terminal_size::{Width, terminal_size_of};
 pub(crate) const INDENT: &str = "           ";
 
 /// The column where long lines continue.
-const REST: &str = "             ";
+const HANGING_INDENT: &str = "             ";
 
 /// The smallest width to wrap for, even in a narrower terminal.
-const NARROWEST: usize = 2 * INDENT.len();
+const MIN_COLUMNS: usize = 2 * INDENT.len();
 
 /// The terminal's width. `None` without a terminal.
-pub(crate) fn columns(there: impl AsFd) -> Option<usize> {
-    terminal_size_of(there).map(|(Width(columns), _)| columns.into())
+pub(crate) fn columns(stream: impl AsFd) -> Option<usize> {
+    terminal_size_of(stream).map(|(Width(columns), _)| columns.into())
 }
 
 /// Wraps a text for this output. Without a terminal the text does not change.
-pub(crate) fn wrapped(text: &str, there: impl AsFd) -> String {
-    columns(there).map_or_else(|| text.to_owned(), |columns| folded(text, columns))
+pub(crate) fn wrapped(text: &str, stream: impl AsFd) -> String {
+    columns(stream).map_or_else(|| text.to_owned(), |columns| wrap(text, columns))
 }
 
 /// Wraps a text to a number of columns, between words if they are short. The text holds no control
 /// characters except line ends and styles.
-fn folded(text: &str, columns: usize) -> String {
-    let columns = columns.max(NARROWEST);
-    let mut folded = String::with_capacity(text.len());
+fn wrap(text: &str, columns: usize) -> String {
+    let columns = columns.max(MIN_COLUMNS);
+    let mut output = String::with_capacity(text.len());
     let (mut column, mut in_style) = (0, false);
     // The position after the last space of the line, and its column.
     let mut space = None;
@@ -40,29 +40,29 @@ fn folded(text: &str, columns: usize) -> String {
             '\u{1b}' => in_style = true,
             _ if in_style => in_style = c != 'm',
             _ => {
-                let width = widest(c);
+                let width = max_width(c);
                 if column + width > columns {
                     // A long word is broken rather than leave most of a line empty.
                     let (at, before) = space
                         .filter(|(_, before)| 3 * before > 2 * columns)
-                        .unwrap_or((folded.len(), column));
-                    folded.insert_str(at, &format!("\n{REST}"));
-                    (column, space) = (REST.len() + column - before, None);
+                        .unwrap_or((output.len(), column));
+                    output.insert_str(at, &format!("\n{HANGING_INDENT}"));
+                    (column, space) = (HANGING_INDENT.len() + column - before, None);
                 }
                 column += width;
                 if c == ' ' {
-                    space = Some((folded.len() + 1, column));
+                    space = Some((output.len() + 1, column));
                 }
             }
         }
-        folded.push(c);
+        output.push(c);
     }
-    folded
+    output
 }
 
 /// The most columns that a visible character takes. Terminals disagree about many characters, and
 /// some use a column for characters without a width in Unicode, but none use more than this.
-fn widest(c: char) -> usize {
+fn max_width(c: char) -> usize {
     if c.is_ascii() { 1 } else { 2 }
 }
 
@@ -75,38 +75,40 @@ mod tests {
     fn no_line_is_wider_than_the_terminal_whatever_is_in_it() {
         for c in ['\u{ff9e}', '\u{301}', '削', 'é'] {
             let text = String::from(c).repeat(100);
-            let most =
-                folded(&text, 40).lines().map(|line| line.trim_start().chars().count()).max();
+            let most = wrap(&text, 40).lines().map(|line| line.trim_start().chars().count()).max();
             assert_eq!(most, Some(20), "{c:?}");
         }
     }
 
     #[test]
-    fn what_is_too_long_goes_on_further_right() {
+    fn long_lines_wrap_with_a_hanging_indent() {
         let sixteen = "x".repeat(16);
         for (text, expected) in [
             (format!("{sixteen}123456"), format!("{sixteen}123456")),
-            (format!("{sixteen}1234567\nnext"), format!("{sixteen}123456\n{REST}7\nnext")),
-            (format!("{sixteen}12345削"), format!("{sixteen}12345\n{REST}削")),
-            (format!("{sixteen}12345…"), format!("{sixteen}12345\n{REST}…")),
+            (
+                format!("{sixteen}1234567\nnext"),
+                format!("{sixteen}123456\n{HANGING_INDENT}7\nnext"),
+            ),
+            (format!("{sixteen}12345削"), format!("{sixteen}12345\n{HANGING_INDENT}削")),
+            (format!("{sixteen}12345…"), format!("{sixteen}12345\n{HANGING_INDENT}…")),
             (format!("{sixteen}123e\u{301}"), format!("{sixteen}123e\u{301}")),
             (
                 format!("\u{1b}[33m{sixteen}123456\u{1b}[0m7"),
-                format!("\u{1b}[33m{sixteen}123456\u{1b}[0m\n{REST}7"),
+                format!("\u{1b}[33m{sixteen}123456\u{1b}[0m\n{HANGING_INDENT}7"),
             ),
-            (format!("{sixteen} 1234567"), format!("{sixteen} \n{REST}1234567")),
+            (format!("{sixteen} 1234567"), format!("{sixteen} \n{HANGING_INDENT}1234567")),
             (
                 format!("{sixteen} \u{1b}[33m12345\u{1b}[0m67"),
-                format!("{sixteen} \n{REST}\u{1b}[33m12345\u{1b}[0m67"),
+                format!("{sixteen} \n{HANGING_INDENT}\u{1b}[33m12345\u{1b}[0m67"),
             ),
-            (format!("{sixteen} 12345 6"), format!("{sixteen} \n{REST}12345 6")),
-            (format!("{sixteen}123456 7"), format!("{sixteen}123456\n{REST} 7")),
-            (format!("short {sixteen}7"), format!("short {sixteen}\n{REST}7")),
+            (format!("{sixteen} 12345 6"), format!("{sixteen} \n{HANGING_INDENT}12345 6")),
+            (format!("{sixteen}123456 7"), format!("{sixteen}123456\n{HANGING_INDENT} 7")),
+            (format!("short {sixteen}7"), format!("short {sixteen}\n{HANGING_INDENT}7")),
         ] {
-            assert_eq!(folded(&text, 22), expected);
-            assert_eq!(folded(&text, 3), expected, "no narrower than that");
+            assert_eq!(wrap(&text, 22), expected);
+            assert_eq!(wrap(&text, 3), expected, "no narrower than that");
         }
-        let long = folded(&"x".repeat(100), 40);
+        let long = wrap(&"x".repeat(100), 40);
         let widths: Vec<usize> = long.lines().map(str::len).collect();
         assert_eq!(widths, [40, 40, 40, 19]);
     }

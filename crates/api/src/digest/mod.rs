@@ -33,7 +33,7 @@ impl Context {
         check(&value, 1)?;
         let text = canonical(&value)?;
         if text.len() > CONTEXT_BYTES {
-            return Err(TOO_LONG.to_owned());
+            return Err(TOO_LONG_MESSAGE.to_owned());
         }
         Ok(Self(text.into()))
     }
@@ -43,17 +43,16 @@ impl Context {
         Self(text.into())
     }
 
-    /// The canonical form.
+    /// The canonical JSON (RFC 8785).
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether the context has a member of this name that says something: null and blank text do
-    /// not.
+    /// Whether the context has a field of this name that is neither null nor a blank string.
     pub fn has(&self, member: &str) -> bool {
-        let members: BTreeMap<Cow<'_, str>, SaysSomething> =
+        let members: BTreeMap<Cow<'_, str>, NonBlank> =
             serde_json::from_str(&self.0).unwrap_or_default();
-        members.get(member).is_some_and(|SaysSomething(says)| *says)
+        members.get(member).is_some_and(|NonBlank(is_non_blank)| *is_non_blank)
     }
 }
 
@@ -66,12 +65,12 @@ impl fmt::Debug for Context {
 
 /// Whether a JSON value is neither null nor blank text. The value itself is passed over: built, it
 /// could take eighty times the memory of its text.
-struct SaysSomething(bool);
+struct NonBlank(bool);
 
-impl<'de> Deserialize<'de> for SaysSomething {
+impl<'de> Deserialize<'de> for NonBlank {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Passing;
-        impl<'de> Visitor<'de> for Passing {
+        struct NonBlankVisitor;
+        impl<'de> Visitor<'de> for NonBlankVisitor {
             type Value = bool;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -112,7 +111,7 @@ impl<'de> Deserialize<'de> for SaysSomething {
                 Ok(true)
             }
         }
-        deserializer.deserialize_any(Passing).map(Self)
+        deserializer.deserialize_any(NonBlankVisitor).map(Self)
     }
 }
 
@@ -140,7 +139,7 @@ impl RequestHash {
         bytes.try_into().map(Self).map_err(|_| format!("a request hash of {} bytes", bytes.len()))
     }
 
-    /// Reads 64 hexadecimal digits, lower-case as the contract writes them.
+    /// Reads 64 hexadecimal digits, lower-case as the API writes them.
     pub fn parse(hex_digits: &str) -> Result<Self, String> {
         let mut bytes = [0; 32];
         let lower = !hex_digits.bytes().any(|b| b.is_ascii_uppercase());
@@ -150,7 +149,7 @@ impl RequestHash {
         }
     }
 
-    /// The 32 bytes.
+    /// The raw SHA-256 digest.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -194,7 +193,7 @@ pub fn sha256_hex(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// Why a context is refused that is longer than [`CONTEXT_BYTES`].
-pub(crate) const TOO_LONG: &str = "takes more than 64 KiB in canonical form";
+pub(crate) const TOO_LONG_MESSAGE: &str = "takes more than 64 KiB in canonical form";
 
 fn check(value: &Value, level: usize) -> Result<(), String> {
     match value {
@@ -216,11 +215,15 @@ fn check(value: &Value, level: usize) -> Result<(), String> {
 
 /// The Rust library serde_json replaces an object with this member by another value. Approvers
 /// would see that one.
-const REPLACED: &str = "$serde_json::private::RawValue";
+const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 
 /// Refuses a name that some readers of JSON do not take as a name.
 pub fn check_name(name: &str) -> Result<(), String> {
-    if name == REPLACED { Err(format!("holds a member named {REPLACED}")) } else { Ok(()) }
+    if name == RAW_VALUE_KEY {
+        Err(format!("holds a member named {RAW_VALUE_KEY}"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Refuses an object or a list that lies too deep.

@@ -11,7 +11,7 @@ const REQUEST_HASHES: &str = include_str!("../../../../clients/conformance/reque
 const LIMITS: &str = include_str!("../../../../clients/conformance/limits.json");
 
 #[derive(Deserialize)]
-struct Published<T> {
+struct VectorFile<T> {
     vectors: Vec<T>,
 }
 
@@ -46,7 +46,7 @@ struct HashVector {
 
 /// A context on one side of a limit.
 #[derive(Deserialize)]
-struct Limit {
+struct LimitVector {
     name: String,
     context: Map<String, Value>,
     /// How often the member `s` is repeated.
@@ -62,11 +62,11 @@ impl HashVector {
 }
 
 fn reference_vectors() -> Vec<ReferenceVector> {
-    serde_json::from_str::<Published<ReferenceVector>>(REFERENCE_SUITE).unwrap().vectors
+    serde_json::from_str::<VectorFile<ReferenceVector>>(REFERENCE_SUITE).unwrap().vectors
 }
 
 fn number_vectors() -> Vec<NumberVector> {
-    serde_json::from_str::<Published<NumberVector>>(NUMBERS).unwrap().vectors
+    serde_json::from_str::<VectorFile<NumberVector>>(NUMBERS).unwrap().vectors
 }
 
 fn hash_vectors() -> Vec<HashVector> {
@@ -156,7 +156,7 @@ fn a_request_that_differs_anywhere_has_another_hash() {
 }
 
 #[test]
-fn names_do_not_run_into_each_other() {
+fn hash_separates_workspace_from_action() {
     let blue = hash_vector("where a workspace ends, blue");
     let bluegreen = hash_vector("where a workspace ends, bluegreen");
     let joined = |v: &HashVector| format!("{}{}{}", v.workspace_id, v.action, v.canonical);
@@ -203,7 +203,7 @@ fn no_byte_of_a_canonical_form_is_zero() {
 
 #[test]
 fn contexts_are_refused_beyond_each_limit() {
-    for limit in serde_json::from_str::<Vec<Limit>>(LIMITS).unwrap() {
+    for limit in serde_json::from_str::<Vec<LimitVector>>(LIMITS).unwrap() {
         let mut context = limit.context;
         if let (Some(times), Some(Value::String(text))) = (limit.repeat, context.get_mut("s")) {
             *text = text.repeat(times);
@@ -219,13 +219,13 @@ fn a_refusal_names_the_limit() {
         (nested(32), "32 levels"),
         (json!(9_007_199_254_740_993_i64), "9007199254740993"),
     ] {
-        let fault = context(json!({ "n": value })).unwrap_err();
-        assert!(fault.contains(named), "{fault}");
+        let error = context(json!({ "n": value })).unwrap_err();
+        assert!(error.contains(named), "{error}");
     }
 }
 
 #[test]
-fn a_context_is_read_back_as_it_was_put_away() {
+fn context_round_trips_through_canonical_form() {
     let context = context(json!({ "b": 1, "a": [] })).unwrap();
     assert_eq!(Context::from_canonical(context.as_str()), context);
 }
@@ -272,7 +272,7 @@ fn only_32_bytes_are_a_hash() {
 }
 
 #[test]
-fn a_member_that_says_nothing_is_missing() {
+fn null_or_blank_field_counts_as_missing() {
     let context = Context::from_canonical(
         r#"{"a":null,"b":"","g":" \u200b","c":0,"d":false,"e":{},"\u0007":"x"}"#,
     );

@@ -1,4 +1,4 @@
-//! The words about an approval: on the inbox page, in a terminal and in messages.
+//! The display strings for an approval: on the inbox page, in a terminal and in messages.
 //!
 //! Each of these places adds its layout, and times as its readers know them. So each sentence is
 //! written here once.
@@ -16,7 +16,7 @@ pub mod notices;
 pub mod parameters;
 
 /// Most open approvals that are counted for a stop.
-pub const COUNTED: u32 = 1_000;
+pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +131,9 @@ pub fn reached(ended: Option<u32>, warning: &str) -> String {
         None => "Open requests and approvals end".to_owned(),
         Some(0) => "Nothing is open now".to_owned(),
         Some(1) => "1 open request or approval ends".to_owned(),
-        Some(COUNTED) => format!("{COUNTED} or more open requests and approvals end"),
+        Some(MAX_COUNTED_APPROVALS) => {
+            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals end")
+        }
         Some(count) => format!("{count} open requests and approvals end"),
     };
     if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
@@ -228,28 +230,28 @@ mod tests {
 
     #[test]
     fn a_state_says_what_is_missing_or_how_it_ended() {
-        let said = |approval: &Approval| {
+        let summary = |approval: &Approval| {
             let Line { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
             [word, &by, &note].join("|")
         };
         let mut approval = Approval { expire_time: at(720), ..Default::default() };
         approval.set_state(ApprovalState::Pending);
-        assert_eq!(said(&approval), "pending||12 min left");
+        assert_eq!(summary(&approval), "pending||12 min left");
         approval.approvals_required = 2;
-        assert_eq!(said(&approval), "pending||0 of 2 approvals, 12 min left");
+        assert_eq!(summary(&approval), "pending||0 of 2 approvals, 12 min left");
         assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "pending, 12 min left");
         approval.set_state(ApprovalState::Approved);
-        assert_eq!(said(&approval), "approved||it can run once, 12 min left");
+        assert_eq!(summary(&approval), "approved||it can run once, 12 min left");
         approval.set_state(ApprovalState::Consumed);
         approval.closed_by = "tokens:backend".to_owned();
-        assert_eq!(said(&approval), "consumed|tokens:backend|result: not reported");
+        assert_eq!(summary(&approval), "consumed|tokens:backend|result: not reported");
         approval.set_result(OperationResult::Failed);
-        assert_eq!(said(&approval), "consumed|tokens:backend|result: failed");
+        assert_eq!(summary(&approval), "consumed|tokens:backend|result: failed");
         assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "consumed");
     }
 
     #[test]
-    fn what_has_expired_says_why() {
+    fn expired_approval_shows_the_cause() {
         let mut approval =
             Approval { expire_time: at(60), close_time: at(60), ..Default::default() };
         assert_eq!(why_expired(&approval), "nobody decided in time");

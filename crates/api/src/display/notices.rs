@@ -14,7 +14,6 @@ use crate::{
 pub struct Notice {
     /// The words before the time.
     pub before: String,
-    /// The time.
     pub time: Option<Timestamp>,
     /// The words after it.
     pub after: String,

@@ -14,16 +14,16 @@ use crate::{
 };
 
 /// A longer list is a block, with a line for each item.
-const LIST: usize = 80;
+const MAX_INLINE_LIST_BYTES: usize = 80;
 
 /// A list with more objects is a block, too.
-const OBJECTS: usize = 8;
+const MAX_EXPANDED_ITEMS: usize = 8;
 
 /// Longer values come after all others.
-const SHORT: usize = 200;
+const MAX_SHORT_VALUE_BYTES: usize = 200;
 
 /// Where a proxy's request has JSON: the arguments of a tool call, and a body.
-const JSON: [&str; 2] = ["request.arguments", "request.body"];
+const JSON_PATHS: [&str; 2] = ["request.arguments", "request.body"];
 
 /// One value of a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl Row {
 
     /// Whether it could push others off the screen.
     fn is_long(&self) -> bool {
-        !self.class().is_empty() || self.value.len() > SHORT
+        !self.class().is_empty() || self.value.len() > MAX_SHORT_VALUE_BYTES
     }
 }
 
@@ -87,14 +87,14 @@ pub fn rows(context: &Context, earlier: Option<&Context>, required: &[String]) -
         change: Change::Removed(value),
     }));
     let required: Vec<[String; 2]> =
-        required.iter().map(|path| [step(path), path.to_owned()]).collect();
+        required.iter().map(|path| [path_segment(path), path.to_owned()]).collect();
     rows.sort_by_key(|row| {
         let is_in = |path: &String| {
             let rest = row.name.strip_prefix(path.as_str());
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
         };
-        let place = required.iter().position(|paths| paths.iter().any(is_in));
-        (place.unwrap_or(required.len()), place.is_none() && row.is_long())
+        let rank = required.iter().position(|paths| paths.iter().any(is_in));
+        (rank.unwrap_or(required.len()), rank.is_none() && row.is_long())
     });
     rows
 }
@@ -105,28 +105,28 @@ fn leaves(context: &Context) -> Vec<(String, String)> {
     // The context was parsed before it was stored.
     if let Ok(Value::Object(members)) = serde_json::from_str(context.as_str()) {
         for (name, value) in members {
-            add(step(&name), value, &mut found);
+            flatten(path_segment(&name), value, &mut found);
         }
     }
     found
 }
 
-fn add(path: String, value: Value, found: &mut Vec<(String, String)>) {
+fn flatten(path: String, value: Value, found: &mut Vec<(String, String)>) {
     match value {
         Value::Object(members) if !members.is_empty() => {
             for (name, value) in members {
-                add(format!("{path}.{}", step(&name)), value, found);
+                flatten(format!("{path}.{}", path_segment(&name)), value, found);
             }
         }
         Value::Array(items) => {
             let line = format!("[{}]", items.iter().map(as_json).collect::<Vec<_>>().join(", "));
             let is_nested = items.iter().any(|item| item.is_object() || item.is_array());
-            if !is_nested && line.len() <= LIST {
+            if !is_nested && line.len() <= MAX_INLINE_LIST_BYTES {
                 return found.push((path, line));
             }
-            if is_nested && items.len() <= OBJECTS {
+            if is_nested && items.len() <= MAX_EXPANDED_ITEMS {
                 for (index, item) in items.into_iter().enumerate() {
-                    add(format!("{path}[{index}]"), item, found);
+                    flatten(format!("{path}[{index}]"), item, found);
                 }
                 return;
             }
@@ -137,7 +137,7 @@ fn add(path: String, value: Value, found: &mut Vec<(String, String)>) {
             });
             found.push((path, lines.collect::<Vec<_>>().join("\n")));
         }
-        Value::String(text) if JSON.contains(&&*path) => {
+        Value::String(text) if JSON_PATHS.contains(&&*path) => {
             let written = json::written(text.as_bytes()).ok();
             // In another form, it was not JSON for us.
             let written = written.filter(|written| json::compact(written) == text);
@@ -148,7 +148,7 @@ fn add(path: String, value: Value, found: &mut Vec<(String, String)>) {
                             Some(text) => plain(&text),
                             None => Sentence(value.get()).to_string(),
                         };
-                        found.push((format!("{path}.{}", step(&name)), value));
+                        found.push((format!("{path}.{}", path_segment(&name)), value));
                     }
                 }
                 None => found.push((path, plain(&text))),
@@ -160,7 +160,7 @@ fn add(path: String, value: Value, found: &mut Vec<(String, String)>) {
 }
 
 /// A name within a path.
-fn step(name: &str) -> String {
+fn path_segment(name: &str) -> String {
     let is_simple = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
     if !name.is_empty() && name.chars().all(is_simple) {
         return name.to_owned();
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_matters_comes_first() {
+    fn required_rows_come_first_and_long_rows_last() {
         let changes: Vec<Value> = (0..9).map(|id| json!({ "create": id })).collect();
         let all =
             json!({"a": "x".repeat(201), "plan": {"changes": changes, "summary": "1\n2"}, "z": 1});

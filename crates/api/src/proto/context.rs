@@ -11,42 +11,42 @@ use prost::{
 };
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use super::object::{MEMBERS, Struct};
+use super::object::{FIELDS_TAG, Struct};
 use crate::{
-    digest::{CONTEXT_BYTES, Context, TOO_LONG, check_level, check_name, check_number},
+    digest::{CONTEXT_BYTES, Context, TOO_LONG_MESSAGE, check_level, check_name, check_number},
     escape::Visible,
 };
 
 /// The fields of a member of a `google.protobuf.Struct`.
-const NAME: u32 = 1;
-const VALUE: u32 = 2;
+const KEY_TAG: u32 = 1;
+const VALUE_TAG: u32 = 2;
 
 /// The fields of a `google.protobuf.Value`, of which one is set.
-const NULL: u32 = 1;
-const NUMBER: u32 = 2;
-const TEXT: u32 = 3;
-const BOOLEAN: u32 = 4;
-const OBJECT: u32 = 5;
-const LIST: u32 = 6;
+const NULL_TAG: u32 = 1;
+const NUMBER_TAG: u32 = 2;
+const STRING_TAG: u32 = 3;
+const BOOL_TAG: u32 = 4;
+const STRUCT_TAG: u32 = 5;
+const LIST_TAG: u32 = 6;
 
 /// The field of a `google.protobuf.ListValue` that holds its items.
-const ITEMS: u32 = 1;
+const ITEMS_TAG: u32 = 1;
 
 /// Most characters of an error. Names are part of the path in it.
-const FAULT: usize = 400;
+const MAX_ERROR_CHARS: usize = 400;
 
 /// The shortest member of an object in canonical JSON: `"":1,`.
-const LEAST_MEMBER: usize = 5;
+const MIN_MEMBER_BYTES: usize = 5;
 
 /// Reads the context of a protobuf object. The error names the mistake.
 ///
 /// It checks the limits while it reads, so that a refused context uses no more memory than its
 /// request.
 pub fn context(object: &Struct) -> Result<Context, String> {
-    let mut form = Form(Vec::new());
-    let read = form.object(object.as_encoded(), 1);
-    read.map_err(|why| why.chars().take(FAULT).collect::<String>())?;
-    str::from_utf8(&form.0).map(Context::from_canonical).map_err(undecodable)
+    let mut writer = CanonicalWriter(Vec::new());
+    let read = writer.object(object.as_encoded(), 1);
+    read.map_err(|why| why.chars().take(MAX_ERROR_CHARS).collect::<String>())?;
+    str::from_utf8(&writer.0).map(Context::from_canonical).map_err(undecodable)
 }
 
 /// The protobuf object of a context. Fails if the context is not JSON, as a damaged database may
@@ -54,21 +54,21 @@ pub fn context(object: &Struct) -> Result<Context, String> {
 pub fn object(context: &Context) -> serde_json::Result<Struct> {
     let mut bytes = Vec::new();
     let mut json = serde_json::Deserializer::from_str(context.as_str());
-    json.deserialize_map(Members(&mut bytes))?;
+    json.deserialize_map(StructEncoder(&mut bytes))?;
     json.end()?;
     Ok(Struct::from_encoded(bytes))
 }
 
-/// Between a fault and the path of its value.
-const AT: &str = ", at ";
+/// Between an error and the path of its value.
+const PATH_PREFIX: &str = ", at ";
 
-/// Adds a step to the path of a fault: `holds a value that is not set, at items[2].name`.
-fn within(step: &str, why: &str) -> String {
-    match why.rsplit_once(AT) {
-        _ if why == TOO_LONG => why.to_owned(),
-        Some((why, rest)) if rest.starts_with('[') => format!("{why}{AT}{step}{rest}"),
-        Some((why, rest)) => format!("{why}{AT}{step}.{rest}"),
-        None => format!("{why}{AT}{step}"),
+/// Adds a step to the path of an error: `holds a value that is not set, at items[2].name`.
+fn prepend_path(step: &str, why: &str) -> String {
+    match why.rsplit_once(PATH_PREFIX) {
+        _ if why == TOO_LONG_MESSAGE => why.to_owned(),
+        Some((why, rest)) if rest.starts_with('[') => format!("{why}{PATH_PREFIX}{step}{rest}"),
+        Some((why, rest)) => format!("{why}{PATH_PREFIX}{step}.{rest}"),
+        None => format!("{why}{PATH_PREFIX}{step}"),
     }
 }
 
@@ -76,20 +76,20 @@ fn undecodable<E>(_: E) -> String {
     "cannot be decoded".to_owned()
 }
 
-/// The canonical JSON (RFC 8785) of the context.
-struct Form(Vec<u8>);
+/// Writes the canonical JSON (RFC 8785) of a context.
+struct CanonicalWriter(Vec<u8>);
 
-impl Form {
+impl CanonicalWriter {
     fn object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
         check_level(level)?;
         let mut members: Vec<(&str, &[u8])> = Vec::new();
         while !encoded.is_empty() {
-            if let (MEMBERS, WireType::LengthDelimited, content) = field(&mut encoded)? {
+            if let (FIELDS_TAG, WireType::LengthDelimited, content) = field(&mut encoded)? {
                 members.push(member(content)?);
                 check_name(members.last().map_or("", |(name, _)| name))?;
             }
-            if members.len() > CONTEXT_BYTES / LEAST_MEMBER {
-                return Err(TOO_LONG.to_owned());
+            if members.len() > CONTEXT_BYTES / MIN_MEMBER_BYTES {
+                return Err(TOO_LONG_MESSAGE.to_owned());
             }
         }
         members
@@ -97,10 +97,10 @@ impl Form {
         if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
             return Err("holds two members of one name".to_owned());
         }
-        self.between(b'{', b'}', members, |form, (name, value)| {
-            form.text(name)?;
-            form.0.push(b':');
-            form.value(value, level).map_err(|why| within(&Visible(name).to_string(), &why))
+        self.delimited(b'{', b'}', members, |writer, (name, value)| {
+            writer.text(name)?;
+            writer.0.push(b':');
+            writer.value(value, level).map_err(|why| prepend_path(&Visible(name).to_string(), &why))
         })
     }
 
@@ -111,18 +111,20 @@ impl Form {
             [] => None,
             _ => Some(field(&mut encoded)),
         });
-        let items = items.filter(|field| !matches!(field, Ok((tag, ..)) if *tag != ITEMS));
-        self.between(b'[', b']', items, |form, item| match item? {
+        let items = items.filter(|field| !matches!(field, Ok((tag, ..)) if *tag != ITEMS_TAG));
+        self.delimited(b'[', b']', items, |writer, item| match item? {
             (_, WireType::LengthDelimited, value) => {
                 index += 1;
-                form.value(value, level).map_err(|why| within(&format!("[{}]", index - 1), &why))
+                writer
+                    .value(value, level)
+                    .map_err(|why| prepend_path(&format!("[{}]", index - 1), &why))
             }
             _ => Err(undecodable(())),
         })
     }
 
     /// Writes items between brackets, with commas.
-    fn between<T>(
+    fn delimited<T>(
         &mut self,
         open: u8,
         close: u8,
@@ -145,25 +147,27 @@ impl Form {
         let mut value = None;
         while !encoded.is_empty() {
             let field = field(&mut encoded)?;
-            if (NULL..=LIST).contains(&field.0) && value.replace(field).is_some() {
+            if (NULL_TAG..=LIST_TAG).contains(&field.0) && value.replace(field).is_some() {
                 return Err("holds a value that is set twice".to_owned());
             }
         }
         match value {
-            Some((NULL, WireType::Varint, _)) => self.scalar(&()),
-            Some((NUMBER, WireType::SixtyFourBit, content)) => {
+            Some((NULL_TAG, WireType::Varint, _)) => self.scalar(&()),
+            Some((NUMBER_TAG, WireType::SixtyFourBit, content)) => {
                 let number = f64::from_le_bytes(content.try_into().map_err(undecodable)?);
                 check_number(number, format_args!("{number:?}"))?;
                 self.scalar(&number)
             }
-            Some((TEXT, WireType::LengthDelimited, content)) => {
+            Some((STRING_TAG, WireType::LengthDelimited, content)) => {
                 self.text(str::from_utf8(content).map_err(undecodable)?)
             }
-            Some((BOOLEAN, WireType::Varint, mut content)) => {
+            Some((BOOL_TAG, WireType::Varint, mut content)) => {
                 self.scalar(&(decode_varint(&mut content).map_err(undecodable)? != 0))
             }
-            Some((OBJECT, WireType::LengthDelimited, content)) => self.object(content, level + 1),
-            Some((LIST, WireType::LengthDelimited, content)) => self.list(content, level + 1),
+            Some((STRUCT_TAG, WireType::LengthDelimited, content)) => {
+                self.object(content, level + 1)
+            }
+            Some((LIST_TAG, WireType::LengthDelimited, content)) => self.list(content, level + 1),
             Some(_) => Err(undecodable(())),
             None => Err("holds a value that is not set".to_owned()),
         }
@@ -181,7 +185,7 @@ impl Form {
 
     fn check_length(&self, more: usize) -> Result<(), String> {
         match self.0.len() + more > CONTEXT_BYTES {
-            true => Err(TOO_LONG.to_owned()),
+            true => Err(TOO_LONG_MESSAGE.to_owned()),
             false => Ok(()),
         }
     }
@@ -208,8 +212,8 @@ fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), String> {
     while !encoded.is_empty() {
         let (tag, wire_type, content) = field(&mut encoded)?;
         let part = match tag {
-            NAME => &mut name,
-            VALUE => &mut value,
+            KEY_TAG => &mut name,
+            VALUE_TAG => &mut value,
             _ => continue,
         };
         if wire_type != WireType::LengthDelimited || part.replace(content).is_some() {
@@ -251,9 +255,9 @@ fn write_text<E>(bytes: &mut Vec<u8>, tag: u32, text: &str) -> Result<(), E> {
 }
 
 /// Reads a JSON object, and writes the members of a `google.protobuf.Struct`.
-struct Members<'a>(&'a mut Vec<u8>);
+struct StructEncoder<'a>(&'a mut Vec<u8>);
 
-impl<'de> Visitor<'de> for Members<'_> {
+impl<'de> Visitor<'de> for StructEncoder<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -262,9 +266,9 @@ impl<'de> Visitor<'de> for Members<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         while let Some(name) = members.next_key::<String>()? {
-            write_field(self.0, MEMBERS, |bytes| {
-                write_text(bytes, NAME, &name)?;
-                write_field(bytes, VALUE, |bytes| members.next_value_seed(Written(bytes)))
+            write_field(self.0, FIELDS_TAG, |bytes| {
+                write_text(bytes, KEY_TAG, &name)?;
+                write_field(bytes, VALUE_TAG, |bytes| members.next_value_seed(ValueEncoder(bytes)))
             })?;
         }
         Ok(())
@@ -272,9 +276,9 @@ impl<'de> Visitor<'de> for Members<'_> {
 }
 
 /// Reads a JSON value, and writes a `google.protobuf.Value`.
-struct Written<'a>(&'a mut Vec<u8>);
+struct ValueEncoder<'a>(&'a mut Vec<u8>);
 
-impl<'de> DeserializeSeed<'de> for Written<'_> {
+impl<'de> DeserializeSeed<'de> for ValueEncoder<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
@@ -282,7 +286,7 @@ impl<'de> DeserializeSeed<'de> for Written<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Written<'_> {
+impl<'de> Visitor<'de> for ValueEncoder<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -290,19 +294,19 @@ impl<'de> Visitor<'de> for Written<'_> {
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
-        encode_key(NULL, WireType::Varint, self.0);
+        encode_key(NULL_TAG, WireType::Varint, self.0);
         self.0.push(0);
         Ok(())
     }
 
     fn visit_bool<E>(self, boolean: bool) -> Result<(), E> {
-        encode_key(BOOLEAN, WireType::Varint, self.0);
+        encode_key(BOOL_TAG, WireType::Varint, self.0);
         self.0.push(boolean.into());
         Ok(())
     }
 
     fn visit_f64<E>(self, number: f64) -> Result<(), E> {
-        encode_key(NUMBER, WireType::SixtyFourBit, self.0);
+        encode_key(NUMBER_TAG, WireType::SixtyFourBit, self.0);
         self.0.extend(number.to_le_bytes());
         Ok(())
     }
@@ -317,16 +321,16 @@ impl<'de> Visitor<'de> for Written<'_> {
     }
 
     fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        write_text(self.0, TEXT, text)
+        write_text(self.0, STRING_TAG, text)
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        write_field(self.0, LIST, |bytes| {
+        write_field(self.0, LIST_TAG, |bytes| {
             loop {
                 let start = bytes.len();
                 let mut more = None;
-                write_field(bytes, ITEMS, |bytes| {
-                    more = items.next_element_seed(Written(bytes))?;
+                write_field(bytes, ITEMS_TAG, |bytes| {
+                    more = items.next_element_seed(ValueEncoder(bytes))?;
                     Ok(())
                 })?;
                 if more.is_none() {
@@ -338,6 +342,6 @@ impl<'de> Visitor<'de> for Written<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<(), A::Error> {
-        write_field(self.0, OBJECT, |bytes| Members(bytes).visit_map(members))
+        write_field(self.0, STRUCT_TAG, |bytes| StructEncoder(bytes).visit_map(members))
     }
 }

@@ -8,7 +8,7 @@ pub use messages::*;
 pub use namespaced::{NAMESPACE_KEY, Namespaced};
 pub use object::Struct;
 
-/// The contract's descriptors, for its form in JSON.
+/// The API's encoded `FileDescriptorSet`, for converting messages to and from JSON.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));
 
 #[allow(missing_docs, clippy::all, clippy::unwrap_used)]

@@ -6,22 +6,22 @@ use super::{GetPolicyRequest, PutWorkspaceRequest};
 /// The key of the metadata.
 pub const NAMESPACE_KEY: &str = "x-approval-namespace";
 
-/// A request of the contract.
+/// A request of the API.
 pub trait Namespaced {
     /// The request's namespace. `None` if the request has none.
     fn namespace(&self) -> Option<&str>;
 }
 
 /// An unset namespace is the default one.
-fn set(namespace: &str) -> Option<&str> {
+fn or_default(namespace: &str) -> Option<&str> {
     Some(if namespace.is_empty() { "default" } else { namespace })
 }
 
-macro_rules! with_a_namespace {
+macro_rules! impl_namespaced {
     ($($request:ty),+ $(,)?) => {
         $(impl Namespaced for $request {
             fn namespace(&self) -> Option<&str> {
-                set(&self.namespace)
+                or_default(&self.namespace)
             }
         })+
     };
@@ -32,7 +32,7 @@ include!(concat!(env!("OUT_DIR"), "/namespaced.rs"));
 
 impl Namespaced for PutWorkspaceRequest {
     fn namespace(&self) -> Option<&str> {
-        set(self.workspace.as_ref().map_or("", |workspace| &workspace.namespace))
+        or_default(self.workspace.as_ref().map_or("", |workspace| &workspace.namespace))
     }
 }
 

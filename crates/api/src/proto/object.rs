@@ -12,12 +12,12 @@ use prost::{
 };
 
 /// The field of a `google.protobuf.Struct` that holds its members.
-pub(super) const MEMBERS: u32 = 1;
+pub(super) const FIELDS_TAG: u32 = 1;
 
 /// A JSON object in protobuf's encoding. Two of them are equal if their bytes are.
 ///
-/// [`json::object`](crate::proto::context::object) makes one from JSON, and `from` makes one from a
-/// `prost_types::Struct`.
+/// [`context::object`](crate::proto::context::object) makes one from JSON, and `from` makes one
+/// from a `prost_types::Struct`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Struct(Vec<u8>);
 
@@ -58,12 +58,12 @@ impl Message for Struct {
         buf: &mut impl Buf,
         ctx: DecodeContext,
     ) -> Result<(), DecodeError> {
-        if tag != MEMBERS {
+        if tag != FIELDS_TAG {
             return skip_field(wire_type, tag, buf, ctx);
         }
         let mut member = Bytes::new();
         encoding::bytes::merge(wire_type, &mut member, buf, ctx)?;
-        encoding::bytes::encode(MEMBERS, &member, &mut self.0);
+        encoding::bytes::encode(FIELDS_TAG, &member, &mut self.0);
         Ok(())
     }
 

@@ -63,8 +63,8 @@ pub enum Answer {
     Gate(Result<Permission, Error>),
     /// For the other steps: the approval afterwards.
     Command(Result<Approval, Error>),
-    /// The call would make a request, but its inputs [lack the counts](RequireInputs::lacks_counts).
-    /// It changed nothing, and must be repeated.
+    /// The call would make a request, but its inputs [lack the
+    /// counts](RequireInputs::lacks_counts). It changed nothing, and must be repeated.
     NeedsCounts,
 }
 

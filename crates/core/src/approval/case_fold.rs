@@ -32,14 +32,14 @@ impl Words {
 
     /// Whether a name stands in the text as whole words: as it is, or without its path, mail domain
     /// or mail tag.
-    pub(super) fn mention(&self, name: &str) -> bool {
+    pub(super) fn mentions(&self, name: &str) -> bool {
         let subject = name.rsplit([':', '\\', '/', '|']).next().unwrap_or(name);
         let mailbox = subject.split('@').next().unwrap_or(subject);
         let untagged = mailbox.split('+').next().unwrap_or(mailbox);
-        [name, subject, mailbox, untagged].into_iter().any(|name| self.contain(&Self::of(name)))
+        [name, subject, mailbox, untagged].into_iter().any(|name| self.contains(&Self::of(name)))
     }
 
-    fn contain(&self, name: &Self) -> bool {
+    fn contains(&self, name: &Self) -> bool {
         if name.words.is_empty() {
             // A name of symbols alone has no words.
             return !name.folded.trim().is_empty() && self.folded.contains(name.folded.trim());
@@ -60,11 +60,11 @@ pub(super) fn personal_part(name: &str) -> &str {
     if let Some((matrix_user, _server)) = name.strip_prefix('@').and_then(|id| id.split_once(':')) {
         return matrix_user;
     }
-    let is_filled = |part: &&str| !part.is_empty();
-    let mailbox = name.split('@').find(is_filled).unwrap_or(name);
-    let last = mailbox.rsplit([':', '\\', '/', '|']).find(is_filled).unwrap_or(mailbox);
+    let is_non_empty = |part: &&str| !part.is_empty();
+    let mailbox = name.split('@').find(is_non_empty).unwrap_or(name);
+    let last = mailbox.rsplit([':', '\\', '/', '|']).find(is_non_empty).unwrap_or(mailbox);
     let is_host_name = last == name && !name.contains(' ') && name.matches('.').count() > 1;
-    last.split(if is_host_name { '.' } else { '+' }).find(is_filled).unwrap_or(last)
+    last.split(if is_host_name { '.' } else { '+' }).find(is_non_empty).unwrap_or(last)
 }
 
 /// A text in which each mail address has lost its tag and its domain.
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_names_are_folded_as_all_others() {
+    fn ascii_fast_path_matches_unicode_folding() {
         let plain: String = (b' '..=b'~').map(char::from).collect();
         assert_eq!(fold(&format!("{plain}é")), fold(&plain) + "é");
     }

@@ -5,20 +5,20 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Approval, State, Verdict, budget::AllowedEvent, stop::StopEvent, words,
+    Approval, State, Verdict, budget::AllowedEvent, stop::StopEvent, string_enum,
     workspace::WorkspaceEvent,
 };
 
-macro_rules! kinds {
-    ($($kind:ident = $word:literal, [$($from:ident)|*] -> $to:ident, $heading:literal, $deed:literal;)+) => {
-        words!(
+macro_rules! event_kinds {
+    ($($kind:ident = $word:literal, [$($from:ident)|*] -> $to:ident, $heading:literal, $description:literal;)+) => {
+        string_enum!(
             /// The kinds of events about an approval.
-            EventKind { $(#[doc = concat!("Somebody ", $deed, ".")] $kind = $word),+ }
+            EventKind { $(#[doc = concat!("Somebody ", $description, ".")] $kind = $word),+ }
         );
 
         impl EventKind {
             /// Whether it can lead from one state to another. `None`: there was no approval.
-            pub fn leads(self, before: Option<State>, after: State) -> bool {
+            pub fn allows_transition(self, before: Option<State>, after: State) -> bool {
                 let (from, to): (&[State], State) = match self {
                     $(Self::$kind => (&[$(State::$from),*], State::$to)),+
                 };
@@ -33,16 +33,16 @@ macro_rules! kinds {
             }
 
             /// Its sentence, after the name of the actor.
-            pub fn deed(self) -> &'static str {
+            pub fn description(self) -> &'static str {
                 match self {
-                    $(Self::$kind => $deed),+
+                    $(Self::$kind => $description),+
                 }
             }
         }
     };
 }
 
-kinds! {
+event_kinds! {
     Requested = "REQUESTED", [] -> Pending,
         "Approval wanted", "requested an approval";
     Escalated = "ESCALATED", [Pending] -> Pending,
@@ -73,7 +73,7 @@ kinds! {
 
 impl EventKind {
     /// Whether people can get a message about it. Programs get every event.
-    pub fn is_news(self) -> bool {
+    pub fn is_notifiable(self) -> bool {
         match self {
             Self::ReasonAdded => false,
             Self::Requested
@@ -103,7 +103,6 @@ impl TryFrom<String> for EventKind {
 /// An event of an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The kind.
     pub kind: EventKind,
     /// The workspace it is addressed to: the approval's own, or the ancestor it was escalated to.
     pub workspace_id: WorkspaceId,
@@ -113,7 +112,6 @@ pub struct Event {
     pub actor: Option<Principal>,
     /// The actor's reason, if no verdict holds it.
     pub note: Option<Text>,
-    /// The time.
     pub time: Timestamp,
 }
 
@@ -156,7 +154,7 @@ pub enum Entry {
     Approval(Event),
     /// About the tree of workspaces.
     Workspace(WorkspaceEvent),
-    /// Somebody has stopped operations, or lets them go on.
+    /// Somebody has stopped operations, or resumed them.
     Stop(StopEvent),
     /// An operation has used a budget.
     Allowed(AllowedEvent),

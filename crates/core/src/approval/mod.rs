@@ -31,7 +31,7 @@ mod model_tests;
 
 pub use event::{Entry, Event, EventKind};
 
-macro_rules! words {
+macro_rules! string_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -40,17 +40,17 @@ macro_rules! words {
         }
 
         impl $name {
-            /// Every value, in the order of the contract.
+            /// Every value, in the order of the API.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// The word in the contract and in the database.
+            /// The name in the API and in the database.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $word),+
                 }
             }
 
-            /// Reads the word. An unknown word is an error, never a default.
+            /// Parses the name. An unknown name is an error, never a default.
             pub fn parse(word: &str) -> Result<Self, String> {
                 match word {
                     $($word => Ok(Self::$variant),)+
@@ -61,9 +61,9 @@ macro_rules! words {
     };
 }
 
-use words;
+use string_enum;
 
-words!(
+string_enum!(
     /// The state of an approval. The first two are open, all others final.
     State {
         /// Waiting for approvers.
@@ -83,7 +83,7 @@ words!(
     }
 );
 
-words!(
+string_enum!(
     /// An approver's decision.
     Decision {
         /// The operation may run once.
@@ -93,7 +93,7 @@ words!(
     }
 );
 
-words!(
+string_enum!(
     /// The result of an operation that consumed its approval.
     OperationResult {
         /// It completed.
@@ -122,9 +122,7 @@ impl State {
 pub struct Operation {
     /// The workspace it acts in.
     pub workspace_id: WorkspaceId,
-    /// The action.
     pub action: Action,
-    /// Its parameters.
     pub context: Context,
     /// Binds workspace, action and context together.
     pub request_hash: RequestHash,
@@ -236,13 +234,10 @@ pub struct Terms {
 pub struct Request {
     /// UUIDv7, made from the database's clock.
     pub id: Uuid,
-    /// The namespace.
     pub namespace: Namespace,
-    /// The operation.
     pub operation: Operation,
     /// The name that the requester's issuer vouches for.
     pub requester_alias: Option<Alias>,
-    /// The requester's reason.
     pub reason: Text,
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
@@ -269,7 +264,6 @@ pub struct Request {
     pub first_request_time: Option<Timestamp>,
     /// Why no budget has allowed it. `None`: it has no budget.
     pub excess: Option<Box<budget::Excess>>,
-    /// When it was requested.
     pub create_time: Timestamp,
 }
 
@@ -277,7 +271,6 @@ pub struct Request {
 /// time of the next escalation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ApprovalStatus {
-    /// The state.
     pub state: State,
     /// The number of events so far.
     pub version: u32,
@@ -289,7 +282,6 @@ pub struct ApprovalStatus {
     pub expire_time: Timestamp,
     /// When it was approved or denied.
     pub decide_time: Option<Timestamp>,
-    /// Its consumption.
     pub consumption: Option<Consumption>,
     /// Once denied: how long the same request is refused.
     pub cooldown_end: Option<Timestamp>,
@@ -327,12 +319,9 @@ impl ApprovalStatus {
     }
 }
 
-/// The consumption of an approval.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Consumption {
-    /// The time.
     pub time: Timestamp,
-    /// The principal.
     pub by: Principal,
     /// The attempt, if the caller named it.
     pub key: Option<IdempotencyKey>,
@@ -341,7 +330,6 @@ pub struct Consumption {
 /// The end of an approval.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Closing {
-    /// The time.
     pub time: Timestamp,
     /// The principal that closed it. None: the authority did.
     pub by: Option<Principal>,
@@ -352,16 +340,12 @@ pub struct Closing {
 /// One approver's verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The principal.
     pub approver: Principal,
     /// The name that the approver's issuer vouches for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alias: Option<Alias>,
-    /// The decision.
     pub decision: Decision,
-    /// The reason.
     pub reason: Text,
-    /// The time.
     pub time: Timestamp,
     /// Why the approver could decide: the approval's workspace, its parent and so on, up to the
     /// workspace that the role names. Empty if the role is for all workspaces.
@@ -389,17 +373,14 @@ pub struct Approval {
 }
 
 impl Approval {
-    /// The id.
     pub fn id(&self) -> Uuid {
         self.request.id
     }
 
-    /// The namespace and the id.
     pub fn key(&self) -> ApprovalKey {
         (self.request.namespace.clone(), self.request.id)
     }
 
-    /// The state.
     pub fn state(&self) -> State {
         self.status.state
     }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::case_fold::{Words, fold, personal_part, without_mail_domains};
 
 /// Stands between the values of an issuer's `alias_claim`, if a token has several.
-const BETWEEN_ALIASES: &str = "; ";
+const ALIAS_SEPARATOR: &str = "; ";
 
 /// The people that the policy lists, and the principals it distrusts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -43,7 +43,6 @@ pub struct Person {
 /// A principal, and the name that its issuer vouches for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Actor {
-    /// The principal.
     pub principal: Principal,
     /// The value of the issuer's `alias_claim`, or several as [`join_aliases`] writes them.
     pub alias: Option<Alias>,
@@ -54,7 +53,7 @@ pub struct Actor {
 pub fn join_aliases(values: &[&str]) -> Option<Alias> {
     values.iter().fold(None, |joined: Option<Alias>, value| {
         let longer = match &joined {
-            Some(joined) => Alias::parse(format!("{joined}{BETWEEN_ALIASES}{value}")),
+            Some(joined) => Alias::parse(format!("{joined}{ALIAS_SEPARATOR}{value}")),
             None => Alias::parse(value),
         };
         longer.ok().or(joined)
@@ -62,7 +61,7 @@ pub fn join_aliases(values: &[&str]) -> Option<Alias> {
 }
 
 /// The names of an actor's person, and the person's entries in the policy.
-struct Known<'a> {
+struct ResolvedActor<'a> {
     principal: &'a Principal,
     /// The indices in [`People::listed`]. More than one if the principal and an alias belong to
     /// different people.
@@ -74,7 +73,7 @@ struct Known<'a> {
 impl Actor {
     /// The values of the issuer's `alias_claim`.
     pub(super) fn aliases(&self) -> impl Iterator<Item = &str> {
-        self.alias.iter().flat_map(|alias| alias.as_str().split(BETWEEN_ALIASES))
+        self.alias.iter().flat_map(|alias| alias.as_str().split(ALIAS_SEPARATOR))
     }
 }
 
@@ -87,8 +86,8 @@ impl People {
 
     /// Whether two actors are one person, as far as anybody can know: they share a name, and the
     /// policy does not list them as different people.
-    pub fn are_one(&self, one: &Actor, other: &Actor) -> bool {
-        one.principal == other.principal || self.known(one).may_be(&self.known(other))
+    pub fn are_same_person(&self, one: &Actor, other: &Actor) -> bool {
+        one.principal == other.principal || self.resolve(one).may_be(&self.resolve(other))
     }
 
     /// The number of people behind some actors.
@@ -96,22 +95,23 @@ impl People {
         self.persons(actors).len()
     }
 
-    /// The people behind some actors: for each, the places of their actors.
+    /// The people behind some actors: for each, the indices of their actors.
     pub fn persons<'a>(&self, actors: impl IntoIterator<Item = &'a Actor>) -> Vec<Vec<usize>> {
-        let mut people: Vec<Vec<(usize, Known)>> = Vec::new();
-        for (place, actor) in actors.into_iter().enumerate() {
-            let known = self.known(actor);
+        let mut people: Vec<Vec<(usize, ResolvedActor)>> = Vec::new();
+        for (index, actor) in actors.into_iter().enumerate() {
+            let resolved = self.resolve(actor);
             // The actor can show that two people so far are one.
-            let is_same =
-                |person: &mut Vec<(usize, Known)>| person.iter().any(|(_, one)| one.may_be(&known));
-            let mut person: Vec<(usize, Known)> =
+            let is_same = |person: &mut Vec<(usize, ResolvedActor)>| {
+                person.iter().any(|(_, one)| one.may_be(&resolved))
+            };
+            let mut person: Vec<(usize, ResolvedActor)> =
                 people.extract_if(.., is_same).flatten().collect();
-            person.push((place, known));
+            person.push((index, resolved));
             people.push(person);
         }
         people
             .into_iter()
-            .map(|person| person.into_iter().map(|(place, _)| place).collect())
+            .map(|person| person.into_iter().map(|(index, _)| index).collect())
             .collect()
     }
 
@@ -129,12 +129,12 @@ impl People {
         let aliases: Vec<String> = actor.aliases().map(fold).collect();
         let listed = self.listed.iter().enumerate().filter(|(_, person)| {
             person.principals.contains(&actor.principal)
-                || aliases.iter().any(|alias| person.is_called(alias))
+                || aliases.iter().any(|alias| person.has_name(alias))
         });
         listed.map(|(index, _)| index).collect()
     }
 
-    fn known<'a>(&self, actor: &'a Actor) -> Known<'a> {
+    fn resolve<'a>(&self, actor: &'a Actor) -> ResolvedActor<'a> {
         let listed = self.entries(actor);
         let own = actor.aliases().chain([actor.principal.subject()]);
         let own: BTreeSet<String> = own.flat_map(spellings).collect();
@@ -144,25 +144,25 @@ impl People {
             listed => listed.contains(index),
         });
         let names = related.flat_map(|(_, names)| names).chain(&own).cloned().collect();
-        Known { principal: &actor.principal, listed, names }
+        ResolvedActor { principal: &actor.principal, listed, names }
     }
 
     /// Whether a text mentions the person behind an actor, by any of their names. It may find too
     /// many people, never too few: `dave` can mean `dave.miller@corp.example`. But the exact name
     /// of one listed person means no other listed person.
     pub fn mentions(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
-        let known = self.known(actor);
+        let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
-        let is_another = |meant| !known.listed.is_empty() && !known.listed.contains(&meant);
-        known.names.iter().any(|name| words.mention(name))
-            && !self.called(text.as_str()).is_some_and(is_another)
+        let is_another = |meant| !resolved.listed.is_empty() && !resolved.listed.contains(&meant);
+        resolved.names.iter().any(|name| words.mentions(name))
+            && !self.find_by_name(text.as_str()).is_some_and(is_another)
     }
 
     /// Whether a text is exactly a name of an actor, and of nobody else whom the policy lists.
     pub fn is_name_of(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let name = fold(text.as_str());
         let own = [actor.principal.as_str(), actor.principal.subject()];
-        match &*self.all_called(&name) {
+        match &*self.find_all_by_name(&name) {
             [] => actor.aliases().chain(own).any(|own| fold(own) == name),
             [person] => self.entries(actor) == [*person],
             _ => false,
@@ -174,44 +174,42 @@ impl People {
     /// nobody could lift the stop.
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
         let named = Principal::parse(target).map(|principal| Actor { principal, alias: None });
-        let known = self.known(actor);
-        let is_another = |meant| !known.listed.is_empty() && !known.listed.contains(&meant);
-        let names_another = self.called(target).is_some_and(is_another);
+        let resolved = self.resolve(actor);
+        let is_another = |meant| !resolved.listed.is_empty() && !resolved.listed.contains(&meant);
+        let names_another = self.find_by_name(target).is_some_and(is_another);
         let target = without_mail_domains(target);
         let words = Words::of(&target);
-        named.is_ok_and(|named| self.are_one(&named, actor))
-            || known
-                .names
-                .iter()
-                .map(|name| personal_part(name))
-                .any(|own| words.mention(own) && !names_another || Words::of(own).mention(&target))
+        named.is_ok_and(|named| self.are_same_person(&named, actor))
+            || resolved.names.iter().map(|name| personal_part(name)).any(|own| {
+                words.mentions(own) && !names_another || Words::of(own).mentions(&target)
+            })
     }
 
     /// The only listed person who has exactly this name.
-    fn called(&self, name: &str) -> Option<usize> {
-        match &*self.all_called(&fold(name)) {
+    fn find_by_name(&self, name: &str) -> Option<usize> {
+        match &*self.find_all_by_name(&fold(name)) {
             [person] => Some(*person),
             _ => None,
         }
     }
 
     /// The listed people who have exactly this folded name.
-    fn all_called(&self, name: &str) -> Vec<usize> {
-        let is_called = |(_, person): &(usize, &Person)| {
+    fn find_all_by_name(&self, name: &str) -> Vec<usize> {
+        let has_name = |(_, person): &(usize, &Person)| {
             let principals = person.principals.iter().map(Principal::as_str);
             person.names().chain(principals).any(|own| fold(own) == name)
         };
-        self.listed.iter().enumerate().filter(is_called).map(|(index, _)| index).collect()
+        self.listed.iter().enumerate().filter(has_name).map(|(index, _)| index).collect()
     }
 
     /// Whether a text mentions a listed person.
     pub fn mentions_listed(&self, text: &OnBehalfOf) -> bool {
         let text = Words::of(text.as_str());
-        self.listed.iter().flat_map(Person::names).any(|name| text.mention(name))
+        self.listed.iter().flat_map(Person::names).any(|name| text.mentions(name))
     }
 }
 
-impl Known<'_> {
+impl ResolvedActor<'_> {
     fn may_be(&self, other: &Self) -> bool {
         let are_listed = !self.listed.is_empty() && !other.listed.is_empty();
         self.principal == other.principal
@@ -222,7 +220,7 @@ impl Known<'_> {
 
 impl Person {
     /// Whether this is the folded name or an alias of the person.
-    fn is_called(&self, alias: &str) -> bool {
+    fn has_name(&self, alias: &str) -> bool {
         self.aliases.iter().chain([&self.name]).any(|name| fold(name.as_str()) == alias)
     }
 
@@ -249,7 +247,7 @@ mod tests {
     }
 
     /// A principal, and after a space the value of the `alias_claim`.
-    fn vouched(text: &str) -> Actor {
+    fn actor_with_alias(text: &str) -> Actor {
         let (principal, name) = text.split_once(' ').unwrap_or((text, ""));
         Actor { alias: Alias::parse(name).ok(), ..actor(principal) }
     }
@@ -318,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_somebodys_only_if_it_is_whole_and_means_nobody_else() {
+    fn is_name_of_requires_an_exact_and_unambiguous_name() {
         let nobody = People::default();
         let is = |people: &People, text: &str, principal: &str| {
             people.is_name_of(&OnBehalfOf::parse(text).unwrap(), &actor(principal))
@@ -381,7 +379,7 @@ mod tests {
 
     #[test]
     fn principals_that_share_a_name_are_one_person() {
-        for (one, other, are_one) in [
+        for (one, other, are_same_person) in [
             ("tokens:alice", "corp:alice", true),
             ("tokens:alice", "corp:Alice@corp.example", true),
             ("corp:alice@corp.example", "partner:alice@partner.example", true),
@@ -393,25 +391,29 @@ mod tests {
             ("tokens:alice", "corp:7 bob@corp.example", false),
             ("matrix:@alice:corp.example", "matrix:@bob:corp.example", false),
         ] {
-            let (one, other) = (&vouched(one), &vouched(other));
+            let (one, other) = (&actor_with_alias(one), &actor_with_alias(other));
             for (one, other) in [(one, other), (other, one)] {
-                assert_eq!(People::default().are_one(one, other), are_one, "{one:?} {other:?}");
+                assert_eq!(
+                    People::default().are_same_person(one, other),
+                    are_same_person,
+                    "{one:?} {other:?}"
+                );
                 let count = People::default().count([one, other]);
-                assert_eq!(count, if are_one { 1 } else { 2 }, "{one:?} {other:?}");
+                assert_eq!(count, if are_same_person { 1 } else { 2 }, "{one:?} {other:?}");
             }
         }
     }
 
     /// The policy lists `alice`, and `alison`, whose login is `alice` elsewhere.
     #[test]
-    fn only_the_policy_tells_people_of_one_name_apart() {
+    fn only_the_policy_distinguishes_people_with_the_same_name() {
         let alison = Person {
             name: alias("alison"),
             principals: vec![Principal::parse("partner:alice").unwrap()],
             aliases: Vec::new(),
         };
         let people = People::new([people().listed, vec![alison]].concat(), Vec::new());
-        for (one, other, are_one) in [
+        for (one, other, are_same_person) in [
             ("tokens:asmith", "corp:00u1abcd", true),
             ("tokens:asmith", "other:7 A.Smith@corp.example", true),
             ("tokens:asmith", "partner:alice", false),
@@ -422,15 +424,20 @@ mod tests {
             // Each has a name of the same listed person.
             ("other:alice", "other:a.smith", true),
         ] {
-            assert_eq!(people.are_one(&vouched(one), &vouched(other)), are_one, "{one} {other}");
+            assert_eq!(
+                people.are_same_person(&actor_with_alias(one), &actor_with_alias(other)),
+                are_same_person,
+                "{one} {other}"
+            );
         }
-        assert!(people.is_contradictory(&vouched("partner:alice a.smith@corp.example")));
+        assert!(people.is_contradictory(&actor_with_alias("partner:alice a.smith@corp.example")));
     }
 
     #[test]
     fn a_third_login_can_show_that_two_are_one_person() {
-        let (nobody, both) = (People::default(), vouched("corp:alice asmith@corp.example"));
-        let (one, other) = (vouched("tokens:alice"), vouched("tokens:asmith"));
+        let (nobody, both) =
+            (People::default(), actor_with_alias("corp:alice asmith@corp.example"));
+        let (one, other) = (actor_with_alias("tokens:alice"), actor_with_alias("tokens:asmith"));
         assert_eq!(nobody.count([&one, &other]), 2);
         for order in [[&one, &other, &both], [&both, &one, &other], [&one, &both, &other]] {
             assert_eq!(nobody.count(order), 1);

@@ -17,7 +17,7 @@ pub(super) fn may_approve(
     approver: &Actor,
     people: &People,
 ) -> Result<(), Error> {
-    match is_not_the_requester(request, approver, people) {
+    match check_not_requester(request, approver, people) {
         Err(Error::RequestedForCaller) if request.self_approval => Ok(()),
         checked => checked,
     }
@@ -25,7 +25,7 @@ pub(super) fn may_approve(
 
 /// Checks that an approver is neither the person behind the calling principal, nor the one in
 /// `on_behalf_of`.
-pub(super) fn is_not_the_requester(
+pub(super) fn check_not_requester(
     request: &Request,
     approver: &Actor,
     people: &People,
@@ -40,7 +40,7 @@ pub(super) fn is_not_the_requester(
     let mentions_approver = |text| people.mentions(text, approver);
     if requester.principal == approver.principal {
         Err(Error::SelfApproval)
-    } else if people.are_one(&requester, approver) {
+    } else if people.are_same_person(&requester, approver) {
         Err(Error::SamePerson)
     } else if request.operation.on_behalf_of.as_ref().is_some_and(mentions_approver) {
         Err(Error::RequestedForCaller)
@@ -121,7 +121,6 @@ fn count_represented(groups: &[Principal], persons: &[Vec<&Principal>]) -> usize
 }
 
 impl Verdict {
-    /// The approver.
     pub(super) fn actor(&self) -> Actor {
         Actor { principal: self.approver.clone(), alias: self.alias.clone() }
     }
@@ -130,20 +129,20 @@ impl Verdict {
 impl Approval {
     /// How many of some people can approve it, with those who have. Does not count beyond the
     /// quorum.
-    pub fn count_able(&self, approvers: &[Actor], people: &People) -> usize {
+    pub fn count_eligible(&self, approvers: &[Actor], people: &People) -> usize {
         let verdicts = self.status.verdicts.iter().map(Verdict::actor);
-        let mut able: Vec<Actor> = Vec::new();
+        let mut eligible: Vec<Actor> = Vec::new();
         for approver in verdicts.chain(approvers.iter().cloned()) {
-            if able.len() >= self.request.approvals_required as usize {
+            if eligible.len() >= self.request.approvals_required as usize {
                 break;
             }
             if may_approve(&self.request, &approver, people).is_ok()
-                && !able.iter().any(|one| people.are_one(one, &approver))
+                && !eligible.iter().any(|one| people.are_same_person(one, &approver))
             {
-                able.push(approver);
+                eligible.push(approver);
             }
         }
-        able.len()
+        eligible.len()
     }
 
     /// The approvals that it still lacks, by the people of the policy in force.
@@ -152,7 +151,7 @@ impl Approval {
     }
 
     /// Whether the approvals it was given count under the people of the policy now.
-    pub(super) fn is_approved_by_enough(&self, people: &People) -> bool {
+    pub(super) fn has_quorum(&self, people: &People) -> bool {
         is_met(&self.request, &self.status.verdicts, people)
     }
 }

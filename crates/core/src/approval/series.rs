@@ -1,4 +1,5 @@
-//! A series is a set of operations that replace one another, such as the deployments of one service.
+//! A series is a set of operations that replace one another, such as the deployments of one
+//! service.
 //!
 //! The rule is that of Terraform's saved plans: a request is **stale** if a different operation of
 //! its series ran after this operation was first requested. An operation "runs" when it consumes an
@@ -27,7 +28,7 @@ use super::{
 const CONTINUATION_WINDOW: SignedDuration = SignedDuration::from_hours(24);
 
 /// The resolution of PostgreSQL's timestamps.
-const RESOLUTION: SignedDuration = SignedDuration::from_micros(1);
+const TIMESTAMP_RESOLUTION: SignedDuration = SignedDuration::from_micros(1);
 
 /// A namespace and a [`Membership::series`].
 pub type SeriesKey = (Namespace, RequestHash);
@@ -49,7 +50,6 @@ pub struct Run {
     /// Also identifies the run: within a series it rises strictly, even within one batch or after
     /// the clock was set back.
     pub time: Timestamp,
-    /// The operation's request hash.
     pub operation: RequestHash,
     /// `None` after `erase`.
     pub title: Option<String>,
@@ -181,7 +181,8 @@ impl Series {
         now: Timestamp,
     ) -> Vec<Event> {
         let previous = self.last_run.take();
-        let time = previous.as_ref().map_or(now, |run| now.max(after(run.time, RESOLUTION)));
+        let time =
+            previous.as_ref().map_or(now, |run| now.max(after(run.time, TIMESTAMP_RESOLUTION)));
         let run = Run {
             time,
             operation: operation.request_hash,

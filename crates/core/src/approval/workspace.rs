@@ -1,4 +1,5 @@
-//! Events about the tree of workspaces. The tree says who may decide, so the log tells its changes.
+//! Events about the tree of workspaces. The tree says who may decide, so the log records its
+//! changes.
 
 use approval_api::names::{Principal, WorkspaceId};
 use jiff::Timestamp;
@@ -6,7 +7,6 @@ use jiff::Timestamp;
 /// A workspace was moved or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkspaceEvent {
-    /// The workspace.
     pub workspace_id: WorkspaceId,
     /// Its new parent. None: it is a root now, or deleted.
     pub parent_id: Option<WorkspaceId>,
@@ -16,7 +16,6 @@ pub struct WorkspaceEvent {
     pub is_deleted: bool,
     /// The principal that did it.
     pub actor: Principal,
-    /// The time.
     pub time: Timestamp,
 }
 
@@ -24,14 +23,14 @@ impl WorkspaceEvent {
     const MOVED: &str = "WORKSPACE_MOVED";
     const DELETED: &str = "WORKSPACE_DELETED";
 
-    /// The word for its kind in the database and in its leaf.
-    pub fn word(&self) -> &'static str {
+    /// The name of its type in the database and in its leaf.
+    pub fn type_name(&self) -> &'static str {
         if self.is_deleted { Self::DELETED } else { Self::MOVED }
     }
 
-    /// Whether an event of a kind tells of a deletion. None: it is not about a workspace.
-    pub fn deletes(word: &str) -> Option<bool> {
-        match word {
+    /// Whether an event of a kind is a deletion. None: it is not about a workspace.
+    pub fn deletes(type_name: &str) -> Option<bool> {
+        match type_name {
             Self::MOVED => Some(false),
             Self::DELETED => Some(true),
             _ => None,

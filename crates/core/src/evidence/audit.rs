@@ -1,5 +1,5 @@
-//! Checks a whole log: each event against its leaf in the tree, the tree against its signed head,
-//! and each approval against its events.
+//! Checks a whole log: each event against its leaf in the tree, the tree against its signed
+//! checkpoint, and each approval against its events.
 
 use std::sync::Arc;
 
@@ -20,11 +20,9 @@ use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
 /// stored with the approval.
 #[derive(Debug)]
 pub struct StoredEvent<'a> {
-    /// The revision.
     pub revision: u64,
     /// The leaf. Its `private` is still empty.
     pub leaf: Leaf<'a>,
-    /// The private part.
     pub private: Private<'a>,
     /// The hash of the private part, if that was erased.
     pub private_hash: Option<Hash>,
@@ -45,9 +43,7 @@ impl StoredEvent<'_> {
 /// An event without an approval as the database has it.
 #[derive(Debug)]
 pub struct StoredPlainEvent<'a> {
-    /// The revision.
     pub revision: u64,
-    /// The leaf.
     pub leaf: PlainLeaf<'a>,
     /// The hash that was stored with it. None: the event was written without `[evidence]`.
     pub leaf_hash: Option<Hash>,
@@ -55,9 +51,10 @@ pub struct StoredPlainEvent<'a> {
 
 /// Events that are not signed after this time are late. Also the most by which the database's clock
 /// goes back, for example after a failover.
-const MINUTE: i64 = 60_000_000;
+const MAX_DELAY_MICROS: i64 = 60_000_000;
 
-/// The place of faults in approvals: they are told if all events are as they were.
+/// The revision under which errors in approvals sort: they are reported only if all events are
+/// intact.
 const AFTER_EVENTS: u64 = u64::MAX;
 
 /// The tree and the ends of a log. An audit reads them before the events.
@@ -81,19 +78,20 @@ impl Log {
     /// Whether retention can have deleted events of an approval. It deletes the oldest first, and
     /// stops at the first event of an open approval.
     fn may_lack_events(&self, approval: &Approval) -> bool {
-        let oldest = self.oldest_time.map_or(i64::MAX, |time| time.saturating_add(MINUTE));
+        let oldest =
+            self.oldest_time.map_or(i64::MAX, |time| time.saturating_add(MAX_DELAY_MICROS));
         self.floor > 0
             && !approval.state().is_open()
             && approval.request.create_time.as_microsecond() <= oldest
     }
 
-    /// Checks that the tree has the root of a signed head. `proven`: the size of an older head that
-    /// was right.
+    /// Checks that the tree has the root of a signed checkpoint. `proven`: the size of an older
+    /// checkpoint that was right.
     ///
     /// If events were altered together with the tree, their hashes are lost. But if the roots above
     /// them still lead to the signed one, they tell which tile has changed.
-    fn check(&self, head: &Checkpoint, proven: u64) -> Result<(), VerifyError> {
-        let Checkpoint { size, root, .. } = head;
+    fn check(&self, checkpoint: &Checkpoint, proven: u64) -> Result<(), VerifyError> {
+        let Checkpoint { size, root, .. } = checkpoint;
         let leaves = self.leaves.get(..*size as usize).unwrap_or_default();
         let tiles: Vec<Hash> = leaves.chunks(TILE_WIDTH).map(root_of).collect();
         if leaves.len() as u64 == *size && root_of(&tiles) == *root {
@@ -121,23 +119,22 @@ pub struct Audit {
     /// Which of the leaves after the floor have an event.
     seen: Vec<bool>,
     counts: Counts,
-    /// The fault at the lowest revision.
-    first: Option<(u64, String)>,
+    /// The error at the lowest revision.
+    first_error: Option<(u64, String)>,
 }
 
 impl Audit {
-    /// Begins an audit.
     pub fn new(log: Arc<Log>) -> Self {
         let seen = vec![false; log.leaves.len().saturating_sub(log.floor as usize)];
-        Self { log, seen, counts: Counts::default(), first: None }
+        Self { log, seen, counts: Counts::default(), first_error: None }
     }
 
     /// Adds what another reader has checked.
     pub fn add(&mut self, part: Self) {
         self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
         self.counts += part.counts;
-        if let Some((revision, why)) = part.first {
-            self.fault(revision, || why);
+        if let Some((revision, why)) = part.first_error {
+            self.record_error(revision, || why);
         }
     }
 
@@ -146,15 +143,15 @@ impl Audit {
     pub fn unreadable(&mut self, revision: Option<u64>, why: &str) {
         match revision {
             Some(revision) => {
-                self.fault(revision, || format!("revision {revision} was altered: {why}"))
+                self.record_error(revision, || format!("revision {revision} was altered: {why}"))
             }
-            None => self.fault(AFTER_EVENTS, || format!("an approval was altered: {why}")),
+            None => self.record_error(AFTER_EVENTS, || format!("an approval was altered: {why}")),
         }
     }
 
-    fn fault(&mut self, revision: u64, why: impl FnOnce() -> String) {
-        if self.first.as_ref().is_none_or(|(first, _)| revision < *first) {
-            self.first = Some((revision, why()));
+    fn record_error(&mut self, revision: u64, why: impl FnOnce() -> String) {
+        if self.first_error.as_ref().is_none_or(|(first, _)| revision < *first) {
+            self.first_error = Some((revision, why()));
         }
     }
 
@@ -163,11 +160,11 @@ impl Audit {
         events.iter_mut().for_each(|event| self.check_leaf(event));
         match (approval, events.first()) {
             (None, None) => {}
-            (None, Some(event)) => self.fault(AFTER_EVENTS, || {
+            (None, Some(event)) => self.record_error(AFTER_EVENTS, || {
                 format!("approval {} is missing, and its events are there", event.leaf.approval_id)
             }),
             // Retention deletes an approval with its last event.
-            (Some(approval), None) => self.fault(AFTER_EVENTS, || {
+            (Some(approval), None) => self.record_error(AFTER_EVENTS, || {
                 format!("approval {} was added: it has no events", approval.id())
             }),
             (Some(approval), Some(_)) => self.replay(approval, events),
@@ -207,20 +204,21 @@ impl Audit {
         hash: Option<Hash>,
         leaf_hash: Option<Hash>,
     ) {
-        let Some(place) = revision.checked_sub(self.log.floor + 1) else {
-            return self.fault(revision, || format!("{} was added", name()));
+        let Some(index) = revision.checked_sub(self.log.floor + 1) else {
+            return self.record_error(revision, || format!("{} was added", name()));
         };
-        if let Some(seen) = self.seen.get_mut(place as usize) {
+        if let Some(seen) = self.seen.get_mut(index as usize) {
             *seen = true;
         }
         let hash = if leaf_hash.is_some() { hash } else { Some(tree::leaf_hash(b"")) };
         let in_tree = self.log.leaves.get(revision as usize - 1).copied();
         let is_same = |stored: Option<Hash>| stored.is_none() || stored == hash;
         if !is_same(in_tree) || !is_same(leaf_hash) {
-            return self.fault(revision, || format!("{} was altered, or its approval was", name()));
+            return self
+                .record_error(revision, || format!("{} was altered, or its approval was", name()));
         }
         match (in_tree, leaf_hash) {
-            (None, _) if event_time < self.log.time - MINUTE => self.counts.late += 1,
+            (None, _) if event_time < self.log.time - MAX_DELAY_MICROS => self.counts.late += 1,
             (None, _) => self.counts.unsigned += 1,
             (Some(_), None) => self.counts.without_leaf += 1,
             (Some(_), Some(_)) => self.counts.verified += 1,
@@ -234,75 +232,82 @@ impl Audit {
             let follows = match before {
                 // Retention may have deleted the events before.
                 None => {
-                    leaf.version == 1 && leaf.r#type.leads(None, leaf.state)
+                    leaf.version == 1 && leaf.r#type.allows_transition(None, leaf.state)
                         || self.log.floor > 0 && leaf.version > 1
                 }
                 Some((version, state)) => {
-                    leaf.version == version + 1 && leaf.r#type.leads(Some(state), leaf.state)
+                    leaf.version == version + 1
+                        && leaf.r#type.allows_transition(Some(state), leaf.state)
                 }
             };
             if !follows {
                 let (kind, id) = (leaf.r#type.as_str(), approval.id());
-                self.fault(*revision, || format!("revision {revision}, {kind}, cannot follow the event before it of approval {id}"));
+                self.record_error(*revision, || format!("revision {revision}, {kind}, cannot follow the event before it of approval {id}"));
             }
             if leaf.r#type == EventKind::Approved && !has_enough_verdicts(events, private) {
                 let id = approval.id();
-                self.fault(*revision, || {
+                self.record_error(*revision, || {
                     format!("revision {revision} approves {id} with too few verdicts")
                 });
             }
             before = Some((leaf.version, leaf.state));
         }
-        let is_whole = events.first().is_some_and(|event| event.leaf.version == 1);
-        self.counts.partial += u64::from(!is_whole);
-        if !is_whole && !self.log.may_lack_events(approval) {
+        let is_complete = events.first().is_some_and(|event| event.leaf.version == 1);
+        self.counts.partial += u64::from(!is_complete);
+        if !is_complete && !self.log.may_lack_events(approval) {
             let id = approval.id();
-            self.fault(AFTER_EVENTS, || format!("the first events of approval {id} are missing"));
+            self.record_error(AFTER_EVENTS, || {
+                format!("the first events of approval {id} are missing")
+            });
         }
-        if let Some(why) = difference(&approval.status, events, is_whole) {
-            self.fault(AFTER_EVENTS, || format!("approval {} was altered: {why}", approval.id()));
+        if let Some(why) = difference(&approval.status, events, is_complete) {
+            self.record_error(AFTER_EVENTS, || {
+                format!("approval {} was altered: {why}", approval.id())
+            });
         }
         if !escalates_in_time(approval, events) {
             let id = approval.id();
-            self.fault(AFTER_EVENTS, || {
+            self.record_error(AFTER_EVENTS, || {
                 format!("approval {id} was altered: its escalate_time is not its next step")
             });
         }
     }
 
-    /// Ends the audit, after all parts were added. The tree must have the root of each signed head.
-    /// It is computed from the hashes that the events were compared with.
-    pub fn end(mut self, heads: &[Checkpoint]) -> Result<Counts, VerifyError> {
+    /// Ends the audit, after all parts were added. The tree must have the root of each signed
+    /// checkpoint. It is computed from the hashes that the events were compared with.
+    pub fn end(mut self, checkpoints: &[Checkpoint]) -> Result<Counts, VerifyError> {
         if let Some(missing) = self.seen.iter().position(|seen| !seen) {
             let revision = self.log.floor + 1 + missing as u64;
-            self.fault(revision, || format!("revision {revision} is missing"));
+            self.record_error(revision, || format!("revision {revision} is missing"));
         }
         let signed = self.log.floor.max(self.log.leaves.len() as u64);
         let newest = self.log.newest;
         self.counts.deleted = self.log.floor;
         if signed + self.counts.unsigned + self.counts.late < newest {
-            self.fault(newest, || format!("a revision between {signed} and {newest} is missing"));
+            self.record_error(newest, || {
+                format!("a revision between {signed} and {newest} is missing")
+            });
         }
-        if let Some((_, why)) = self.first {
+        if let Some((_, why)) = self.first_error {
             return Err(VerifyError::Altered(why));
         }
-        let mut heads: Vec<&Checkpoint> = heads.iter().collect();
-        heads.sort_by_key(|head| head.size);
+        let mut checkpoints: Vec<&Checkpoint> = checkpoints.iter().collect();
+        checkpoints.sort_by_key(|checkpoint| checkpoint.size);
         let mut proven = 0;
-        for head in heads {
-            self.log.check(head, proven)?;
-            proven = head.size;
+        for checkpoint in checkpoints {
+            self.log.check(checkpoint, proven)?;
+            proven = checkpoint.size;
         }
         Ok(self.counts)
     }
 }
 
-/// The first column of an approval that differs from its events. `is_whole`: retention has deleted
-/// none of them.
+/// The first column of an approval that differs from its events. `is_complete`: retention has
+/// deleted none of them.
 fn difference(
     status: &ApprovalStatus,
     events: &[StoredEvent<'_>],
-    is_whole: bool,
+    is_complete: bool,
 ) -> Option<String> {
     macro_rules! compare {
         ($($column:ident: $is:expr, $was:expr;)+) => {$(
@@ -342,7 +347,7 @@ fn difference(
         state: *state, leaf.state;
         version: *version, leaf.version;
         verdicts: verdicts.iter().map(StoredVerdict::from).collect::<Vec<_>>(), private.verdicts;
-        further_reasons: reasons, if is_whole { added.collect() } else { reasons.clone() };
+        further_reasons: reasons, if is_complete { added.collect() } else { reasons.clone() };
         expire_time: expire_time.as_microsecond(), leaf.expire_time;
         decide_time: decide_time.map(Timestamp::as_microsecond), leaf.decide_time;
         consume_time: consumption.map(|used| used.time.as_microsecond()), leaf.consume_time;
@@ -355,7 +360,7 @@ fn difference(
             private.actor.as_deref().filter(|_| closes);
         close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
             private.note.as_deref().filter(|_| closes);
-        escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_whole));
+        escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_complete));
     }
     None
 }

@@ -1,5 +1,5 @@
-//! Heads of a log's tree, as in C2SP tlog-checkpoint, and proofs that a leaf is below one, as in
-//! C2SP tlog-proof.
+//! Checkpoints of a log's tree, as in C2SP tlog-checkpoint, and proofs that a leaf is below one, as
+//! in C2SP tlog-proof.
 
 use std::fmt;
 
@@ -8,11 +8,11 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use super::{
     VerifyError,
     note::{self, PublicKey},
-    tree::{Hash, root_by},
+    tree::{Hash, root_from_proof},
 };
 
 /// The first line of a proof.
-const PROOF: &str = "c2sp.org/tlog-proof@v1";
+const PROOF_HEADER: &str = "c2sp.org/tlog-proof@v1";
 
 /// The size and the root of a log's tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,6 @@ pub struct Checkpoint {
     pub origin: String,
     /// The number of leaves, which is the revision of the last one.
     pub size: u64,
-    /// The root.
     pub root: Hash,
 }
 
@@ -32,8 +31,8 @@ impl fmt::Display for Checkpoint {
 }
 
 impl Checkpoint {
-    /// Reads a head that one of the keys has signed. A key signs only heads of logs that have its
-    /// name: the key of a test system proves nothing about others.
+    /// Reads a checkpoint that one of the keys has signed. A key signs only checkpoints of logs
+    /// that have its name: the key of a test system proves nothing about others.
     pub fn verify(note: &str, keys: &[PublicKey]) -> Result<Self, VerifyError> {
         let origin = note.lines().next().unwrap_or_default();
         let name = origin.rsplitn(3, '/').nth(2);
@@ -43,7 +42,7 @@ impl Checkpoint {
             .ok_or_else(|| VerifyError::Altered("a signed head is malformed".to_owned()))
     }
 
-    /// Reads a head whose signature does not matter, such as one that this server has stored.
+    /// Reads a checkpoint whose signature does not matter, such as one that this server has stored.
     pub fn of_note(note: &str) -> Option<Self> {
         let (text, _) = note.split_once("\n\n")?;
         Self::parse(&format!("{text}\n"))
@@ -53,8 +52,8 @@ impl Checkpoint {
         let mut lines = text.lines();
         let (origin, size, root) = (lines.next()?, lines.next()?, lines.next()?);
         let root = BASE64_STANDARD.decode(root).ok()?.try_into().ok()?;
-        let head = Self { origin: origin.to_owned(), size: size.parse().ok()?, root };
-        (head.to_string() == text).then_some(head)
+        let checkpoint = Self { origin: origin.to_owned(), size: size.parse().ok()?, root };
+        (checkpoint.to_string() == text).then_some(checkpoint)
     }
 }
 
@@ -65,41 +64,42 @@ pub struct InclusionProof {
     pub index: u64,
     /// The hash of each sibling, from the leaf to the root.
     pub path: Vec<Hash>,
-    /// The signed head.
-    pub head: String,
+    /// The signed checkpoint.
+    pub checkpoint: String,
 }
 
 impl fmt::Display for InclusionProof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{PROOF}\nindex {}", self.index)?;
+        writeln!(f, "{PROOF_HEADER}\nindex {}", self.index)?;
         for hash in &self.path {
             writeln!(f, "{}", BASE64_STANDARD.encode(hash))?;
         }
-        write!(f, "\n{}", self.head)
+        write!(f, "\n{}", self.checkpoint)
     }
 }
 
 impl InclusionProof {
     /// Reads a proof. Returns None unless it is written as [`Display`](fmt::Display) writes it.
     pub fn parse(text: &str) -> Option<Self> {
-        let (proof, head) = text.split_once("\n\n")?;
+        let (proof, checkpoint) = text.split_once("\n\n")?;
         let mut lines = proof.lines().skip(1);
         let index = lines.next()?.strip_prefix("index ")?.parse().ok()?;
         let path = lines.map(|line| BASE64_STANDARD.decode(line).ok()?.try_into().ok());
-        let proof = Self { index, path: path.collect::<Option<_>>()?, head: head.to_owned() };
+        let proof =
+            Self { index, path: path.collect::<Option<_>>()?, checkpoint: checkpoint.to_owned() };
         (proof.to_string() == text).then_some(proof)
     }
 
-    /// The head that one of the keys has signed and that the leaf is below.
+    /// The checkpoint that one of the keys has signed and that the leaf is below.
     pub fn verify(&self, leaf: Hash, keys: &[PublicKey]) -> Result<Checkpoint, VerifyError> {
-        let head = Checkpoint::verify(&self.head, keys)?;
-        if root_by(leaf, self.index, head.size, &self.path) == Some(head.root) {
-            return Ok(head);
+        let checkpoint = Checkpoint::verify(&self.checkpoint, keys)?;
+        if root_from_proof(leaf, self.index, checkpoint.size, &self.path) == Some(checkpoint.root) {
+            return Ok(checkpoint);
         }
-        let place = self.index.saturating_add(1);
+        let revision = self.index.saturating_add(1);
         Err(VerifyError::Altered(format!(
-            "the event is not the one at revision {place} of {}",
-            head.origin
+            "the event is not the one at revision {revision} of {}",
+            checkpoint.origin
         )))
     }
 }

@@ -7,9 +7,9 @@ use std::{fmt, ops::AddAssign};
 pub struct Counts {
     /// Events that are in the tree as they are in the database.
     pub verified: u64,
-    /// Events after the signed head. They are younger than a minute.
+    /// Events after the signed checkpoint. They are younger than a minute.
     pub unsigned: u64,
-    /// Older events that are not below a signed head: nobody signs.
+    /// Older events that are not below a signed checkpoint: nobody signs.
     pub late: u64,
     /// Events that retention has deleted.
     pub deleted: u64,
@@ -35,7 +35,8 @@ impl AddAssign for Counts {
 }
 
 impl Counts {
-    /// Whether everything could be checked. Events after the head are checked by the next audit.
+    /// Whether everything could be checked. Events after the checkpoint are checked by the next
+    /// audit.
     pub fn is_complete(&self) -> bool {
         self.late + self.deleted + self.without_leaf + self.erased + self.partial == 0
     }

@@ -30,9 +30,7 @@ pub type Salt = [u8; 32];
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Leaf<'a> {
-    /// The kind of the event.
     pub r#type: EventKind,
-    /// The approval.
     pub approval_id: Uuid,
     /// The number of this event among those of its approval.
     pub version: u32,
@@ -40,20 +38,16 @@ pub struct Leaf<'a> {
     pub state: State,
     /// The workspace it is addressed to.
     pub workspace_id: Cow<'a, str>,
-    /// When it happened.
     pub event_time: i64,
     /// When the approval expires while it is open.
     pub expire_time: i64,
-    /// When the approval was decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decide_time: Option<i64>,
-    /// When it was consumed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consume_time: Option<i64>,
     /// How long a denial refuses the same request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cooldown_end: Option<i64>,
-    /// The operation's result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<OperationResult>,
     /// Since when the request is stale.
@@ -63,7 +57,7 @@ pub struct Leaf<'a> {
     pub batch_id: Uuid,
     /// The request, in the first event of an approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request: Option<Terms<'a>>,
+    pub request: Option<LeafTerms<'a>>,
     /// The SHA-256 of the private part.
     pub private: Hex,
 }
@@ -92,7 +86,7 @@ impl<'de> Deserialize<'de> for Hex {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs)] // As the columns of `approvals`.
-pub struct Terms<'a> {
+pub struct LeafTerms<'a> {
     pub workspace_id: Cow<'a, str>,
     pub action: Cow<'a, str>,
     pub approvals_required: u32,
@@ -167,7 +161,6 @@ impl Private<'_> {
     }
 }
 
-/// A verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs)] // As the columns of `verdicts`.
@@ -250,23 +243,22 @@ impl<'a> PlainLeaf<'a> {
             Entry::Workspace(event) => Self {
                 parent_id: event.parent_id.as_ref().map(|parent| parent.as_str()),
                 moved_from: event.moved_from.as_ref().map(|parent| parent.as_str()),
-                ..plain(event.word(), Some(&event.actor), event.time)
+                ..plain(event.type_name(), Some(&event.actor), event.time)
             },
             Entry::Allowed(event) => Self {
                 requester: event.on_behalf_of.as_ref().map(OnBehalfOf::as_str),
                 budget_use: Some(Box::new(event.used.clone())),
-                ..plain(AllowedEvent::WORD, Some(&event.actor), event.time)
+                ..plain(AllowedEvent::TYPE_NAME, Some(&event.actor), event.time)
             },
             Entry::Stop(event) => Self {
                 stop_id: Some(event.stop_id),
                 requester: event.requester.as_ref().map(OnBehalfOf::as_str),
                 note: Some(event.reason.as_str()),
-                ..plain(event.word(), Some(&event.actor), event.time)
+                ..plain(event.type_name(), Some(&event.actor), event.time)
             },
         }
     }
 
-    /// The hash of the leaf.
     pub fn hash(&self) -> Result<Hash, serde_json::Error> {
         Ok(leaf_hash(serde_json::to_string(self)?.as_bytes()))
     }
@@ -308,11 +300,9 @@ impl Seal {
 /// The two texts of an event, whose bytes are hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Texts {
-    /// The leaf.
     pub leaf: String,
     /// The private part. None if it was erased.
     pub private: Option<String>,
-    /// The hash of the private part.
     pub private_hash: Hash,
 }
 
@@ -335,7 +325,6 @@ impl Texts {
         Self::write(&mut leaf(event, batch_id), &private(event, salt))
     }
 
-    /// The hash of the leaf.
     pub fn hash(&self) -> Hash {
         leaf_hash(self.leaf.as_bytes())
     }
@@ -357,7 +346,7 @@ fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
         result: status.result,
         replace_time: status.replace_time.map(Timestamp::as_microsecond),
         batch_id,
-        request: event.is_request().then(|| Terms::from(&*event.approval.request)),
+        request: event.is_request().then(|| LeafTerms::from(&*event.approval.request)),
         private: Hex::default(),
     }
 }
@@ -393,7 +382,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
     }
 }
 
-impl<'a> From<&'a Request> for Terms<'a> {
+impl<'a> From<&'a Request> for LeafTerms<'a> {
     fn from(request: &'a Request) -> Self {
         // Policies allow a year at most.
         let milliseconds =

@@ -1,11 +1,12 @@
-//! Proofs that nobody has changed an event: leaves, the tree over them, signed heads and receipts.
-//! Pure.
+//! Proofs that nobody has changed an event: leaves, the tree over them, signed checkpoints and
+//! receipts. Pure.
 //!
 //! - Each event has a [`leaf`]: a text with all that the event says. Its hash is stored together
 //!   with the event.
 //! - The hashes of a log are the leaves of a [`tree`], in the order of their revisions.
-//! - Once a second, the server signs the tree's [`head`], its size and root.
-//! - A [`receipt`] holds the leaves of one approval, and proofs that they are below a signed head.
+//! - Once a second, the server signs the tree's [`checkpoint`], its size and root.
+//! - A [`receipt`] holds the leaves of one approval, and proofs that they are below a signed
+//!   checkpoint.
 //!
 //! An event without a leaf has the hash of an empty leaf in the tree. So the leaf of revision 1 is
 //! always the first one.
@@ -26,12 +27,12 @@ pub enum VerifyError {
     /// It was changed after it was signed.
     #[error("altered: {0}")]
     Altered(String),
-    /// It proves nothing, such as a head that no trusted key has signed.
+    /// It proves nothing, such as a checkpoint that no trusted key has signed.
     #[error("cannot verify: {0}")]
     CannotVerify(String),
 }
 
-/// The name of a log in its signed heads.
+/// The name of a log in its signed checkpoints.
 pub fn origin(key: &str, namespace: &str, epoch: uuid::Uuid) -> String {
     format!("{key}/{namespace}/{epoch}")
 }

@@ -9,10 +9,10 @@ use sha2::{Digest, Sha256};
 use super::VerifyError;
 
 /// The signature type of Ed25519.
-const TYPE: u8 = 1;
+const ED25519_TYPE: u8 = 1;
 
 /// Begins a private key, as Go's `sumdb/note` writes it.
-const PRIVATE: &str = "PRIVATE+KEY+";
+const PRIVATE_KEY_PREFIX: &str = "PRIVATE+KEY+";
 
 /// A public key: `approvals.example.com+1a2b3c4d+AbC...=`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,8 @@ pub struct PublicKey {
 
 impl PublicKey {
     fn new(name: &str, key: &[u8]) -> Self {
-        let id = Sha256::new().chain_update(name).chain_update([b'\n', TYPE]).chain_update(key);
+        let id =
+            Sha256::new().chain_update(name).chain_update([b'\n', ED25519_TYPE]).chain_update(key);
         let [a, b, c, d, ..] = <[u8; 32]>::from(id.finalize());
         Self { name: name.to_owned(), id: [a, b, c, d], key: key.to_vec() }
     }
@@ -34,24 +35,23 @@ impl PublicKey {
         &self.name
     }
 
-    /// Reads a key.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong =
+        let invalid =
             || format!("{text:?} is no public key such as approvals.example.com+1a2b3c4d+AbC...=");
-        let (name, rest) = text.split_once('+').ok_or_else(wrong)?;
-        let (_, encoded) = rest.split_once('+').ok_or_else(wrong)?;
-        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| wrong())?;
+        let (name, rest) = text.split_once('+').ok_or_else(invalid)?;
+        let (_, encoded) = rest.split_once('+').ok_or_else(invalid)?;
+        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| invalid())?;
         let key = match bytes.split_first() {
-            Some((&TYPE, key)) if key.len() == 32 => Self::new(name, key),
-            _ => return Err(wrong()),
+            Some((&ED25519_TYPE, key)) if key.len() == 32 => Self::new(name, key),
+            _ => return Err(invalid()),
         };
-        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(wrong()) }
+        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(invalid()) }
     }
 }
 
 impl fmt::Display for PublicKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let key = BASE64_STANDARD.encode([&[TYPE], &self.key[..]].concat());
+        let key = BASE64_STANDARD.encode([&[ED25519_TYPE], &self.key[..]].concat());
         write!(f, "{}+{}+{key}", self.name, hex::encode(self.id))
     }
 }
@@ -60,7 +60,6 @@ fn is_name(name: &str) -> bool {
     !name.is_empty() && !name.chars().any(|c| c.is_whitespace() || c.is_control() || c == '+')
 }
 
-/// A private key.
 pub struct PrivateKey {
     public: PublicKey,
     pair: Ed25519KeyPair,
@@ -82,24 +81,23 @@ impl PrivateKey {
         }
         let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|why| why.to_string())?;
         let public = PublicKey::new(name, pair.public_key().as_ref());
-        let secret = BASE64_STANDARD.encode([&[TYPE], &seed[..]].concat());
-        let text = format!("{PRIVATE}{name}+{}+{secret}", hex::encode(public.id));
+        let secret = BASE64_STANDARD.encode([&[ED25519_TYPE], &seed[..]].concat());
+        let text = format!("{PRIVATE_KEY_PREFIX}{name}+{}+{secret}", hex::encode(public.id));
         Ok((Self { public, pair }, text))
     }
 
     /// Reads the text of a key's file. The error does not repeat it.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || "is no private key; `approval-authority key new` makes one".to_owned();
-        let rest = text.trim().strip_prefix(PRIVATE).ok_or_else(wrong)?;
-        let (name, rest) = rest.split_once('+').ok_or_else(wrong)?;
-        let (_, secret) = rest.split_once('+').ok_or_else(wrong)?;
-        let secret = BASE64_STANDARD.decode(secret).map_err(|_| wrong())?;
-        let seed = secret.strip_prefix(&[TYPE]).and_then(|seed| seed.try_into().ok());
-        let (key, again) = Self::new(name, seed.ok_or_else(wrong)?)?;
-        if again == text.trim() { Ok(key) } else { Err(wrong()) }
+        let invalid = || "is no private key; `approval-authority key new` makes one".to_owned();
+        let rest = text.trim().strip_prefix(PRIVATE_KEY_PREFIX).ok_or_else(invalid)?;
+        let (name, rest) = rest.split_once('+').ok_or_else(invalid)?;
+        let (_, secret) = rest.split_once('+').ok_or_else(invalid)?;
+        let secret = BASE64_STANDARD.decode(secret).map_err(|_| invalid())?;
+        let seed = secret.strip_prefix(&[ED25519_TYPE]).and_then(|seed| seed.try_into().ok());
+        let (key, again) = Self::new(name, seed.ok_or_else(invalid)?)?;
+        if again == text.trim() { Ok(key) } else { Err(invalid()) }
     }
 
-    /// The public half.
     pub fn public(&self) -> &PublicKey {
         &self.public
     }

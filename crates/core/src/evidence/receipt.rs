@@ -23,19 +23,18 @@ pub const LIMITS: [&str; 3] = [
     "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
 ];
 
-/// A receipt.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Receipt {
     format: String,
     limits: Vec<String>,
-    events: Vec<Entry>,
+    events: Vec<ReceiptEvent>,
 }
 
 /// An event in a receipt. The texts are those that were hashed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+struct ReceiptEvent {
     leaf: String,
     /// Null if it was erased, or is not in this file.
     private: Option<String>,
@@ -43,11 +42,11 @@ struct Entry {
     proof: String,
 }
 
-/// What a verified receipt tells.
+/// The contents of a receipt whose proofs are valid.
 #[derive(Debug)]
-pub struct Checked {
-    /// The signed head that its events are below.
-    pub head: Checkpoint,
+pub struct VerifiedReceipt {
+    /// The signed checkpoint that its events are below.
+    pub checkpoint: Checkpoint,
     /// The events. The private part is None if the file lacks it.
     pub events: Vec<(Leaf<'static>, Option<Private<'static>>)>,
 }
@@ -55,7 +54,7 @@ pub struct Checked {
 impl Receipt {
     /// Makes a receipt of the texts of all events of an approval, oldest first, and their proofs.
     pub fn new(events: impl IntoIterator<Item = (Texts, InclusionProof)>) -> Self {
-        let entry = |(texts, proof): (Texts, InclusionProof)| Entry {
+        let entry = |(texts, proof): (Texts, InclusionProof)| ReceiptEvent {
             leaf: texts.leaf,
             private: texts.private,
             proof: proof.to_string(),
@@ -72,8 +71,9 @@ impl Receipt {
         serde_json::to_string_pretty(self).map(|text| text + "\n")
     }
 
-    /// Checks the text of a file. All its events must be below one head that a key has signed.
-    pub fn check(text: &str, keys: &[PublicKey]) -> Result<Checked, VerifyError> {
+    /// Checks the text of a file. All its events must be below one checkpoint that a key has
+    /// signed.
+    pub fn check(text: &str, keys: &[PublicKey]) -> Result<VerifiedReceipt, VerifyError> {
         let receipt: Self = serde_json::from_str(text)
             .map_err(|why| VerifyError::CannotVerify(format!("the file is no receipt: {why}")))?;
         if receipt.format != FORMAT {
@@ -84,12 +84,12 @@ impl Receipt {
         if receipt.limits != LIMITS {
             return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
         }
-        let mut head: Option<Checkpoint> = None;
+        let mut checkpoint: Option<Checkpoint> = None;
         let mut replay = Replay::default();
         let mut events = Vec::new();
         for entry in &receipt.events {
-            let (below, index, leaf, private) = entry.check(keys)?;
-            if head.get_or_insert_with(|| below.clone()) != &below {
+            let (signed, index, leaf, private) = entry.check(keys)?;
+            if checkpoint.get_or_insert_with(|| signed.clone()) != &signed {
                 return Err(VerifyError::Altered(
                     "the events are below different heads".to_owned(),
                 ));
@@ -97,13 +97,13 @@ impl Receipt {
             replay.add(index, &leaf).map_err(VerifyError::Altered)?;
             events.push((leaf, private));
         }
-        let head =
-            head.ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
-        Ok(Checked { head, events })
+        let checkpoint = checkpoint
+            .ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
+        Ok(VerifiedReceipt { checkpoint, events })
     }
 }
 
-impl Entry {
+impl ReceiptEvent {
     #[allow(clippy::type_complexity)]
     fn check(
         &self,
@@ -111,7 +111,7 @@ impl Entry {
     ) -> Result<(Checkpoint, u64, Leaf<'static>, Option<Private<'static>>), VerifyError> {
         let proof = InclusionProof::parse(&self.proof)
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
-        let head = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
+        let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
         let unreadable =
             |why| VerifyError::CannotVerify(format!("an event is of a newer format: {why}"));
         let leaf: Leaf<'static> = serde_json::from_str(&self.leaf).map_err(unreadable)?;
@@ -125,6 +125,6 @@ impl Entry {
             Some(text) => Some(serde_json::from_str(text).map_err(unreadable)?),
             None => None,
         };
-        Ok((head, proof.index, leaf, private))
+        Ok((checkpoint, proof.index, leaf, private))
     }
 }

@@ -7,22 +7,22 @@ use jiff::Timestamp;
 
 use super::{
     leaf::{Leaf, Private},
-    receipt::{Checked, LIMITS},
+    receipt::{LIMITS, VerifiedReceipt},
 };
 use crate::approval::{Decision, EventKind, OperationResult};
 
 /// In the place of a name that was erased, or cut from the file. The proofs cannot tell which.
-const NOT_HERE: &str = "somebody (the name is not in this file)";
+const MISSING_NAME: &str = "somebody (the name is not in this file)";
 
-impl fmt::Display for Checked {
+impl fmt::Display for VerifiedReceipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (size, origin) = (self.head.size, Sentence(&self.head.origin));
+        let (size, origin) = (self.checkpoint.size, Sentence(&self.checkpoint.origin));
         writeln!(
             f,
             "verified: these events are in the log {origin}, as signed at revision {size}\n"
         )?;
         for (leaf, private) in &self.events {
-            writeln!(f, "{}  {}", time(leaf.event_time), told(leaf, private.as_ref()))?;
+            writeln!(f, "{}  {}", time(leaf.event_time), describe(leaf, private.as_ref()))?;
         }
         writeln!(f)?;
         LIMITS.iter().try_for_each(|limit| writeln!(f, "{limit}"))
@@ -34,11 +34,11 @@ fn time(microseconds: i64) -> String {
     time.map_or_else(|_| microseconds.to_string(), |time| time.strftime("%F %T UTC").to_string())
 }
 
-fn told(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
+fn describe(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
     let who = match private {
         Some(Private { actor: Some(actor), .. }) => quoted(actor),
         Some(Private { actor: None, .. }) => "the authority".to_owned(),
-        None => NOT_HERE.to_owned(),
+        None => MISSING_NAME.to_owned(),
     };
     let mut text = match leaf.r#type {
         EventKind::Requested => return requested(leaf, private, &who),
@@ -55,7 +55,7 @@ fn told(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
                 format!("{who} reported that the operation's result is unknown")
             }
         },
-        kind => format!("{who} {}", kind.deed()),
+        kind => format!("{who} {}", kind.description()),
     };
     let given = private.and_then(|private| private.verdicts.last());
     let given = given.filter(|verdict| {

@@ -28,7 +28,7 @@ impl Replay {
                 leaf.approval_id
             ));
         }
-        if !leaf.r#type.leads(state, leaf.state) {
+        if !leaf.r#type.allows_transition(state, leaf.state) {
             let (before, kind) = (state.map_or("nothing", State::as_str), leaf.r#type.as_str());
             return Err(format!("the event {kind} at revision {revision} cannot follow {before}"));
         }

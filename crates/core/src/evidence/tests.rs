@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::{
     VerifyError,
-    audit::{Audit, Log as Stored},
+    audit::{Audit, Log},
     checkpoint::{Checkpoint, InclusionProof},
     leaf::Texts,
     note::{PrivateKey, PublicKey},
@@ -30,7 +30,7 @@ use crate::approval::{
 const VECTORS: &str = include_str!("../../../../examples/receipts.json");
 
 /// Where the events of the approval are in the log of 700 leaves.
-const PLACES: [u64; 4] = [3, 255, 256, 698];
+const EVENT_INDICES: [u64; 4] = [3, 255, 256, 698];
 
 fn principal(name: &str) -> Principal {
     Principal::parse(name).expect("a principal")
@@ -104,40 +104,40 @@ fn events() -> Vec<Event> {
 }
 
 /// A log with the events at their places, and its tree.
-struct Log {
+struct TestLog {
     texts: Vec<Texts>,
     leaves: Vec<Hash>,
     tiles: Tiles,
     key: PrivateKey,
-    head: Checkpoint,
+    checkpoint: Checkpoint,
 }
 
-fn log() -> Log {
+fn log() -> TestLog {
     let texts = events().into_iter().zip(1..).map(|(event, n)| {
         Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts")
     });
     let texts: Vec<Texts> = texts.collect();
     let mut leaves: Vec<Hash> = (0_u64..700).map(|n| leaf_hash(&n.to_be_bytes())).collect();
-    for (place, texts) in PLACES.into_iter().zip(&texts) {
-        leaves[place as usize] = texts.hash();
+    for (index, texts) in EVENT_INDICES.into_iter().zip(&texts) {
+        leaves[index as usize] = texts.hash();
     }
-    let mut edge = Frontier::default();
-    let tiles = edge.append(leaves.iter().copied());
+    let mut frontier = Frontier::default();
+    let tiles = frontier.append(leaves.iter().copied());
     let (key, _) = PrivateKey::new("approvals.example.com", &[7; 32]).expect("a key");
-    let head = Checkpoint {
+    let checkpoint = Checkpoint {
         origin: origin(key.public().name(), "default", Uuid::nil()),
         size: 700,
-        root: edge.root(),
+        root: frontier.root(),
     };
-    Log { texts, leaves, tiles, key, head }
+    TestLog { texts, leaves, tiles, key, checkpoint }
 }
 
-impl Log {
+impl TestLog {
     fn receipt(&self) -> Receipt {
-        let head = self.key.sign(&self.head.to_string());
-        let entries = PLACES.into_iter().zip(&self.texts).map(|(index, texts)| {
+        let checkpoint = self.key.sign(&self.checkpoint.to_string());
+        let entries = EVENT_INDICES.into_iter().zip(&self.texts).map(|(index, texts)| {
             let path = self.tiles.proof(index, 700).expect("all tiles are there");
-            (texts.clone(), InclusionProof { index, path, head: head.clone() })
+            (texts.clone(), InclusionProof { index, path, checkpoint: checkpoint.clone() })
         });
         Receipt::new(entries)
     }
@@ -148,9 +148,9 @@ fn vectors() -> Value {
     let log = log();
     let good = serde_json::to_value(log.receipt()).expect("JSON");
     let (stranger, _) = PrivateKey::new("approvals.example.com", &[8; 32]).expect("a key");
-    let strangers = Log { key: stranger, ..self::log() }.receipt();
+    let strangers = TestLog { key: stranger, ..self::log() }.receipt();
     let mut of_another_log = self::log();
-    of_another_log.head.origin = origin("approvals.example.com/eu", "default", Uuid::nil());
+    of_another_log.checkpoint.origin = origin("approvals.example.com/eu", "default", Uuid::nil());
     let of_another_log = of_another_log.receipt();
     let with = |change: &dyn Fn(&mut Value)| {
         let mut changed = good.clone();
@@ -265,31 +265,32 @@ fn no_bit_of_a_receipt_can_be_flipped() {
     }
 }
 
-/// A signed head is one hash. Only the tiles above, or an older head, can tell where the events
-/// changed that were altered with the tree.
+/// A signed checkpoint is one hash. Only the tiles above, or an older checkpoint, can tell where
+/// the events changed that were altered with the tree.
 #[test]
 fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
     let log = log();
-    let older = Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.head.clone() };
+    let older =
+        Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.checkpoint.clone() };
     let roots = &log.tiles.0[&(1, 0)];
-    let audit = |altered: Option<usize>, roots: &[Hash], heads: &[Checkpoint]| {
+    let audit = |altered: Option<usize>, roots: &[Hash], checkpoints: &[Checkpoint]| {
         let (mut leaves, roots) = (log.leaves.clone(), roots.to_vec());
         altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
         // Retention has deleted all events, so that only the tree is left to check.
-        let stored = Stored { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
-        Audit::new(stored.into()).end(heads).map_err(|fault| fault.to_string())
+        let stored = Log { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
+        Audit::new(stored.into()).end(checkpoints).map_err(|error| error.to_string())
     };
-    let newest = std::slice::from_ref(&log.head);
-    assert!(audit(None, roots, &[log.head.clone(), older.clone()]).is_ok());
-    let both = [log.head.clone(), older];
-    for (leaf, roots, heads, expected) in [
+    let newest = std::slice::from_ref(&log.checkpoint);
+    assert!(audit(None, roots, &[log.checkpoint.clone(), older.clone()]).is_ok());
+    let both = [log.checkpoint.clone(), older];
+    for (leaf, roots, checkpoints, expected) in [
         (300, &roots[..], newest, "revision 257 to 512 was"),
         (300, &roots[..], &both, "revision 281 to 512 was"),
         (300, &[], newest, "revision 1 to 700 was"),
         (600, &roots[..], newest, "revision 1 to 700 was"),
         (600, &roots[..], &both, "revision 281 to 700 was"),
     ] {
-        let why = audit(Some(leaf), roots, heads).expect_err("altered");
+        let why = audit(Some(leaf), roots, checkpoints).expect_err("altered");
         assert!(why.contains(expected), "{why}");
     }
 }
@@ -297,35 +298,35 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
 #[test]
 fn other_implementations_agree() {
     let log = log();
-    let note = log.key.sign(&log.head.to_string());
+    let note = log.key.sign(&log.checkpoint.to_string());
     let verifier = StandardVerifier::new(&log.key.public().to_string()).expect("a key");
     let verifiers = VerifierList::new(vec![Box::new(verifier)]);
     let parsed = Note::from_bytes(note.as_bytes()).expect("a note");
     assert_eq!(parsed.verify(&verifiers).expect("signed").0.len(), 1);
-    let head = tlog_tiles::Checkpoint::from_bytes(parsed.text()).expect("a checkpoint");
+    let checkpoint = tlog_tiles::Checkpoint::from_bytes(parsed.text()).expect("a checkpoint");
     assert_eq!(
-        (head.origin(), head.size(), head.hash().0),
-        (&*log.head.origin, 700, log.head.root)
+        (checkpoint.origin(), checkpoint.size(), checkpoint.hash().0),
+        (&*log.checkpoint.origin, 700, log.checkpoint.root)
     );
     for index in [0, 3, 255, 256, 511, 512, 698, 699] {
         let path = log.tiles.proof(index, 700).expect("all tiles are there");
         let path = path.into_iter().map(tlog_tiles::Hash).collect();
         let leaf = tlog_tiles::Hash(log.leaves[index as usize]);
-        tlog_tiles::check_record(&path, 700, *head.hash(), index, leaf).expect("a proof");
+        tlog_tiles::check_record(&path, 700, *checkpoint.hash(), index, leaf).expect("a proof");
     }
 }
 
 #[test]
-fn a_head_that_nobody_has_signed_proves_nothing() {
+fn unsigned_checkpoint_is_rejected() {
     let log = log();
-    let (keys, head) = ([log.key.public().clone()], log.head.to_string());
-    assert_eq!(Checkpoint::verify(&log.key.sign(&head), &keys), Ok(log.head.clone()));
+    let (keys, checkpoint) = ([log.key.public().clone()], log.checkpoint.to_string());
+    assert_eq!(Checkpoint::verify(&log.key.sign(&checkpoint), &keys), Ok(log.checkpoint.clone()));
     for unsigned in [
         "",
         "\n",
-        &head,
-        &format!("{head}\n"),
-        &format!("{head}\n\u{2014} approvals.example.com AAAA\n"),
+        &checkpoint,
+        &format!("{checkpoint}\n"),
+        &format!("{checkpoint}\n\u{2014} approvals.example.com AAAA\n"),
     ] {
         assert!(Checkpoint::verify(unsigned, &keys).is_err(), "{unsigned:?}");
     }

@@ -30,15 +30,15 @@ fn node_hash(left: &Hash, right: &Hash) -> Hash {
     Sha256::new().chain_update([1]).chain_update(left).chain_update(right).finalize().into()
 }
 
-/// The place of a tile: its level, and its position in the level.
-pub type Place = (u32, u64);
+/// Identifies a tile: its level, and its position in the level.
+pub type TileId = (u32, u64);
 
 /// A complete subtree: its height, and its position among those of this height.
 type Node = (u32, u64);
 
 /// Where the left half of a tree with two or more leaves ends: the largest power of two below its
 /// size.
-fn half(size: u64) -> u64 {
+fn split_point(size: u64) -> u64 {
     1 << (size - 1).ilog2()
 }
 
@@ -47,7 +47,7 @@ fn siblings(index: u64, size: u64) -> Vec<Range<u64>> {
     let (mut start, mut end) = (0, size);
     let mut siblings = Vec::new();
     while end - start > 1 {
-        let middle = start + half(end - start);
+        let middle = start + split_point(end - start);
         if index < middle {
             siblings.push(middle..end);
             end = middle;
@@ -83,7 +83,7 @@ pub fn root_of(row: &[Hash]) -> Hash {
         [] => Sha256::digest([]).into(),
         [hash] => *hash,
         _ => {
-            let (left, right) = row.split_at(half(row.len() as u64) as usize);
+            let (left, right) = row.split_at(split_point(row.len() as u64) as usize);
             node_hash(&root_of(left), &root_of(right))
         }
     }
@@ -91,7 +91,7 @@ pub fn root_of(row: &[Hash]) -> Hash {
 
 /// The root that a proof leads to. None if the proof has another length than the tree's size
 /// demands.
-pub fn root_by(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
+pub fn root_from_proof(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
     if index >= size {
         return None;
     }
@@ -106,17 +106,17 @@ pub fn root_by(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash>
 
 /// Some tiles of a tree.
 #[derive(Clone, Debug, Default)]
-pub struct Tiles(pub BTreeMap<Place, Vec<Hash>>);
+pub struct Tiles(pub BTreeMap<TileId, Vec<Hash>>);
 
 impl Tiles {
     /// The tiles that a proof for a leaf needs.
-    pub fn for_proof(index: u64, size: u64) -> BTreeSet<Place> {
-        siblings(index, size).into_iter().flat_map(subtrees).map(|node| place(node).0).collect()
+    pub fn for_proof(index: u64, size: u64) -> BTreeSet<TileId> {
+        siblings(index, size).into_iter().flat_map(subtrees).map(|node| locate(node).0).collect()
     }
 
     /// The tiles that the root of a tree needs.
-    pub fn for_root(size: u64) -> BTreeSet<Place> {
-        subtrees(0..size).map(|node| place(node).0).collect()
+    pub fn for_root(size: u64) -> BTreeSet<TileId> {
+        subtrees(0..size).map(|node| locate(node).0).collect()
     }
 
     /// The proof for a leaf: the hash of each sibling, from the leaf to the root. None if a tile is
@@ -132,13 +132,13 @@ impl Tiles {
     }
 
     fn node(&self, node: Node) -> Option<Hash> {
-        let (place, row) = place(node);
-        self.0.get(&place)?.get(row).map(root_of)
+        let (id, row) = locate(node);
+        self.0.get(&id)?.get(row).map(root_of)
     }
 }
 
 /// The tile that holds a subtree, and the subtree's part of it.
-fn place((height, index): Node) -> (Place, Range<usize>) {
+fn locate((height, index): Node) -> (TileId, Range<usize>) {
     let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
     let start = index << above;
     let first = (start as usize) % TILE_WIDTH;
@@ -153,8 +153,8 @@ pub struct Frontier {
 }
 
 impl Frontier {
-    /// The places of the tiles at the end of a tree. A level whose tiles are all full has none.
-    pub fn places(size: u64) -> Vec<Place> {
+    /// The ids of the tiles at the end of a tree. A level whose tiles are all full has none.
+    pub fn tile_ids(size: u64) -> Vec<TileId> {
         let levels =
             (0..u64::BITS / TILE_HEIGHT).map(|level| (level, size >> (TILE_HEIGHT * level)));
         levels
@@ -166,7 +166,7 @@ impl Frontier {
     /// The end of a tree. None if a tile is missing or too short.
     pub fn new(size: u64, tiles: &Tiles) -> Option<Self> {
         let mut rows = Vec::new();
-        for (level, index) in Self::places(size) {
+        for (level, index) in Self::tile_ids(size) {
             let hashes = (size >> (TILE_HEIGHT * level)) as usize % TILE_WIDTH;
             rows.resize(level as usize, Vec::new());
             rows.push(tiles.0.get(&(level, index))?.get(..hashes)?.to_vec());
@@ -182,7 +182,7 @@ impl Frontier {
             self.push(0, leaf, &mut changed);
             self.size += 1;
         }
-        for (level, index) in Self::places(self.size) {
+        for (level, index) in Self::tile_ids(self.size) {
             if self.size >> (TILE_HEIGHT * level) != before >> (TILE_HEIGHT * level) {
                 changed.0.insert((level, index), self.rows[level as usize].clone());
             }
@@ -208,7 +208,6 @@ impl Frontier {
         self.size
     }
 
-    /// The root of the tree.
     pub fn root(&self) -> Hash {
         let rows = self.rows.iter().rev().filter(|row| !row.is_empty());
         let subtrees = rows.flat_map(|row| {
@@ -234,41 +233,45 @@ mod tests {
     const SIZES: [u64; 12] = [1, 2, 3, 7, 8, 255, 256, 257, 511, 700, 65_536, 66_000];
 
     #[test]
-    fn every_leaf_has_a_proof_that_fits_no_other_place() {
+    fn inclusion_proof_verifies_only_at_its_index() {
         for size in SIZES {
             let leaves = leaves(size);
-            let mut edge = Frontier::default();
-            let tiles = edge.append(leaves.iter().copied());
+            let mut frontier = Frontier::default();
+            let tiles = frontier.append(leaves.iter().copied());
             let root = root_of(&leaves);
-            assert_eq!(edge.root(), root, "{size}");
+            assert_eq!(frontier.root(), root, "{size}");
             assert_eq!(tiles.root(0..size), Some(root));
             for index in [0, 1, 254, 255, 256, size / 2, size - 1].into_iter().filter(|i| *i < size)
             {
                 let path = tiles.proof(index, size).expect("all tiles are there");
                 let leaf = leaves[index as usize];
-                assert_eq!(root_by(leaf, index, size, &path), Some(root), "{index} of {size}");
-                assert_ne!(root_by(leaf, index + 1, size, &path), Some(root));
+                assert_eq!(
+                    root_from_proof(leaf, index, size, &path),
+                    Some(root),
+                    "{index} of {size}"
+                );
+                assert_ne!(root_from_proof(leaf, index + 1, size, &path), Some(root));
                 let needed = Tiles::for_proof(index, size);
-                let few = tiles.0.iter().filter(|(place, _)| needed.contains(place));
-                let few = Tiles(few.map(|(place, row)| (*place, row.clone())).collect());
+                let few = tiles.0.iter().filter(|(id, _)| needed.contains(id));
+                let few = Tiles(few.map(|(id, row)| (*id, row.clone())).collect());
                 assert_eq!(few.proof(index, size), Some(path));
             }
         }
     }
 
     #[test]
-    fn a_tree_that_grows_in_parts_is_the_same_tree() {
+    fn incremental_appends_give_the_same_root() {
         let leaves = leaves(66_000);
         let mut stored = Tiles::default();
         let mut size = 0;
         for to in SIZES {
-            let places = Frontier::places(size);
-            let known = places.iter().map(|place| (*place, stored.0[place].clone())).collect();
-            let mut edge = Frontier::new(size, &Tiles(known)).expect("its tiles");
-            let changed = edge.append(leaves[size as usize..to as usize].iter().copied());
+            let tile_ids = Frontier::tile_ids(size);
+            let known = tile_ids.iter().map(|id| (*id, stored.0[id].clone())).collect();
+            let mut frontier = Frontier::new(size, &Tiles(known)).expect("its tiles");
+            let changed = frontier.append(leaves[size as usize..to as usize].iter().copied());
             stored.0.extend(changed.0);
             size = to;
-            assert_eq!(edge.root(), root_of(&leaves[..to as usize]));
+            assert_eq!(frontier.root(), root_of(&leaves[..to as usize]));
             for older in SIZES.into_iter().filter(|older| *older <= to) {
                 assert_eq!(stored.root(0..older), Some(root_of(&leaves[..older as usize])));
             }

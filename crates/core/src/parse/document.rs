@@ -1,4 +1,4 @@
-//! Reads the TOML files that people write. Reading stops at the first typo; faults of meaning are
+//! Reads the TOML files that people write. Reading stops at the first typo; semantic errors are
 //! collected and reported together.
 //!
 //! No message repeats a value: a secret may stand in the wrong place.
@@ -8,12 +8,12 @@ use std::{fmt, ops::Range};
 use approval_api::escape::Sentence;
 use serde::de::DeserializeOwned;
 
-/// A fault of a file.
+/// An error in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileError {
     /// Counted from 1.
     pub line: usize,
-    /// The fault, without values from the file.
+    /// The error, without values from the file.
     pub message: String,
 }
 
@@ -27,19 +27,18 @@ impl fmt::Display for FileError {
 /// Reads a file into a type that denies unknown fields. A file that may be cut off is refused.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
     if text.ends_with('\n') {
-        return parse(text).map_err(|fault| vec![fault]);
+        return parse(text).map_err(|error| vec![error]);
     }
     let message = "the last line does not end with a newline: the file may be cut off".to_owned();
     Err(vec![FileError { line: line_at(text, text.len()), message }])
 }
 
-/// Reads TOML.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
     toml::from_str(text).map_err(|error| {
-        let place = error.span().map_or(0, |span| span.start);
+        let offset = error.span().map_or(0, |span| span.start);
         let message = without_value(error.message());
-        // No fault repeats the value, so it needs the key. A secret in its place has other letters.
-        let before = text.get(..place).and_then(|before| before.rsplit('\n').next());
+        // No error repeats the value, so it needs the key. A secret in its place has other letters.
+        let before = text.get(..offset).and_then(|before| before.rsplit('\n').next());
         let key = before.and_then(|before| Some(before.split_once('=')?.0.trim()));
         let is_key = |key: &&str| {
             let has_only_letters = key.chars().all(|c| c.is_ascii_lowercase() || c == '_');
@@ -49,7 +48,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
             Some(key) => format!("{key}: {message}"),
             None => message,
         };
-        FileError { line: line_at(text, place), message }
+        FileError { line: line_at(text, offset), message }
     })
 }
 
@@ -86,33 +85,31 @@ fn without_value(message: &str) -> String {
     format!("expected {expected}")
 }
 
-/// Collects the faults of a text.
+/// Collects the errors of a text.
 #[derive(Debug)]
 pub struct FileErrors<'t> {
     text: &'t str,
-    found: Vec<FileError>,
+    errors: Vec<FileError>,
 }
 
 impl<'t> FileErrors<'t> {
-    /// No faults yet.
     pub fn of(text: &'t str) -> Self {
-        Self { text, found: Vec::new() }
+        Self { text, errors: Vec::new() }
     }
 
-    /// Adds a fault at a place in the text.
-    pub fn add(&mut self, place: &Range<usize>, message: impl Into<String>) {
-        self.found
-            .push(FileError { line: line_at(self.text, place.start), message: message.into() });
+    /// Adds an error at a byte range of the text.
+    pub fn add(&mut self, span: &Range<usize>, message: impl Into<String>) {
+        self.errors
+            .push(FileError { line: line_at(self.text, span.start), message: message.into() });
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.found.is_empty()
+        self.errors.is_empty()
     }
 
-    /// All faults in the order of their lines, if there are any.
+    /// All errors in the order of their lines, if there are any.
     pub fn finish(mut self) -> Result<(), Vec<FileError>> {
-        self.found.sort_by_key(|fault| fault.line);
-        if self.found.is_empty() { Ok(()) } else { Err(self.found) }
+        self.errors.sort_by_key(|error| error.line);
+        if self.errors.is_empty() { Ok(()) } else { Err(self.errors) }
     }
 }

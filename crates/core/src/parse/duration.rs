@@ -14,14 +14,14 @@ pub fn parse(text: &str) -> Result<SignedDuration, String> {
 
 /// Reads the duration of a key in a file.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SignedDuration, D::Error> {
-    Written::deserialize(deserializer).map(|Written(duration)| duration)
+    HumanDuration::deserialize(deserializer).map(|HumanDuration(duration)| duration)
 }
 
 /// A duration in a file.
 #[derive(Clone, Copy, Debug)]
-pub struct Written(pub SignedDuration);
+pub struct HumanDuration(pub SignedDuration);
 
-impl<'de> Deserialize<'de> for Written {
+impl<'de> Deserialize<'de> for HumanDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         parse(&text).map(Self).map_err(D::Error::custom)
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_and_less_are_read_and_more_is_refused() {
+    fn units_up_to_weeks_are_parsed_and_months_are_refused() {
         let hours = SignedDuration::from_hours;
         assert_eq!(parse("90d"), Ok(hours(90 * 24)));
         assert_eq!(parse("1w"), Ok(hours(7 * 24)));

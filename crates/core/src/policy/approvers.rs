@@ -35,7 +35,7 @@ impl Policy {
             binding.namespaces.selects(&request.namespace)
                 && binding.actions.selects(&request.operation.action)
         });
-        let able = approval.count_able(&named(bindings, people)?, people);
+        let able = approval.count_eligible(&named(bindings, people)?, people);
         let needed = request.approvals_required;
         (able < needed as usize).then(|| {
             let able = if able == 1 { "1 person".to_owned() } else { format!("{able} people") };
@@ -58,19 +58,19 @@ impl Policy {
         let Some(approvers) = named(bindings, self.people()) else { return false };
         // With `self_approval`, only the calling principal cannot approve.
         let can_be_requester =
-            !rule.self_approval || approvers.iter().any(|one| self.requests(one));
+            !rule.self_approval || approvers.iter().any(|one| self.may_request(one));
         can_be_requester && self.people().count(&approvers) == rule.approvals_required as usize
     }
 
     /// Whether a person may hold the role of a requester.
-    fn requests(&self, person: &Actor) -> bool {
+    fn may_request(&self, person: &Actor) -> bool {
         let mut requesters = self.bindings().iter().filter(|one| one.role == Role::Requester);
         requesters.any(|binding| {
             let mut named = binding.principals.iter();
             !binding.groups.is_empty()
                 || named.any(|principal| {
                     let requester = Actor { principal: principal.clone(), alias: None };
-                    self.people().are_one(&requester, person)
+                    self.people().are_same_person(&requester, person)
                 })
         })
     }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_an_approver_can_lack_approvers() {
+    fn quorum_can_be_unreachable_when_an_approver_is_the_requester() {
         const TWO: &str = "principals = [\"corp:alice\", \"corp:bob\"]";
         const THREE: &str = "principals = [\"corp:alice\", \"corp:bob\", \"corp:carol\"]";
         const GROUP: &str = "groups = [\"corp:admins\"]";

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::{
     Rule,
-    condition::{Condition, Facts},
-    routes::REQUEST,
+    condition::{Condition, ConditionInputs},
+    routes::REQUEST_FIELD,
     severity::Severity,
 };
 use crate::approval::{
@@ -18,12 +18,10 @@ use crate::approval::{
 /// A case in which an action has milder terms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Case {
-    /// The condition.
     pub when: Condition,
-    /// For [`CaseTerms::Allow`]: the members of the context that the condition need not read.
+    /// For [`CaseTerms::Allow`]: the context fields that the condition need not read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
-    /// The terms.
     pub terms: CaseTerms,
     /// For [`CaseTerms::Allow`]: the total up to which it allows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,12 +31,10 @@ pub struct Case {
     pub severity: Severity,
 }
 
-/// The budget of a case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CaseBudget {
-    /// The limits.
     pub budget: Budget,
-    /// The member of the context that is added up. `None`: only calls count.
+    /// The context field that is added up. `None`: only calls count.
     pub sum: Option<String>,
 }
 
@@ -64,7 +60,6 @@ impl std::fmt::Display for CaseBudget {
     }
 }
 
-/// The terms of a case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum CaseTerms {
     /// The operation needs no approval.
@@ -78,22 +73,21 @@ pub enum CaseTerms {
     },
 }
 
-/// Whether a case fits an operation.
+/// Whether a case matches an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fit {
-    /// It does.
+pub enum CaseMatch {
     Yes,
     /// Its condition is false, or its budget cannot count the operation.
     No,
     /// Its condition is true, but the case allows only what its author has read. The context also
     /// has these members.
     Unread(Vec<String>),
-    /// Nobody can say.
+    /// The condition cannot be evaluated, for example because the workspace is unknown.
     Unknown,
 }
 
 impl Case {
-    /// The members of the context of which the case says nothing. A case whose condition reads no
+    /// The context fields of which the case says nothing. A case whose condition reads no
     /// member is for every context.
     ///
     /// The member `request` of a proxy stands for all that its route does not name.
@@ -104,7 +98,7 @@ impl Case {
         }
         let reads = &self.when.reads;
         let is_read = |name: &String| match name.as_str() {
-            REQUEST if operation.own_denial_hash().is_some() => operation.is_named_whole,
+            REQUEST_FIELD if operation.own_denial_hash().is_some() => operation.is_named_whole,
             _ => reads.is_empty() || reads.contains(name) || self.others.contains(name),
         };
         context.keys().filter(|name| !is_read(name)).cloned().collect()
@@ -112,8 +106,8 @@ impl Case {
 }
 
 impl Rule {
-    /// The first case without a budget that fits, and the charges of those with one before it. If
-    /// nobody can say whether a case fits, the action's own terms apply: a later one could be
+    /// The first case without a budget that matches, and the charges of those with one before it.
+    /// If a condition cannot be evaluated, the action's own terms apply: a later one could be
     /// milder.
     pub fn case(
         &self,
@@ -124,49 +118,52 @@ impl Rule {
         if self.cases.is_empty() {
             return (charges, None);
         }
-        let context = members_of(operation);
+        let context = context_fields(operation);
         for case in &self.cases {
-            match (self.fit(case, operation, &context, path), &case.budget) {
-                (Fit::Yes, Some(budget)) => charges.extend(budget.charge(&context)),
-                (Fit::Yes, None) => return (charges, Some(case)),
-                (Fit::No | Fit::Unread(_), _) => {}
-                (Fit::Unknown, _) => break,
+            match (self.match_case(case, operation, &context, path), &case.budget) {
+                (CaseMatch::Yes, Some(budget)) => charges.extend(budget.charge(&context)),
+                (CaseMatch::Yes, None) => return (charges, Some(case)),
+                (CaseMatch::No | CaseMatch::Unread(_), _) => {}
+                (CaseMatch::Unknown, _) => break,
             }
         }
         (charges, None)
     }
 
-    /// Whether each case fits, in their order.
-    pub fn fits(&self, operation: &Operation, path: Option<&[WorkspaceId]>) -> Vec<Fit> {
-        let context = members_of(operation);
-        self.cases.iter().map(|case| self.fit(case, operation, &context, path)).collect()
+    /// Whether each case matches, in their order.
+    pub fn match_cases(
+        &self,
+        operation: &Operation,
+        path: Option<&[WorkspaceId]>,
+    ) -> Vec<CaseMatch> {
+        let context = context_fields(operation);
+        self.cases.iter().map(|case| self.match_case(case, operation, &context, path)).collect()
     }
 
-    fn fit(
+    fn match_case(
         &self,
         case: &Case,
         operation: &Operation,
         context: &Map<String, Value>,
         path: Option<&[WorkspaceId]>,
-    ) -> Fit {
-        let facts = Facts { workspace: &operation.workspace_id, path, context };
-        match case.when.holds(&facts, &self.members) {
-            None => Fit::Unknown,
-            Some(false) => Fit::No,
+    ) -> CaseMatch {
+        let inputs = ConditionInputs { workspace: &operation.workspace_id, path, context };
+        match case.when.holds(&inputs, &self.members) {
+            None => CaseMatch::Unknown,
+            Some(false) => CaseMatch::No,
             Some(true)
                 if case.budget.as_ref().is_some_and(|budget| budget.charge(context).is_none()) =>
             {
-                Fit::No
+                CaseMatch::No
             }
             Some(true) => match case.unread(operation, context) {
-                none if none.is_empty() => Fit::Yes,
-                unread => Fit::Unread(unread),
+                none if none.is_empty() => CaseMatch::Yes,
+                unread => CaseMatch::Unread(unread),
             },
         }
     }
 }
 
-/// The members of an operation's context.
-pub(super) fn members_of(operation: &Operation) -> Map<String, Value> {
+pub(super) fn context_fields(operation: &Operation) -> Map<String, Value> {
     serde_json::from_str(operation.context.as_str()).unwrap_or_default()
 }

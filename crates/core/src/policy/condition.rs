@@ -1,6 +1,6 @@
 //! The conditions of a policy's cases, in CEL (Common Expression Language).
 //!
-//! CEL takes some mistakes for `false`: a text never equals a number, so `!=` would be true. A
+//! CEL takes some mistakes for `false`: a string never equals a number, so `!=` would be true. A
 //! condition is therefore checked when the policy is read. It reads only what it may, and compares
 //! only values of one kind.
 
@@ -20,24 +20,21 @@ use serde_json::{Map, Value as Json};
 
 static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// The tests on texts that conditions may use.
-const TESTS: [&str; 3] = ["contains", "startsWith", "endsWith"];
+/// The string functions that conditions may use.
+const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 
-/// The kind of a member of the context that conditions read.
+/// The kind of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberKind {
-    /// A number.
     Number,
-    /// A text.
     Text,
-    /// `true` or `false`.
     Boolean,
 }
 
 impl MemberKind {
     /// Whether a value is of this kind.
-    pub fn fits(self, value: Option<&Json>) -> bool {
+    pub fn matches(self, value: Option<&Json>) -> bool {
         match self {
             Self::Number => value.is_some_and(Json::is_number),
             Self::Text => value.is_some_and(Json::is_string),
@@ -63,19 +60,17 @@ pub type Members = BTreeMap<String, MemberKind>;
 pub struct Condition {
     text: Arc<str>,
     program: Arc<Program>,
-    /// The members of the context that it reads.
+    /// The context fields that it reads.
     pub reads: BTreeSet<String>,
     /// Whether it reads the workspace's path.
     pub reads_path: bool,
 }
 
 /// What conditions read.
-pub struct Facts<'a> {
-    /// The workspace.
+pub struct ConditionInputs<'a> {
     pub workspace: &'a WorkspaceId,
     /// The workspace and all above it. `None`: the tree does not know the workspace.
     pub path: Option<&'a [WorkspaceId]>,
-    /// The context of the operation.
     pub context: &'a Map<String, Json>,
 }
 
@@ -84,15 +79,16 @@ impl Condition {
     pub fn parse(text: &str, members: &Members) -> Result<Self, String> {
         let program = CEL.compile(text).map_err(|why| {
             // The error's own text can repeat what was written.
-            let place = why.errors.first().map_or(0, |error| error.pos.1);
-            format!("is no CEL: see character {place}")
+            let column = why.errors.first().map_or(0, |error| error.pos.1);
+            format!("is no CEL: see character {column}")
         })?;
-        let mut check = Check { members, item: None, reads: BTreeSet::new(), reads_path: false };
+        let mut check =
+            TypeChecker { members, item: None, reads: BTreeSet::new(), reads_path: false };
         match check.kind(program.expression())? {
-            Kind::Boolean => {}
+            ExprType::Boolean => {}
             other => return Err(format!("must be true or false, and is a {other}")),
         }
-        let Check { reads, reads_path, .. } = check;
+        let TypeChecker { reads, reads_path, .. } = check;
         Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path })
     }
 
@@ -106,15 +102,15 @@ impl Condition {
         &self.text
     }
 
-    /// Whether the condition is true. `None`: nobody can say, for example because the tree does not
-    /// know the workspace.
-    pub fn holds(&self, facts: &Facts<'_>, members: &Members) -> Option<bool> {
-        if self.reads_path && facts.path.is_none() {
+    /// Whether the condition is true. `None` if it cannot be evaluated, for example because the
+    /// tree does not know the workspace.
+    pub fn holds(&self, inputs: &ConditionInputs<'_>, members: &Members) -> Option<bool> {
+        if self.reads_path && inputs.path.is_none() {
             return None;
         }
         let text = |text: &str| Value::String(Arc::new(text.to_owned()));
         let read = members.keys().filter_map(|name| {
-            let value = match facts.context.get(name)? {
+            let value = match inputs.context.get(name)? {
                 // As google.protobuf.Struct has them.
                 Json::Number(number) => Value::Float(number.as_f64()?),
                 Json::String(member) => text(member),
@@ -124,10 +120,10 @@ impl Condition {
             Some((name.clone(), value))
         });
         let mut context = Context::with_env(CEL.clone());
-        let path = facts.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
+        let path = inputs.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
         let members: std::collections::HashMap<String, Value> = read.collect();
         context.add_variable_from_value("context", members);
-        context.add_variable_from_value("workspace", text(facts.workspace.as_str()));
+        context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
         context.add_variable_from_value("path", path.collect::<Vec<Value>>());
         match self.program.execute(&context) {
             Ok(Value::Bool(holds)) => Some(holds),
@@ -156,23 +152,23 @@ impl Serialize for Condition {
     }
 }
 
-/// The kind of an expression's value.
+/// The type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ExprType {
     /// A number with decimals, as all numbers of a context.
     Number,
     /// A number that the condition writes without decimals. It can be compared with a
-    /// [`Kind::Number`], but CEL does not calculate with both.
-    Whole,
+    /// [`ExprType::Number`], but CEL does not calculate with both.
+    Integer,
     Text,
     Boolean,
     Numbers,
     Texts,
 }
 
-impl Kind {
+impl ExprType {
     fn is_number(self) -> bool {
-        matches!(self, Self::Number | Self::Whole)
+        matches!(self, Self::Number | Self::Integer)
     }
 
     fn is_comparable_with(self, other: Self) -> bool {
@@ -180,10 +176,10 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ExprType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Number | Self::Whole => "number",
+            Self::Number | Self::Integer => "number",
             Self::Text => "text",
             Self::Boolean => "boolean",
             Self::Numbers | Self::Texts => "list",
@@ -191,8 +187,8 @@ impl fmt::Display for Kind {
     }
 }
 
-/// Finds the kind of each part of a condition.
-struct Check<'a> {
+/// Infers the type of each subexpression of a condition.
+struct TypeChecker<'a> {
     members: &'a Members,
     /// The variable of the macro around the part.
     item: Option<&'a str>,
@@ -200,36 +196,36 @@ struct Check<'a> {
     reads_path: bool,
 }
 
-impl<'a> Check<'a> {
-    fn kind(&mut self, expression: &'a IdedExpr) -> Result<Kind, String> {
+impl<'a> TypeChecker<'a> {
+    fn kind(&mut self, expression: &'a IdedExpr) -> Result<ExprType, String> {
         match &expression.expr {
             Expr::Literal(literal) => match literal {
-                LiteralValue::Boolean(_) => Ok(Kind::Boolean),
-                LiteralValue::Double(_) => Ok(Kind::Number),
-                LiteralValue::Int(_) => Ok(Kind::Whole),
-                LiteralValue::String(_) => Ok(Kind::Text),
+                LiteralValue::Boolean(_) => Ok(ExprType::Boolean),
+                LiteralValue::Double(_) => Ok(ExprType::Number),
+                LiteralValue::Int(_) => Ok(ExprType::Integer),
+                LiteralValue::String(_) => Ok(ExprType::Text),
                 LiteralValue::Bytes(_) | LiteralValue::UInt(_) | LiteralValue::Null => {
                     Err("has a value that no member has: write numbers, texts, true or false"
                         .into())
                 }
             },
-            Expr::Ident(name) if self.item == Some(name) => Ok(Kind::Text),
+            Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::Text),
             Expr::Ident(name) => match name.as_str() {
-                "workspace" => Ok(Kind::Text),
+                "workspace" => Ok(ExprType::Text),
                 "path" => {
                     self.reads_path = true;
-                    Ok(Kind::Texts)
+                    Ok(ExprType::Texts)
                 }
                 _ => Err(format!("reads {name}; it may read workspace, path and context.MEMBER")),
             },
             Expr::Select(select) => self.member(select),
             Expr::List(list) if list.optional_indices.is_empty() => {
                 let kinds = list.elements.iter().map(|element| self.kind(element));
-                let kinds = kinds.collect::<Result<Vec<Kind>, String>>()?;
-                if kinds.iter().all(|kind| *kind == Kind::Text) {
-                    Ok(Kind::Texts)
+                let kinds = kinds.collect::<Result<Vec<ExprType>, String>>()?;
+                if kinds.iter().all(|kind| *kind == ExprType::Text) {
+                    Ok(ExprType::Texts)
                 } else if kinds.iter().all(|kind| kind.is_number()) {
-                    Ok(Kind::Numbers)
+                    Ok(ExprType::Numbers)
                 } else {
                     Err("has a list that is neither of texts nor of numbers".to_owned())
                 }
@@ -242,7 +238,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    fn member(&mut self, select: &SelectExpr) -> Result<Kind, String> {
+    fn member(&mut self, select: &SelectExpr) -> Result<ExprType, String> {
         let SelectExpr { operand, field, test } = select;
         if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
             return Err(format!("reads .{field}; it may read workspace, path and context.MEMBER"));
@@ -252,27 +248,28 @@ impl<'a> Check<'a> {
         }
         self.reads.insert(field.clone());
         match self.members.get(field) {
-            Some(MemberKind::Number) => Ok(Kind::Number),
-            Some(MemberKind::Text) => Ok(Kind::Text),
-            Some(MemberKind::Boolean) => Ok(Kind::Boolean),
+            Some(MemberKind::Number) => Ok(ExprType::Number),
+            Some(MemberKind::Text) => Ok(ExprType::Text),
+            Some(MemberKind::Boolean) => Ok(ExprType::Boolean),
             None => Err(format!("reads context.{field}: name it, with its kind, in members")),
         }
     }
 
-    fn call(&mut self, call: &'a CallExpr) -> Result<Kind, String> {
+    fn call(&mut self, call: &'a CallExpr) -> Result<ExprType, String> {
         let CallExpr { func_name, target, args } = call;
         let operands = target.iter().map(|target| &**target).chain(args);
-        let operands = operands.map(|one| self.kind(one)).collect::<Result<Vec<Kind>, String>>()?;
+        let operands =
+            operands.map(|one| self.kind(one)).collect::<Result<Vec<ExprType>, String>>()?;
         match (func_name.as_str(), &operands[..]) {
-            (op::LOGICAL_AND | op::LOGICAL_OR, [Kind::Boolean, Kind::Boolean])
-            | (op::LOGICAL_NOT, [Kind::Boolean]) => Ok(Kind::Boolean),
+            (op::LOGICAL_AND | op::LOGICAL_OR, [ExprType::Boolean, ExprType::Boolean])
+            | (op::LOGICAL_NOT, [ExprType::Boolean]) => Ok(ExprType::Boolean),
             (op::EQUALS | op::NOT_EQUALS, [one, other]) if one.is_comparable_with(*other) => {
-                Ok(Kind::Boolean)
+                Ok(ExprType::Boolean)
             }
             (op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS, [one, other])
                 if one.is_number() && other.is_number() =>
             {
-                Ok(Kind::Boolean)
+                Ok(ExprType::Boolean)
             }
             (op::ADD | op::SUBSTRACT | op::MULTIPLY | op::DIVIDE, [one, other])
                 if one.is_number() && other.is_number() =>
@@ -284,15 +281,17 @@ impl<'a> Check<'a> {
                 }
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
-            (op::IN, [Kind::Text, Kind::Texts]) => Ok(Kind::Boolean),
-            (op::IN, [one, Kind::Numbers]) if one.is_number() => Ok(Kind::Boolean),
-            (test, [Kind::Text, Kind::Text]) if target.is_some() && TESTS.contains(&test) => {
-                Ok(Kind::Boolean)
+            (op::IN, [ExprType::Text, ExprType::Texts]) => Ok(ExprType::Boolean),
+            (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
+            (test, [ExprType::Text, ExprType::Text])
+                if target.is_some() && STRING_FUNCTIONS.contains(&test) =>
+            {
+                Ok(ExprType::Boolean)
             }
             (name, operands) => {
                 let name = op::find_operator(name).unwrap_or(name);
                 let name = name.trim_matches(['_', '@', '!']);
-                let kinds = operands.iter().map(Kind::to_string).collect::<Vec<_>>().join(", ");
+                let kinds = operands.iter().map(ExprType::to_string).collect::<Vec<_>>().join(", ");
                 Err(format!("uses {name:?} in a way that is not available here, with: {kinds}"))
             }
         }
@@ -300,7 +299,7 @@ impl<'a> Check<'a> {
 
     /// `path.exists(one, ...)` or `path.all(one, ...)`. A requester could stretch the time of a
     /// macro within another.
-    fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<Kind, String> {
+    fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<ExprType, String> {
         let ComprehensionExpr { iter_range, iter_var, accu_init, loop_step, .. } = macro_;
         if self.item.is_some() {
             return Err("has a macro within a macro".to_owned());
@@ -309,7 +308,7 @@ impl<'a> Check<'a> {
         let Expr::Call(CallExpr { args, .. }) = &loop_step.expr else {
             return Err("has a macro that is not available: use exists or all".to_owned());
         };
-        if !is_test || self.kind(iter_range)? != Kind::Texts {
+        if !is_test || self.kind(iter_range)? != ExprType::Texts {
             return Err("has a macro that is not available: use path.exists or path.all".to_owned());
         }
         if ["workspace", "path", "context"].contains(&iter_var.as_str()) {
@@ -320,7 +319,7 @@ impl<'a> Check<'a> {
         let kinds = args.iter().skip(1).map(|one| self.kind(one)).collect::<Result<Vec<_>, _>>();
         self.item = None;
         match kinds?[..] {
-            [Kind::Boolean] => Ok(Kind::Boolean),
+            [ExprType::Boolean] => Ok(ExprType::Boolean),
             _ => Err("has a macro whose test is not true or false".to_owned()),
         }
     }
@@ -346,12 +345,13 @@ mod tests {
         let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
         let path: Option<Vec<WorkspaceId>> = path.map(|path| path.iter().map(id).collect());
         let context = context.as_object().cloned().expect("an object");
-        let facts = Facts { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
-        condition.holds(&facts, &members())
+        let inputs =
+            ConditionInputs { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
+        condition.holds(&inputs, &members())
     }
 
     #[test]
-    fn a_condition_holds_only_if_it_is_true() {
+    fn conditions_evaluate_to_true_false_or_unknown() {
         let refund = |amount: Json| json!({ "amount": amount, "currency": "EUR", "test": false });
         let small = "context.currency == 'EUR' && context.amount > 0 && context.amount <= 20";
         for (amount, expected) in [
@@ -373,13 +373,13 @@ mod tests {
             ("workspace.startsWith('w')", true),
             ("context.amount / 0.0 == 1.0", false),
         ] {
-            let told = holds(condition, refund(json!(20)), None);
-            assert_eq!(told, Some(expected), "{condition}");
+            let result = holds(condition, refund(json!(20)), None);
+            assert_eq!(result, Some(expected), "{condition}");
         }
     }
 
     #[test]
-    fn nobody_can_say_what_is_above_a_workspace_that_the_tree_does_not_know() {
+    fn path_condition_is_unknown_for_an_unregistered_workspace() {
         for (condition, path, expected) in [
             ("!('prod' in path)", Some(&["w1", "team"][..]), Some(true)),
             ("!('prod' in path)", Some(&["w1", "prod"]), Some(false)),
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cel_would_take_for_false_is_refused() {
+    fn ill_typed_or_unsupported_conditions_are_rejected() {
         for (condition, why) in [
             ("context.amount = 3", "is no CEL"),
             ("context.amount", "must be true or false"),

@@ -25,12 +25,11 @@ mod series;
 pub mod severity;
 pub mod title;
 
-pub use self::case::{Case, CaseBudget, CaseTerms, Fit};
+pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
-    case::members_of, condition::Members, routes::Routes, severity::Severity, title::Title,
+    case::context_fields, condition::Members, routes::Routes, severity::Severity, title::Title,
 };
 
-/// The rule for an action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Rule {
     /// What the action does, in a few words. None: made of the action's name.
@@ -44,9 +43,9 @@ pub struct Rule {
     pub approvals_required: u32,
     /// Groups, of each of which at least one person must approve. At most as many as the quorum.
     pub approvers_from: Vec<Principal>,
-    /// The members of the context that conditions read. Each request must have them.
+    /// The context fields that conditions read. Each request must have them.
     pub members: Members,
-    /// Cases with milder terms. The first that fits counts.
+    /// Cases with milder terms. The first that matches counts.
     pub cases: Vec<Case>,
     /// How long a request may wait for a decision.
     pub pending_ttl: SignedDuration,
@@ -172,25 +171,21 @@ impl Role {
 pub enum Selector<T> {
     /// `*`
     All(Star),
-    /// These.
     Some(Vec<T>),
 }
 
 /// The word `*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Star {
-    /// Everything.
     #[serde(rename = "*")]
     Star,
 }
 
 impl<T> Selector<T> {
-    /// Everything.
     pub fn all() -> Self {
         Self::All(Star::Star)
     }
 
-    /// Whether this name is selected.
     pub fn selects(&self, name: &T) -> bool
     where
         T: PartialEq,
@@ -225,13 +220,10 @@ impl<T: TryFrom<String, Error = String>> TryFrom<Vec<String>> for Selector<T> {
 /// Gives a role to principals and groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Binding {
-    /// The role.
     pub role: Role,
-    /// The principals.
     pub principals: Vec<Principal>,
     /// The groups, `<authenticator>:<group>`.
     pub groups: Vec<Principal>,
-    /// The namespaces.
     pub namespaces: Selector<Namespace>,
     /// The workspaces, with all below them.
     pub workspaces: Selector<WorkspaceId>,
@@ -334,7 +326,6 @@ impl Policy {
         self.unlisted_actions
     }
 
-    /// All bindings.
     pub fn bindings(&self) -> &[Binding] {
         &self.bindings
     }
@@ -367,7 +358,7 @@ impl Policy {
     /// Whether and how an operation is gated.
     ///
     /// [`Error::ActionUnknown`] if the policy refuses actions it does not list. [`Error::Invalid`]
-    /// if the request lacks a member of the context, a reason, or a person in `on_behalf_of`, that
+    /// if the request lacks a context field, a reason, or a person in `on_behalf_of`, that
     /// the rule requires.
     ///
     /// `path` is the workspace and all above it, if the tree knows it. Only some actions need it:

@@ -3,11 +3,11 @@
 use approval_api::{digest::Context, escape::is_blank, json, names::Text};
 use serde_json::Value;
 
-use super::{Policy, Rule, members_of};
+use super::{Policy, Rule, context_fields};
 use crate::{approval::Operation, error::Violation};
 
 impl Policy {
-    /// The members of the context, the reason and the person that the rule requires and the request
+    /// The context fields, the reason and the person that the rule requires and the request
     /// lacks.
     pub(super) fn missing(
         &self,
@@ -24,8 +24,9 @@ impl Policy {
             })
             .collect();
         if !rule.members.is_empty() {
-            let context = members_of(operation);
-            let wrong = rule.members.iter().filter(|(name, kind)| !kind.fits(context.get(*name)));
+            let context = context_fields(operation);
+            let wrong =
+                rule.members.iter().filter(|(name, kind)| !kind.matches(context.get(*name)));
             missing.extend(wrong.map(|(name, kind)| Violation {
                 field: format!("context.{name}"),
                 description: format!("must be a {} for {action}", kind.as_str()),

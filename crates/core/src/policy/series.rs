@@ -6,7 +6,7 @@ use approval_api::{
 };
 use serde_json::Value;
 
-use super::{Rule, case::members_of};
+use super::{Rule, case::context_fields};
 use crate::approval::Operation;
 
 impl Rule {
@@ -19,7 +19,7 @@ impl Rule {
     /// and only the fields in `replaces` as its context.
     pub(super) fn series_hash(&self, operation: &Operation) -> Option<RequestHash> {
         let paths = self.replaces.as_ref()?;
-        let context = Value::Object(members_of(operation));
+        let context = Value::Object(context_fields(operation));
         let member = |path: &String| {
             let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));
             (path.clone(), at_path.or(context.get(path)).cloned().unwrap_or_default())

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::Policy;
 use crate::approval::Request;
 
-/// The severity of an action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {

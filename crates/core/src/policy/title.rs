@@ -7,17 +7,17 @@ use approval_api::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Policy, members_of};
+use super::{Policy, context_fields};
 use crate::approval::Operation;
 
 /// Stands for the workspace in a title.
-const WORKSPACE: &str = "workspace";
+const WORKSPACE_PLACEHOLDER: &str = "workspace";
 
 /// Longest title in a policy.
-const CHARACTERS: usize = 100;
+const MAX_TITLE_CHARS: usize = 100;
 
 /// Longest value in a title. Approvers find the whole value on the page.
-const VALUE: usize = 40;
+const MAX_VALUE_CHARS: usize = 40;
 
 /// What an action does, such as `Delete workspace {workspace}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ impl Title {
     /// The title of an action for which the policy has none: `rotate_keys` is "Rotate keys in
     /// {workspace}".
     pub fn of(action: &Action) -> Self {
-        Self(format!("{} in {{{WORKSPACE}}}", words(action)))
+        Self(format!("{} in {{{WORKSPACE_PLACEHOLDER}}}", words(action)))
     }
 
     /// The title with places for the values, as in the policy.
@@ -36,29 +36,29 @@ impl Title {
         &self.0
     }
 
-    /// The members of the context that it names.
+    /// The context fields that it names.
     pub fn members(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
-        names.map(|(name, _)| name).filter(|name| *name != WORKSPACE)
+        names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
     }
 
     /// The title of one operation. `name` writes a value within the sentence. Without `members`,
     /// there is a `…` in place of each.
-    fn filled(&self, operation: &Operation, name: fn(&str) -> String, members: bool) -> String {
+    fn render(&self, operation: &Operation, name: fn(&str) -> String, members: bool) -> String {
         // Most titles need no context, which can be large.
         let context = match members && self.members().next().is_some() {
-            true => members_of(operation),
+            true => context_fields(operation),
             false => serde_json::Map::new(),
         };
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (member, words) in parts.filter_map(|part| part.split_once('}')) {
             title += &match (member, context.get(member)) {
-                (WORKSPACE, _) => name(operation.workspace_id.as_str()),
+                (WORKSPACE_PLACEHOLDER, _) => name(operation.workspace_id.as_str()),
                 (_, None) => "…".to_owned(),
                 (_, Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
-                (_, Some(Value::String(text))) => in_short(text, name),
-                (_, Some(value)) => in_short(&value.to_string(), name),
+                (_, Some(Value::String(text))) => abbreviate(text, name),
+                (_, Some(value)) => abbreviate(&value.to_string(), name),
             };
             title += words;
         }
@@ -66,8 +66,8 @@ impl Title {
     }
 }
 
-fn in_short(text: &str, name: fn(&str) -> String) -> String {
-    match text.char_indices().nth(VALUE) {
+fn abbreviate(text: &str, name: fn(&str) -> String) -> String {
+    match text.char_indices().nth(MAX_VALUE_CHARS) {
         Some((end, _)) => name(&text[..end]) + "…",
         None => name(text),
     }
@@ -90,12 +90,12 @@ impl Policy {
 
     /// The same, where `name` writes a value within the sentence.
     pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
-        self.title_of(&operation.action).filled(operation, name, true)
+        self.title_of(&operation.action).render(operation, name, true)
     }
 
     /// The title for those who may not know the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).filled(operation, quoted, false)
+        self.title_of(&operation.action).render(operation, quoted, false)
     }
 
     fn title_of(&self, action: &Action) -> Title {
@@ -108,8 +108,8 @@ impl TryFrom<String> for Title {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        if text.trim().is_empty() || text.chars().count() > CHARACTERS {
-            return Err(format!("a title has 1 to {CHARACTERS} characters"));
+        if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
+            return Err(format!("a title has 1 to {MAX_TITLE_CHARS} characters"));
         }
         if text.chars().any(|c| c.is_control() || is_invisible(c)) {
             return Err("a title has no control characters or invisible characters".to_owned());
@@ -121,10 +121,10 @@ impl TryFrom<String> for Title {
             !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
         };
         let mut parts = text.split('{');
-        let is_whole = |part: &str| {
+        let is_well_formed = |part: &str| {
             part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
         };
-        if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_whole) {
+        if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
             return Err("a title has braces only around workspace and names of members".to_owned());
         }
         Ok(Self(text))
@@ -146,7 +146,7 @@ mod tests {
             context: Context::from_canonical(&context.to_string()),
             ..Operation::example()
         };
-        [true, false].map(|members| title.filled(&operation, quoted, members))
+        [true, false].map(|members| title.render(&operation, quoted, members))
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! runner that counts outcomes. Each test is next to the code that it tests, and checks more than
 //! that nothing panics.
 //!
-//! `PROPTEST_CASES=25000 cargo test --release --workspace --lib fuzz -- --show-output` runs 200,000 cases of
-//! each.
+//! `PROPTEST_CASES=25000 cargo test --release --workspace --lib fuzz -- --show-output` runs 200,000
+//! cases of each.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -17,9 +17,8 @@ use proptest::{
 use serde_json::Value;
 
 /// How many more cases than proptest's default a test runs. Most take microseconds.
-const TIMES: u32 = 8;
+const CASES_MULTIPLIER: u32 = 8;
 
-/// The outcome of a case.
 pub type CaseResult = Result<&'static str, TestCaseError>;
 
 /// Runs many cases and prints how often each outcome came. Each of `wanted` must come: otherwise
@@ -31,8 +30,11 @@ pub fn run<S: Strategy>(
     check: impl Fn(S::Value) -> CaseResult,
 ) {
     let standard = ProptestConfig::default();
-    let config =
-        ProptestConfig { cases: standard.cases * TIMES, failure_persistence: None, ..standard };
+    let config = ProptestConfig {
+        cases: standard.cases * CASES_MULTIPLIER,
+        failure_persistence: None,
+        ..standard
+    };
     let seen = RefCell::new(BTreeMap::<&str, u32>::new());
     let checked = TestRunner::new(config).run(&cases, |case| {
         *seen.borrow_mut().entry(check(case)?).or_default() += 1;
@@ -51,15 +53,15 @@ pub fn run<S: Strategy>(
 /// Damage to some bytes.
 #[derive(Clone, Debug)]
 pub enum Mutation {
-    Flipped(Index, u8),
-    CutOff(Index),
-    LeftOut(Index, usize),
-    Twice(Index, usize),
-    Inserted(Index, Vec<u8>),
+    FlipBit(Index, u8),
+    Truncate(Index),
+    Delete(Index, usize),
+    Duplicate(Index, usize),
+    Insert(Index, Vec<u8>),
 }
 
 /// Bytes that often break parsers of numbers, texts and lengths.
-const PIECES: &[&[u8]] = &[
+const TRICKY_BYTES: &[&[u8]] = &[
     b"\0",
     b"\n",
     b"\"",
@@ -91,18 +93,18 @@ const PIECES: &[&[u8]] = &[
 pub fn mutations() -> impl Strategy<Value = Vec<Mutation>> {
     let at = any::<Index>;
     let inserted = prop_oneof![
-        select(PIECES).prop_map(<[u8]>::to_vec),
+        select(TRICKY_BYTES).prop_map(<[u8]>::to_vec),
         vec(any::<u8>(), 1..8),
         (any::<u8>(), 1..2_000usize).prop_map(|(byte, times)| vec![byte; times]),
     ];
-    let slip = prop_oneof![
-        (at(), 0..8u8).prop_map(|(at, bit)| Mutation::Flipped(at, bit)),
-        at().prop_map(Mutation::CutOff),
-        (at(), 1..40usize).prop_map(|(at, length)| Mutation::LeftOut(at, length)),
-        (at(), 1..40usize).prop_map(|(at, length)| Mutation::Twice(at, length)),
-        (at(), inserted).prop_map(|(at, bytes)| Mutation::Inserted(at, bytes)),
+    let mutation = prop_oneof![
+        (at(), 0..8u8).prop_map(|(at, bit)| Mutation::FlipBit(at, bit)),
+        at().prop_map(Mutation::Truncate),
+        (at(), 1..40usize).prop_map(|(at, length)| Mutation::Delete(at, length)),
+        (at(), 1..40usize).prop_map(|(at, length)| Mutation::Duplicate(at, length)),
+        (at(), inserted).prop_map(|(at, bytes)| Mutation::Insert(at, bytes)),
     ];
-    vec(slip, 0..5)
+    vec(mutation, 0..5)
 }
 
 /// Usually no change.
@@ -113,23 +115,23 @@ pub fn few_mutations() -> impl Strategy<Value = Vec<Mutation>> {
 /// Applies the changes to some bytes.
 pub fn mutate(bytes: &[u8], mutations: &[Mutation]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
-    for slip in mutations {
+    for mutation in mutations {
         let length = bytes.len();
         let part = |at: &Index, long: usize| {
             let start = at.index(length + 1);
             start..(start + long).min(length)
         };
-        match slip {
-            Mutation::Flipped(at, bit) if length > 0 => bytes[at.index(length)] ^= 1 << bit,
-            Mutation::Flipped(..) => {}
-            Mutation::CutOff(at) => bytes.truncate(at.index(length + 1)),
-            Mutation::LeftOut(at, long) => drop(bytes.drain(part(at, *long))),
-            Mutation::Twice(at, long) => {
+        match mutation {
+            Mutation::FlipBit(at, bit) if length > 0 => bytes[at.index(length)] ^= 1 << bit,
+            Mutation::FlipBit(..) => {}
+            Mutation::Truncate(at) => bytes.truncate(at.index(length + 1)),
+            Mutation::Delete(at, long) => drop(bytes.drain(part(at, *long))),
+            Mutation::Duplicate(at, long) => {
                 let again = bytes[part(at, *long)].to_vec();
                 let start = at.index(length + 1);
                 bytes.splice(start..start, again);
             }
-            Mutation::Inserted(at, more) => {
+            Mutation::Insert(at, more) => {
                 let start = at.index(length + 1);
                 bytes.splice(start..start, more.iter().copied());
             }
@@ -143,7 +145,7 @@ pub fn mutate_text(text: &str, mutations: &[Mutation]) -> String {
     String::from_utf8_lossy(&mutate(text.as_bytes(), mutations)).into_owned()
 }
 
-/// Valid names, invalid names, and texts at every limit of the contract.
+/// Valid names, invalid names, and texts at every limit of the API.
 pub fn texts() -> impl Strategy<Value = String> {
     let good = ["default", "acme", "w1", "unlisted", "because", "alice", "tokens:alice"];
     let odd = [
@@ -240,8 +242,8 @@ pub fn json() -> impl Strategy<Value = Value> {
 
 /// Whether an error message is short enough to read and repeats no characters that hide text or
 /// move the cursor.
-pub fn can_be_shown(fault: &str) -> Result<(), TestCaseError> {
-    prop_assert!(fault.len() <= 2_000, "{} bytes", fault.len());
-    prop_assert_eq!(Sentence(fault).to_string(), fault);
+pub fn check_displayable(error: &str) -> Result<(), TestCaseError> {
+    prop_assert!(error.len() <= 2_000, "{} bytes", error.len());
+    prop_assert_eq!(Sentence(error).to_string(), error);
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use approval_authority::auth::{
     Identity,
     jwks::Keys,
-    jwt::{Issuer, Issuers, TokenError, Unverified, is_meant},
+    jwt::{Issuer, Issuers, TokenError, Unverified, looks_like_jwt},
 };
 use aws_lc_rs::hmac;
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use crate::issuer::{Key, RSA, encoded, key_set, published};
 const NOW: i64 = 1_780_000_000;
 
 fn issuer(name: &str, keys: &[Value]) -> Issuer {
-    crate::issuer::issuer(name, Keys::Read(Arc::new(key_set(keys))))
+    crate::issuer::issuer(name, Keys::Static(Arc::new(key_set(keys))))
 }
 
 /// Claims that are good for an hour.
@@ -49,7 +49,7 @@ async fn examine(issuers: &Issuers, token: &str) -> Result<Identity, TokenError>
 }
 
 /// Why one is refused, as it is logged.
-async fn why(issuers: &Issuers, token: &str) -> String {
+async fn refusal_reason(issuers: &Issuers, token: &str) -> String {
     examine(issuers, token).await.expect_err("refused").to_string()
 }
 
@@ -83,7 +83,7 @@ async fn the_key_determines_the_algorithm() {
         let expected = format!("its algorithm {none:?} is none of RS256, ES256 and EdDSA");
         for signature in ["", "AAAA"] {
             let token = format!("{}.{signature}", unsigned(&header));
-            assert_eq!(why(&issuers, &token).await, expected);
+            assert_eq!(refusal_reason(&issuers, &token).await, expected);
         }
     }
     // An attacker can use the issuer's public key as a shared secret if the verifier trusts the
@@ -94,7 +94,7 @@ async fn the_key_determines_the_algorithm() {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), text.as_bytes());
         let token = format!("{text}.{}", encoded(tag));
         let expected = "its algorithm \"HS256\" is none of RS256, ES256 and EdDSA";
-        assert_eq!(why(&issuers, &token).await, expected);
+        assert_eq!(refusal_reason(&issuers, &token).await, expected);
     }
     for (key, header, reason) in [
         (&ec, json!({"alg": "RS256", "kid": "ec"}), "\"RS256\" is not that of the key"),
@@ -107,8 +107,8 @@ async fn the_key_determines_the_algorithm() {
         (&*RSA, json!({"alg": "RS256", "kid": 1}), "kid is not text"),
     ] {
         let token = key.sign(&header.to_string(), &claims);
-        let told = why(&issuers, &token).await;
-        assert!(told.contains(reason), "{header}: {told}");
+        let logged = refusal_reason(&issuers, &token).await;
+        assert!(logged.contains(reason), "{header}: {logged}");
     }
 }
 
@@ -155,7 +155,7 @@ async fn a_token_with_an_invalid_claim_is_refused() {
         let examined = examine(&issuers, &key.token("k", &claims_with(&changed))).await;
         match (&examined, expected) {
             (Ok(_), Ok(())) => {}
-            (Err(told), Err(reason)) if told.to_string().contains(reason) => {}
+            (Err(logged), Err(reason)) if logged.to_string().contains(reason) => {}
             _ => panic!("{changed}: {examined:?}, not {expected:?}"),
         }
     }
@@ -210,10 +210,10 @@ async fn a_token_without_groups_says_which_claim_is_wrong() {
         let token = key.token("k", &claims_with(&changed));
         let identity = examine(&with_claim(claim), &token).await.expect("good");
         assert_eq!(identity.groups.len(), usize::from(why.is_none()), "{changed}");
-        let told = identity.no_groups.unwrap_or_default();
+        let logged = identity.no_groups.unwrap_or_default();
         assert!(
-            told.contains(why.unwrap_or_default()) && told.is_empty() == why.is_none(),
-            "{told}"
+            logged.contains(why.unwrap_or_default()) && logged.is_empty() == why.is_none(),
+            "{logged}"
         );
     }
 }
@@ -232,7 +232,7 @@ async fn other_claims_can_name_the_audience_and_the_principal() {
         ..corp.clone()
     };
     let token = key.token("k", &claims_with(&claims));
-    assert_eq!(why(&[corp].into_iter().collect(), &token).await, "it has no aud");
+    assert_eq!(refusal_reason(&[corp].into_iter().collect(), &token).await, "it has no aud");
     let configured = [configured].into_iter().collect();
     let identity = examine(&configured, &token).await.expect("good");
     let expected = "corp:a/b/.github/workflows/deploy.yml@refs/heads/main";
@@ -243,7 +243,7 @@ async fn other_claims_can_name_the_audience_and_the_principal() {
         (json!({}), "it has no workflow_ref"),
     ] {
         let token = key.token("k", &claims_with(&changed));
-        assert_eq!(why(&configured, &token).await, reason, "{changed}");
+        assert_eq!(refusal_reason(&configured, &token).await, reason, "{changed}");
     }
 }
 
@@ -291,7 +291,7 @@ async fn an_issuer_cannot_sign_for_another() {
     assert_eq!(identity.groups[0].as_str(), "partner:org-admins");
     // Another's key, under the same id; and another's token, whatever led it there.
     let forged = of_partner.token("k", &claims());
-    assert_eq!(why(&issuers, &forged).await, "the signature is wrong");
+    assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is wrong");
     let corp = issuer("corp", &[of_partner.jwk("k")]);
     let now = Timestamp::from_second(NOW).expect("a time");
     let led_astray = corp.identify(&Unverified::parse(&token).expect("a token"), now).await;
@@ -303,18 +303,21 @@ async fn a_key_is_found_by_its_id_or_by_being_the_only_one() {
     let (one, two) = (Key::ec(), Key::ec());
     let unnamed = one.sign("{\"alg\":\"ES256\"}", &claims().to_string());
     let both = corp(&[one.jwk("one"), two.jwk("two")]);
-    assert_eq!(why(&both, &one.token("three", &claims())).await, "the issuer has no key \"three\"");
-    assert_eq!(why(&both, &one.token("two", &claims())).await, "the signature is wrong");
-    assert_eq!(why(&both, &unnamed).await, "it names none of the issuer's keys");
+    assert_eq!(
+        refusal_reason(&both, &one.token("three", &claims())).await,
+        "the issuer has no key \"three\""
+    );
+    assert_eq!(refusal_reason(&both, &one.token("two", &claims())).await, "the signature is wrong");
+    assert_eq!(refusal_reason(&both, &unnamed).await, "it names none of the issuer's keys");
     assert!(examine(&corp(&[one.jwk("one")]), &unnamed).await.is_ok());
-    assert_eq!(why(&corp(&[two.jwk("two")]), &unnamed).await, "the signature is wrong");
-    assert_eq!(why(&corp(&[]), &unnamed).await, "no key of the issuer is known");
+    assert_eq!(refusal_reason(&corp(&[two.jwk("two")]), &unnamed).await, "the signature is wrong");
+    assert_eq!(refusal_reason(&corp(&[]), &unnamed).await, "no key of the issuer is known");
 
     // An id need not be of one key only.
     let same = corp(&[two.jwk("same"), Key::ed().jwk("same"), one.jwk("same")]);
     assert!(examine(&same, &one.token("same", &claims())).await.is_ok());
     // A long name is not logged at length.
-    let long = why(&both, &one.token(&"k".repeat(5_000), &claims())).await;
+    let long = refusal_reason(&both, &one.token(&"k".repeat(5_000), &claims())).await;
     assert!(long.len() < 200, "{long}");
 }
 
@@ -397,8 +400,8 @@ async fn malformed_tokens_are_refused() {
         (header, "{\"sub\":\"alice\"", "claims: no JSON"),
         (header, &"[".repeat(5_000), "claims: no"),
     ] {
-        let told = why(&issuers, &key.sign(header, claims)).await;
-        assert!(told.contains(reason), "{header} {claims}: {told}");
+        let logged = refusal_reason(&issuers, &key.sign(header, claims)).await;
+        assert!(logged.contains(reason), "{header} {claims}: {logged}");
     }
     let token = key.sign(header, &good);
     let (signed, signature) = token.rsplit_once('.').expect("three parts");
@@ -413,15 +416,15 @@ async fn malformed_tokens_are_refused() {
         ("a".repeat(1024 * 1024), "1048576 bytes"),
         (format!("{}.{}.{}", "a".repeat(600_000), "b".repeat(400_000), "c"), "bytes, more than"),
     ] {
-        let told = why(&issuers, &token).await;
-        assert!(told.contains(reason), "{told}");
+        let logged = refusal_reason(&issuers, &token).await;
+        assert!(logged.contains(reason), "{logged}");
     }
 }
 
 #[test]
 fn a_token_with_three_parts_is_a_jwt() {
-    assert!(is_meant("a.b.c") && is_meant(".."));
+    assert!(looks_like_jwt("a.b.c") && looks_like_jwt(".."));
     for other in ["", "aa_token", "a.b", "a.b.c.d", "a.b.c.d.e"] {
-        assert!(!is_meant(other), "{other}");
+        assert!(!looks_like_jwt(other), "{other}");
     }
 }

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_authority::auth::{
-    jwks::{Fetched, Keys, RefreshPolicy},
+    jwks::{Keys, RefreshPolicy, RemoteKeys},
     jwt::{Issuer, Issuers},
 };
 use approval_client::proto::{ApprovalState, Decision, Outcome, Start, WatchApprovalsRequest};
@@ -15,7 +15,7 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{Caller, id, refusal, request, told},
+    harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
     server::{Process, TestServer, policy_text},
     telemetry::until_failing,
@@ -72,8 +72,8 @@ async fn asks(process: &Process, token: &str) -> Result<Outcome, Code> {
 async fn equal_names_from_different_sources_are_different_principals() {
     let (of_corp, of_partner) = (Key::ec(), Key::ed());
     let keys = JwksServer::new(&[of_corp.jwk("k")]).await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("partner.json");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("partner.json");
     std::fs::write(&file, published(&[of_partner.jwk("k")])).expect("written");
     let database = Database::new().await;
     let issuers = table("corp", &keys.url) + &table("partner", file.to_str().expect("text"));
@@ -108,7 +108,7 @@ async fn equal_names_from_different_sources_are_different_principals() {
     assert_eq!(approved.state(), ApprovalState::Approved);
     assert_eq!(approved.verdicts[0].approver, "corp:bob");
     let through = of_corp_alice.require("w1", "secret_write").await;
-    assert_eq!(told(&through), (Outcome::Approved, ApprovalState::Consumed));
+    assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
     // Tokens go on as ever.
     process.caller("alice").await.approve(&id(&backends)).await;
 }
@@ -170,10 +170,13 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
 }
 
 /// A server in this process with one issuer, whose keys are fetched at a pace.
-async fn at_pace(keys: &JwksServer, pace: RefreshPolicy) -> (Database, TestServer, Fetched) {
+async fn server_with_refresh(
+    keys: &JwksServer,
+    pace: RefreshPolicy,
+) -> (Database, TestServer, RemoteKeys) {
     let url = keys.url.parse().expect("a URL");
-    let fetched = Fetched::start("corp", url, pace).expect("started");
-    let issuer = issuer("corp", Keys::Fetched(fetched.clone()));
+    let fetched = RemoteKeys::start("corp", url, pace).expect("started");
+    let issuer = issuer("corp", Keys::Remote(fetched.clone()));
     let database = Database::new().await;
     let issuers = [issuer].into_iter().collect();
     let server = TestServer::with_issuers(&database.url, &policy(), issuers).await;
@@ -181,19 +184,19 @@ async fn at_pace(keys: &JwksServer, pace: RefreshPolicy) -> (Database, TestServe
 }
 
 /// As fast as it goes, but for keys that are not known.
-const FAST: RefreshPolicy = RefreshPolicy {
-    usual: Duration::from_millis(5),
-    least: Duration::from_millis(5),
-    most: Duration::from_millis(5),
-    retry: Duration::from_millis(5),
-    unknown_key: Duration::from_hours(1),
+const FAST_REFRESH: RefreshPolicy = RefreshPolicy {
+    default_ttl: Duration::from_millis(5),
+    min_ttl: Duration::from_millis(5),
+    max_ttl: Duration::from_millis(5),
+    retry_delay: Duration::from_millis(5),
+    unknown_key_interval: Duration::from_hours(1),
 };
 
 #[tokio::test]
 async fn keys_are_kept_while_the_issuer_is_unreachable() {
     let (old, new) = (Key::ec(), Key::ed());
     let keys = JwksServer::new(&[old.jwk("old")]).await;
-    let (_database, server, _) = at_pace(&keys, FAST).await;
+    let (_database, server, _) = server_with_refresh(&keys, FAST_REFRESH).await;
     let good = claims("corp", "alice", &[]);
     let caller = async |key: &Key, name: &str| {
         Caller::with_token(server.address, &key.token(name, &good)).await
@@ -233,7 +236,7 @@ async fn a_server_starts_without_its_issuer() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     keys.go_away();
-    let (_database, server, fetched) = at_pace(&keys, FAST).await;
+    let (_database, server, fetched) = server_with_refresh(&keys, FAST_REFRESH).await;
     let token = key.token("k", &claims("corp", "alice", &[]));
     let alice = Caller::with_token(server.address, &token).await;
     let refused = alice.ask(request("w1", "secret_write")).await.expect_err("no key is known");
@@ -242,28 +245,28 @@ async fn a_server_starts_without_its_issuer() {
 
     keys.publish(&[key.jwk("k")]);
     keys.fetched_again(3).await;
-    assert!(!fetched.now().is_empty());
+    assert!(!fetched.current().is_empty());
     alice.require("w1", "secret_write").await;
 }
 
 #[tokio::test]
-async fn an_issuer_without_keys_is_in_the_log_until_it_has_one() {
-    const PART: &str = "fetching the keys of the issuer corp";
+async fn issuer_without_keys_is_logged_until_it_has_one() {
+    const COMPONENT: &str = "fetching the keys of the issuer corp";
     let (database, keys) = (Database::new().await, JwksServer::new(&[]).await);
     let mut process =
         Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
-    until_failing(process.admin().await, PART).await;
-    process.logs(&format!("{PART} fails")).await;
+    until_failing(process.admin().await, COMPONENT).await;
+    process.logs(&format!("{COMPONENT} fails")).await;
     keys.publish(&[Key::ec().jwk("k")]);
     process.signal(Signal::SIGHUP);
-    process.logs(&format!("{PART} works again")).await;
+    process.logs(&format!("{COMPONENT} works again")).await;
 }
 
 #[tokio::test]
 async fn calls_with_the_same_new_key_share_one_fetch() {
     let (old, new) = (Key::ec(), Key::ec());
     let keys = JwksServer::new(&[old.jwk("old")]).await;
-    let (_database, server, _) = at_pace(&keys, RefreshPolicy::default()).await;
+    let (_database, server, _) = server_with_refresh(&keys, RefreshPolicy::default()).await;
     let good = claims("corp", "alice", &[]);
     // Its first call may come before the keys have: it waits for them.
     let alice = Caller::with_token(server.address, &old.token("old", &good)).await;
@@ -283,7 +286,7 @@ async fn calls_with_the_same_new_key_share_one_fetch() {
 async fn a_watch_ends_when_its_token_expires() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
-    let (_database, server, _) = at_pace(&keys, RefreshPolicy::default()).await;
+    let (_database, server, _) = server_with_refresh(&keys, RefreshPolicy::default()).await;
     // Over already, but for the leeway.
     let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
@@ -308,7 +311,7 @@ async fn a_watch_ends_when_its_token_expires() {
 #[tokio::test]
 async fn a_claim_identifies_the_person_behind_a_principal() {
     let key = Key::ec();
-    let keys = Keys::Read(Arc::new(key_set(&[key.jwk("k")])));
+    let keys = Keys::Static(Arc::new(key_set(&[key.jwk("k")])));
     let corp = Issuer { alias_claim: Some("email".to_owned()), ..issuer("corp", keys) };
     let database = Database::new().await;
     let issuers: Issuers = [corp].into_iter().collect();
@@ -334,7 +337,7 @@ async fn a_claim_identifies_the_person_behind_a_principal() {
 #[tokio::test]
 async fn a_stream_ends_when_its_issuer_is_removed() {
     let key = Key::ec();
-    let keys = Keys::Read(Arc::new(key_set(&[key.jwk("k")])));
+    let keys = Keys::Static(Arc::new(key_set(&[key.jwk("k")])));
     let database = Database::new().await;
     let issuers: Issuers = [issuer("corp", keys)].into_iter().collect();
     let server = TestServer::with_issuers(&database.url, &policy(), issuers.clone()).await;
@@ -388,10 +391,10 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
     let url = keys.url.replace("127.0.0.1", "localhost");
     let port = url.rsplit_once(':').and_then(|(_, rest)| rest.split('/').next()).expect("a port");
     let thief = tokio::net::TcpListener::bind(format!("[::1]:{port}")).await;
-    let fetched = Fetched::start("corp", url.parse().expect("a URL"), RefreshPolicy::default());
+    let fetched = RemoteKeys::start("corp", url.parse().expect("a URL"), RefreshPolicy::default());
     let fetched = fetched.expect("started");
     fetched.refresh().await;
-    assert!(!fetched.now().is_empty());
+    assert!(!fetched.current().is_empty());
     if let Ok(thief) = thief {
         use futures_util::FutureExt;
         assert!(thief.accept().now_or_never().is_none(), "nobody asks a stranger");
@@ -401,8 +404,8 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
 #[tokio::test]
 async fn a_file_of_keys_is_reloaded_with_the_policy() {
     let (old, new) = (Key::ec(), Key::ed());
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("corp.json");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("corp.json");
     let write = |keys: &[Value]| std::fs::write(&file, published(keys)).expect("written");
     write(&[old.jwk("old")]);
     let database = Database::new().await;

@@ -58,7 +58,7 @@ async fn call(
 }
 
 /// The description of the wrong namespace, if that is why a call was refused.
-fn blamed(result: Result<(), Status>) -> Option<String> {
+fn namespace_violation(result: Result<(), Status>) -> Option<String> {
     let refused = result.err()?;
     let details = refused.get_details_bad_request()?;
     let found =
@@ -78,8 +78,8 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
 
-    let contract = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
-    let services = contract.services().filter(|service| service.package_name() == "approvals.v1");
+    let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
+    let services = pool.services().filter(|service| service.package_name() == "approvals.v1");
     let methods: Vec<_> =
         services.flat_map(|service| service.methods().collect::<Vec<_>>()).collect();
     let mut without = Vec::new();
@@ -115,7 +115,12 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
             (&unset, &["default"], None),
         ] {
             let result = call(&channel, &method, message.clone(), named).await;
-            assert_eq!(blamed(result).as_deref(), expected, "{} {named:?}", method.name());
+            assert_eq!(
+                namespace_violation(result).as_deref(),
+                expected,
+                "{} {named:?}",
+                method.name()
+            );
         }
     }
     assert_eq!(without, ["GetPolicy"]);
@@ -137,6 +142,6 @@ async fn a_proxy_that_names_another_namespace_is_refused() {
         let mut check = Request::new(CheckRequest { attributes });
         check.metadata_mut().insert(NAMESPACE_KEY, named.parse().expect("ASCII"));
         let answer = backend.authorization.check(check).await.map(|_| ());
-        assert_eq!(blamed(answer).is_some(), refused, "{named}");
+        assert_eq!(namespace_violation(answer).is_some(), refused, "{named}");
     }
 }

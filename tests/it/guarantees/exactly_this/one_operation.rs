@@ -7,7 +7,7 @@ use approval_client::proto::{
 use tonic::Code;
 
 use crate::{
-    harness::{TestServer, context, id, refusal, request, told},
+    harness::{TestServer, context, id, outcome_and_state, refusal, request},
     watch::events,
 };
 
@@ -17,7 +17,7 @@ async fn an_approval_allows_one_operation() {
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
 
     let first = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&first), (Outcome::Pending, ApprovalState::Pending));
+    assert_eq!(outcome_and_state(&first), (Outcome::Pending, ApprovalState::Pending));
     let again = backend.require("w1", "delete_workspace").await;
     assert_eq!(again, first, "a retry joins, and is told the same");
     let rows = "SELECT count(*) FROM approval_authority.approvals";
@@ -28,20 +28,24 @@ async fn an_approval_allows_one_operation() {
     assert_eq!(approved.verdicts[0].approver, "tokens:alice");
 
     let through = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&through), (Outcome::Approved, ApprovalState::Consumed));
+    assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
     assert_eq!(id(&through), id(&first));
     assert!(!through.replayed);
     assert_eq!(through.approval.as_ref().expect("it").consumed_by, "tokens:backend");
 
     let held = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&held), (Outcome::Pending, ApprovalState::Pending));
+    assert_eq!(outcome_and_state(&held), (Outcome::Pending, ApprovalState::Pending));
     assert_ne!(id(&held), id(&first), "another approval is asked for");
 
     alice.approve(&id(&held)).await;
     let mut other = request("w1", "delete_workspace");
     other.context = Some(context(&[("force", 1.0)]));
     let other = backend.ask(other).await.expect("held");
-    assert_eq!(told(&other), (Outcome::Pending, ApprovalState::Pending), "another operation");
+    assert_eq!(
+        outcome_and_state(&other),
+        (Outcome::Pending, ApprovalState::Pending),
+        "another operation"
+    );
     assert_ne!(id(&other), id(&held));
 }
 
@@ -72,7 +76,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
     assert_eq!(child.approval.as_ref().expect("it").version, 2);
 
     let watch = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
-    let told: Vec<_> = events(&server.caller("viewer").await, watch, 3)
+    let received: Vec<_> = events(&server.caller("viewer").await, watch, 3)
         .await
         .into_iter()
         .map(|event| {
@@ -81,7 +85,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
         })
         .collect();
     assert_eq!(
-        told,
+        received,
         [
             (EventType::Requested, "root".to_owned(), id(&root), 1),
             (EventType::Requested, "child".to_owned(), id(&child), 1),

@@ -50,7 +50,7 @@ async fn decide(
 
 /// On one thread, all of them wait before the first batch begins.
 #[tokio::test]
-async fn a_batch_numbers_each_log_by_itself() {
+async fn batch_numbers_each_log_independently() {
     let service = Service::new().await;
     let ids = join_all((0..ORGANISATIONS).map(|number| pending(&service, number))).await;
     let approvals = ids.iter().enumerate();
@@ -84,7 +84,7 @@ async fn a_command_reaches_no_approval_of_another_organisation() {
 
 /// A denial takes back what is approved for the same operation, in its own organisation alone.
 #[tokio::test]
-async fn a_denial_takes_back_nothing_of_another_organisation() {
+async fn denial_revokes_nothing_in_another_namespace() {
     let service = Service::new().await;
     let (one, two) = (pending(&service, 1).await, pending(&service, 2).await);
     decide(&service, 2, two, Decision::Approve).await.expect("approved");

@@ -19,14 +19,14 @@ use futures_util::{FutureExt, future::join_all};
 use tonic::{Code, Status};
 
 use crate::{
-    database::{cluster_folder, deploy, installation, store},
+    database::{cluster_dir, deploy, installation, store},
     harness::{Caller, id, refusal, request},
-    processes::Silence,
+    processes::FrozenCluster,
     server::TestServer,
     service::{Service, call},
 };
 
-/// Longer than any call may take: the server's patience is 10 s.
+/// Longer than any call may take: the server's timeout is 10 s.
 const DEADLINE: Duration = Duration::from_secs(12);
 
 const LOCK_THE_LOG: &str =
@@ -57,8 +57,8 @@ async fn until_answered(backend: &Caller, workspace: &str) -> proto::RequireAppr
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_database_calls_are_unavailable_until_it_returns() {
-    let folder = cluster_folder();
-    let cluster = Cluster::start(&installation(), &folder, &[], Keep::Data).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = TestServer::on(&url).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -84,8 +84,7 @@ async fn without_a_database_calls_are_unavailable_until_it_returns() {
         proto::WithdrawApprovalRequest { approval_id: pending.clone(), ..Default::default() };
     unavailable(backend.approvals.clone().withdraw_approval(withdraw)).await;
 
-    let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("again");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("again");
     let through = until_answered(&backend, "w1").await;
     assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, approved));
     assert_eq!(id(&until_answered(&backend, "w2").await), pending);
@@ -95,9 +94,8 @@ async fn without_a_database_calls_are_unavailable_until_it_returns() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_database_holds_no_call_past_its_deadline() {
-    let folder = cluster_folder();
-    let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = TestServer::on(&url).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -105,14 +103,14 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
     alice.approve(&approved).await;
 
     // The processes are still there and say nothing, as behind a network that drops everything.
-    let silence = Silence::of(&cluster);
+    let frozen = FrozenCluster::of(&cluster);
     // Answered by the server, before the caller's own clock would have said CANCELLED or
     // DEADLINE_EXCEEDED.
     let mut ask = tonic::Request::new(request("w1", "delete_workspace"));
     ask.set_timeout(Duration::from_secs(5));
     let refused = backend.approvals.clone().require_approval(ask).await.expect_err("no answer");
     assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
-    drop(silence);
+    drop(frozen);
 
     // The abandoned call may have succeeded meanwhile. Then its approval is consumed.
     let answer = until_answered(&backend, "w1").await;
@@ -194,7 +192,7 @@ async fn a_silent_database_host_is_skipped() {
     assert!(failed.contains(&first), "{failed}");
     while silent.accept().now_or_never().is_some() {}
     let status = store(&url).schema_status().await.expect("the second host");
-    assert_eq!(status, approval_authority::store::schema::SchemaStatus::Fits);
+    assert_eq!(status, approval_authority::store::schema::SchemaStatus::Compatible);
     assert!(silent.accept().now_or_never().is_some(), "it was tried");
 }
 
@@ -278,7 +276,7 @@ async fn a_locked_log_occupies_one_connection() {
 /// connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_statement_of_a_list_has_its_own_timeout() {
-    const HELD: Duration = Duration::from_millis(3500);
+    const LOCK_DURATION: Duration = Duration::from_millis(3500);
     let service = Service::new().await;
     service.pending().await;
     let (mut one, mut two) = (service.database.connect().await, service.database.connect().await);
@@ -295,7 +293,7 @@ async fn each_statement_of_a_list_has_its_own_timeout() {
     let releases = async {
         for transaction in held {
             service.database.until_a_lock_is_waited_for().await;
-            tokio::time::sleep(HELD).await;
+            tokio::time::sleep(LOCK_DURATION).await;
             transaction.rollback().await.expect("released");
         }
     };

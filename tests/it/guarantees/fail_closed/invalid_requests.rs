@@ -135,7 +135,7 @@ async fn a_late_verdict_gets_the_state_of_the_approval() {
 }
 
 #[tokio::test]
-async fn a_context_has_its_limits() {
+async fn context_limits_are_enforced() {
     let (_, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let with = |context: proto::Struct| {

@@ -126,12 +126,12 @@ async fn call_after_a_freeze_and_lost_sessions()
 }
 
 /// A call that needs the tree, which nobody can read until `free` is called.
-struct Slow {
+struct BlockedCall {
     lock: tokio_postgres::Client,
     call: JoinHandle<Result<RequireApprovalResponse, Status>>,
 }
 
-impl Slow {
+impl BlockedCall {
     async fn begin(database: &Database, table: &str, caller: &Caller, action: &str) -> Self {
         let lock = database.connect().await;
         let exclusively =
@@ -150,7 +150,7 @@ impl Slow {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_answer_goes_by_the_stops_and_the_rights_at_its_end() {
+async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "carol", "workspaces = [\"tree\"]");
     let server = TestServer::with_policy(&database.url, &policy).await;
@@ -160,20 +160,20 @@ async fn a_slow_answer_goes_by_the_stops_and_the_rights_at_its_end() {
     admin.put_workspace("leaf", "tree").await.expect("put");
     carol.ask(request("leaf", "unlisted")).await.expect("allowed");
 
-    let slow = Slow::begin(&database, "workspaces", &carol, "unlisted").await;
+    let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
     let stopped = stop(&alice, "", "").await.expect("stopped");
     is_stopped(slow.end().await);
     super::stops::resume(&alice, &stopped).await.expect("lifted");
 
     let no_role = (Code::PermissionDenied, "ROLE_MISSING".to_owned());
-    let slow = Slow::begin(&database, "workspaces", &carol, "unlisted").await;
+    let slow = BlockedCall::begin(&database, "workspaces", &carol, "unlisted").await;
     server.reload(&policy_text(), &tokens_text()).await;
     assert_eq!(refusal(&slow.end().await.expect_err("no role")), no_role);
 
     // The same for a call that joins a pending request.
     server.reload(&policy, &tokens_text()).await;
     let held = id(&carol.require("leaf", "delete_workspace").await);
-    let slow = Slow::begin(&database, "open_approvals", &carol, "delete_workspace").await;
+    let slow = BlockedCall::begin(&database, "open_approvals", &carol, "delete_workspace").await;
     server.reload(&policy_text(), &tokens_text()).await;
     assert_eq!(refusal(&slow.end().await.expect_err("no role")), no_role);
     alice.get(&held).await.expect("it is still there");
@@ -196,7 +196,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
 }
 
 #[tokio::test]
-async fn a_named_approval_answers_a_waiting_call_although_a_reload_exempts_it() {
+async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action() {
     let database = Database::new().await;
     let policy = policy_text() + "[actions.wipe]\n";
     let server = TestServer::with_policy(&database.url, &policy).await;
@@ -205,12 +205,12 @@ async fn a_named_approval_answers_a_waiting_call_although_a_reload_exempts_it() 
     let mut named = request("w1", "wipe");
     (named.approval_id, named.reason) = (held.clone(), "it waits now".to_owned());
     named.wait = Some(prost_types::Duration { seconds: 30, nanos: 0 });
-    let (told, _) = tokio::join!(backend.ask(named), async {
+    let (reply, _) = tokio::join!(backend.ask(named), async {
         while alice.get(&held).await.expect("there").further_reasons.is_empty() {}
         server
             .reload(&(policy + "cases = [{ when = 'true', allow = true }]\n"), &tokens_text())
             .await;
         alice.approve(&held).await
     });
-    assert!(told.expect("a response").approval.expect("the named one").consume_time.is_some());
+    assert!(reply.expect("a response").approval.expect("the named one").consume_time.is_some());
 }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Longer than a call with a deadline of 2 s takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A caller with the role for a method. Without it the server would not read the body.
 fn caller(path: &str) -> &'static str {
@@ -138,7 +138,7 @@ async fn every_request_body_gets_a_status() {
     for rpc in Rpc::ALL.iter().cycle().take(Config::default().cases as usize * 4) {
         let path = rpc.path();
         let body = body(&mut rng, path, &approval_id);
-        let status = timeout(PATIENCE, status(&mut channel, path, body.clone())).await;
+        let status = timeout(TEST_TIMEOUT, status(&mut channel, path, body.clone())).await;
         let status = status.unwrap_or_else(|_| panic!("{path} is not answered: {body:?}"));
         let ours = matches!(status.code(), Code::Unknown | Code::Internal | Code::Unauthenticated);
         assert!(!ours, "{path}: {status:?}: {body:?}");

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Agents and approvers of an issuer.
-const OF_CORP: &str = r#"
+const CORP_BINDINGS: &str = r#"
 [[bindings]]
 role = "requester"
 groups = ["corp:agents"]
@@ -48,10 +48,10 @@ struct Corp(Key);
 
 impl Corp {
     async fn server(&self, database: &Database, policy: &str) -> TestServer {
-        let keys = Keys::Read(Arc::new(key_set(&[self.0.jwk("k")])));
+        let keys = Keys::Static(Arc::new(key_set(&[self.0.jwk("k")])));
         let corp = Issuer { alias_claim: Some("email".to_owned()), ..issuer("corp", keys) };
         let issuers: Issuers = [corp].into_iter().collect();
-        let policy = format!("{}{OF_CORP}{policy}", policy_text());
+        let policy = format!("{}{CORP_BINDINGS}{policy}", policy_text());
         TestServer::with_issuers(&database.url, &policy, issuers).await
     }
 
@@ -75,7 +75,7 @@ async fn ask(caller: &Caller, action: &str, on_behalf_of: &str) -> Result<(), St
 }
 
 #[tokio::test]
-async fn a_stop_reaches_whom_it_names_and_nobody_else() {
+async fn stop_affects_only_its_target() {
     let (_database, server) = TestServer::new().await;
     let [backend, other, alice] = ["backend", "backend-2", "alice"].map(|who| server.caller(who));
     let (backend, other, alice) = (backend.await, other.await, alice.await);
@@ -133,7 +133,7 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
 }
 
 #[tokio::test]
-async fn a_stop_of_a_workload_spares_its_namesake() {
+async fn stop_of_a_workload_spares_the_same_name_in_another_namespace() {
     let (corp, database) = (Corp(Key::ec()), Database::new().await);
     let server = corp.server(&database, "").await;
     let of = |namespace: &str| format!("spiffe://x.example/ns/{namespace}/sa/default");
@@ -164,7 +164,7 @@ async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
 }
 
 #[tokio::test]
-async fn a_stop_bars_only_those_whom_it_could_mean() {
+async fn stop_blocks_only_principals_that_its_name_can_match() {
     let (corp, database) = (Corp(Key::ec()), Database::new().await);
     let server = corp.server(&database, "").await;
     let alice = server.caller("alice").await;
@@ -188,7 +188,7 @@ async fn a_stop_bars_only_those_whom_it_could_mean() {
 }
 
 #[tokio::test]
-async fn a_stop_knows_names_that_have_only_used_budgets() {
+async fn stop_recognises_requesters_that_have_only_used_budgets() {
     let database = Database::new().await;
     let server =
         TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
@@ -226,7 +226,7 @@ async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopRespons
 }
 
 #[tokio::test]
-async fn the_response_says_whom_a_stop_reaches() {
+async fn stop_response_lists_the_affected_requesters() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     for name in ["sam", "Sam <sam@corp.example>", "kim"] {
@@ -275,7 +275,7 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
 
 /// Here, a person with psql holds the lock. PostgreSQL does not end that session.
 #[tokio::test]
-async fn a_stop_says_that_it_waits_and_goes_on() {
+async fn stop_reports_that_it_is_waiting_and_continues() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "delete_workspace").await;
@@ -321,19 +321,19 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
         let reasons: Vec<&str> = listed.iter().map(|stop| &*stop.reason).collect();
         assert_eq!(reasons, expected);
         let mut stream = viewer.watch(watch::from(Start::Oldest)).await.expect("a stream");
-        let mut told = Vec::new();
-        while told.len() < expected.len() {
+        let mut received = Vec::new();
+        while received.len() < expected.len() {
             if let Some(Message::StopEvent(event)) = watch::next(&mut stream).await.message {
-                told.push(event.stop.expect("the stop").reason);
+                received.push(event.stop.expect("the stop").reason);
             }
         }
-        assert_eq!(told, expected);
+        assert_eq!(received, expected);
     }
 }
 
 /// To lift a denial or a stop gives permissions back.
 #[tokio::test]
-async fn whoever_lifts_needs_the_login_that_a_decision_needs() {
+async fn lifting_needs_the_same_login_as_a_decision() {
     let (corp, database) = (Corp(Key::ec()), Database::new().await);
     let server = corp.server(&database, "\n[actions.wipe]\nconfirm = \"login\"\n").await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -362,7 +362,7 @@ async fn whoever_lifts_needs_the_login_that_a_decision_needs() {
 }
 
 #[tokio::test]
-async fn the_terminal_says_whom_a_stop_reaches() {
+async fn cli_prints_the_requesters_that_a_stop_affects() {
     let (_database, server) = TestServer::new().await;
     server.caller("backend").await.require("payments", "delete_workspace").await;
     for (workspace, words) in [("paymnets", "nobody of this name"), ("payments", "1 open request")]

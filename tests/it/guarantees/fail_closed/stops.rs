@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use crate::{
-    database::{Database, cluster_folder, deploy, installation},
+    database::{Database, cluster_dir, deploy, installation},
     harness::{Caller, TestServer, id, refusal, request},
     server::{Process, policy_text},
     service::{Service, call, principal},
@@ -149,17 +149,17 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
 
     // The log tells who did what.
     let mut stream = alice_of(&there).await.watch(watch::from(Start::Oldest)).await.expect("it");
-    let mut told = Vec::new();
-    while told.len() < 2 {
+    let mut received = Vec::new();
+    while received.len() < 2 {
         if let Some(Message::StopEvent(event)) = watch::next(&mut stream).await.message {
             let reason = event.stop.expect("the stop").reason;
-            told.push((event.resumed, event.actor, reason));
+            received.push((event.resumed, event.actor, reason));
         }
     }
     let events = [(false, "alice", "an agent runs wild"), (true, "admin", "it is off")];
     let events =
         events.map(|(resumed, who, why)| (resumed, format!("tokens:{who}"), why.to_owned()));
-    assert_eq!(told, events);
+    assert_eq!(received, events);
 }
 
 async fn alice_of(server: &Process) -> Caller {
@@ -197,7 +197,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
 }
 
 #[tokio::test]
-async fn a_stop_concerns_its_workspaces_and_its_requester() {
+async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     let (_database, server) = TestServer::new().await;
     let [backend, admin, alice, bob, tree, secrets] =
         ["backend", "admin", "alice", "bob", "tree-approver", "secrets-approver"]
@@ -293,9 +293,8 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
 /// no approval.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ungated_calls_end_without_the_database() {
-    let folder = cluster_folder();
-    let cluster =
-        Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("started");
+    let dir = cluster_dir();
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = Process::with_settings(&url, &[("STOP__MAX_STALENESS", "8s")]).await;
     let backend = server.caller("backend").await;

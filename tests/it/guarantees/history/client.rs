@@ -26,13 +26,13 @@ use crate::{
 };
 
 /// How long a client waits for a response.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How often a client repeats a `RequireApproval` without a response.
-const RETRIES: usize = 3;
+const MAX_RETRIES: usize = 3;
 
 /// Clients choose from this many of the latest approvals.
-const RECENT: usize = 24;
+const RECENT_APPROVALS: usize = 24;
 
 const WORKSPACES: &[&str] = &["w1", "w2", "w3"];
 const ACTIONS: &[&str] = &["delete_workspace", "org_token_mint", "refund", "deploy"];
@@ -44,14 +44,14 @@ const RESULTS: &[OperationResult] = &[OperationResult::Succeeded, OperationResul
 
 /// The latest approvals that any client has seen, with their requesters.
 #[derive(Default)]
-pub struct Board(Mutex<Vec<(Seen, &'static str)>>);
+pub struct RecentApprovals(Mutex<Vec<(Seen, &'static str)>>);
 
-impl Board {
+impl RecentApprovals {
     fn post(&self, seen: Seen, requester: &'static str) {
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         recent.retain(|(other, _)| other.approval != seen.approval);
         recent.push((seen, requester));
-        let excess = recent.len().saturating_sub(RECENT);
+        let excess = recent.len().saturating_sub(RECENT_APPROVALS);
         recent.drain(..excess);
     }
 
@@ -65,7 +65,7 @@ pub struct Client {
     pub rng: Rng,
     pub began: Instant,
     pub servers: Vec<Address>,
-    pub board: Arc<Board>,
+    pub board: Arc<RecentApprovals>,
     pub calls: Vec<Call>,
     pub callers: HashMap<(usize, &'static str), (SocketAddr, Caller)>,
 }
@@ -105,7 +105,8 @@ impl Client {
     /// whether it worked.
     async fn stop_or_resume(&mut self) {
         let (mut approvals, reason) = (self.caller("carol").approvals, "a drill".to_owned());
-        let listed = patiently(ListStopsRequest::default(), |it| approvals.list_stops(it)).await;
+        let listed =
+            with_deadline(ListStopsRequest::default(), |it| approvals.list_stops(it)).await;
         let Ok(ListStopsResponse { stops, .. }) = listed else { return };
         if stops.is_empty() && self.rng.one_in(8) {
             let stop = StopRequest {
@@ -113,12 +114,12 @@ impl Client {
                 reason: reason.clone(),
                 ..Default::default()
             };
-            let _ = patiently(stop, |it| approvals.stop(it)).await;
+            let _ = with_deadline(stop, |it| approvals.stop(it)).await;
         }
         for stop in stops {
             let resume =
                 ResumeRequest { stop_id: stop.id, reason: reason.clone(), ..Default::default() };
-            let _ = patiently(resume, |it| approvals.resume(it)).await;
+            let _ = with_deadline(resume, |it| approvals.resume(it)).await;
         }
     }
 
@@ -141,7 +142,7 @@ impl Client {
             _ => Some(format!("attempt {} of {}", self.calls.len(), self.number)),
         };
         let ask = Ask::Require { operation, key };
-        for _ in 0..=RETRIES {
+        for _ in 0..=MAX_RETRIES {
             let answer = self.call(requester, ask.clone()).await;
             match answer {
                 Answer::Unknown => {}
@@ -162,7 +163,7 @@ impl Client {
         let caller = self.caller(by);
         let began = self.began.elapsed();
         let answer = make(&caller, &ask).await;
-        let answer = answer.unwrap_or_else(|status| not_done(&status));
+        let answer = answer.unwrap_or_else(|status| failure_answer(&status));
         let ended = self.began.elapsed();
         let by = format!("tokens:{by}");
         self.calls.push(Call { began, ended, by, ask, answer: answer.clone() });
@@ -184,7 +185,6 @@ impl Client {
     }
 }
 
-/// Makes a call.
 pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
     let mut approvals = caller.approvals.clone();
     let reason = "as it goes".to_owned();
@@ -200,7 +200,8 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
                 reason,
                 ..Default::default()
             };
-            let gate = patiently(request, |request| approvals.require_approval(request)).await?;
+            let gate =
+                with_deadline(request, |request| approvals.require_approval(request)).await?;
             if gate.outcome() == Outcome::NotRequired {
                 return Ok(Answer::Allowed { replayed: gate.replayed });
             }
@@ -219,22 +220,22 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
             let approval_id = approval.to_string();
             // As an approver does: read the request, then decide.
             let get = GetApprovalRequest { approval_id: approval_id.clone(), ..Default::default() };
-            let shown = patiently(get, |request| approvals.get_approval(request)).await.ok();
+            let shown = with_deadline(get, |request| approvals.get_approval(request)).await.ok();
             let last_run = shown.and_then(|shown| shown.approval?.last_run);
             let last_run_id = last_run.map(|run| run.id).unwrap_or_default();
             let request =
                 DecideRequest { approval_id, decision, reason, last_run_id, ..Default::default() };
-            patiently(request, |request| approvals.decide(request)).await?.approval
+            with_deadline(request, |request| approvals.decide(request)).await?.approval
         }
         Ask::Withdraw { approval } => {
             let approval_id = approval.to_string();
             let request = WithdrawApprovalRequest { namespace, approval_id, reason };
-            patiently(request, |request| approvals.withdraw_approval(request)).await?.approval
+            with_deadline(request, |request| approvals.withdraw_approval(request)).await?.approval
         }
         Ask::Revoke { approval } => {
             let approval_id = approval.to_string();
             let request = RevokeApprovalRequest { namespace, approval_id, reason };
-            patiently(request, |request| approvals.revoke_approval(request)).await?.approval
+            with_deadline(request, |request| approvals.revoke_approval(request)).await?.approval
         }
         Ask::Report { approval, result } => {
             let result = match result {
@@ -244,20 +245,20 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
             };
             let approval_id = approval.to_string();
             let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
-            patiently(request, |request| approvals.report_result(request)).await?.approval
+            with_deadline(request, |request| approvals.report_result(request)).await?.approval
         }
     };
     Ok(Answer::Done(seen(approval.as_ref())))
 }
 
 /// Makes a call with a deadline. The client enforces it, too, in case the server does not respond.
-async fn patiently<M, T, F>(message: M, call: impl FnOnce(Request<M>) -> F) -> Result<T, Status>
+async fn with_deadline<M, T, F>(message: M, call: impl FnOnce(Request<M>) -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<Response<T>, Status>>,
 {
     let mut request = Request::new(message);
-    request.set_timeout(PATIENCE);
-    match tokio::time::timeout(PATIENCE, call(request)).await {
+    request.set_timeout(CALL_TIMEOUT);
+    match tokio::time::timeout(CALL_TIMEOUT, call(request)).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(Status::deadline_exceeded("nobody answered")),
     }
@@ -275,7 +276,7 @@ pub fn seen(approval: Option<&proto::Approval>) -> Seen {
 }
 
 /// The outcome of a failed call: refused if the service says so, else unknown.
-pub fn not_done(status: &Status) -> Answer {
+pub fn failure_answer(status: &Status) -> Answer {
     let (code, reason) = refusal(status);
     if reason.is_empty() || status.message().contains("unknown") {
         return Answer::Unknown;

@@ -13,16 +13,16 @@ use tokio::sync::watch;
 
 use super::outcome::Figures;
 use crate::{
-    database::{cluster_folder, installation},
+    database::{cluster_dir, installation},
     processes::{processes, signal},
-    proxy::{Fate, Proxy},
+    proxy::{CommitAction, Proxy},
     rng::Rng,
     server::Process,
 };
 
 /// One in so many COMMITs loses its response, or does not arrive.
-const ANSWER_LOST: u64 = 30;
-const COMMIT_LOST: u64 = 60;
+const RESPONSE_LOST_ONE_IN: u64 = 30;
+const COMMIT_LOST_ONE_IN: u64 = 60;
 
 /// Faults in a run, beside lost COMMITs. Every sixth crashes the database.
 const FAULTS: usize = 18;
@@ -30,33 +30,33 @@ const CRASH_EVERY: usize = 6;
 
 /// A PostgreSQL that can crash.
 pub struct Postgres {
-    folder: PathBuf,
+    dir: PathBuf,
     pub cluster: Cluster,
 }
 
 impl Postgres {
     pub async fn start() -> Self {
-        let folder = cluster_folder();
-        let cluster = run(&folder, Keep::Data).await;
-        Self { folder, cluster }
+        let dir = cluster_dir();
+        let cluster = run(&dir, Keep::Data).await;
+        Self { dir, cluster }
     }
 
     /// Does what `pg_ctl stop -m immediate` does, and starts it again. The last start removes the
     /// data at the end.
     async fn crash(self, keep: Keep) -> Self {
-        let Self { folder, cluster } = self;
+        let Self { dir, cluster } = self;
         signal(&processes(&cluster)[..1], Signal::SIGQUIT);
         while cluster.pid().is_some() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         cluster.stop();
-        let cluster = run(&folder, keep).await;
-        Self { folder, cluster }
+        let cluster = run(&dir, keep).await;
+        Self { dir, cluster }
     }
 }
 
-async fn run(folder: &Path, keep: Keep) -> Cluster {
-    Cluster::start(&installation(), folder, &[], keep).await.expect("started")
+async fn run(dir: &Path, keep: Keep) -> Cluster {
+    Cluster::start(&installation(), dir, &[], keep).await.expect("started")
 }
 
 /// The address of a server; none while it is dead.
@@ -75,9 +75,9 @@ impl Replica {
         let proxy = Proxy::new(url).await;
         let process = Process::with_policy(&proxy.url, policy).await;
         proxy.each(move || match rng.next() {
-            chance if chance % ANSWER_LOST == 0 => Fate::AnswerLost,
-            chance if chance % COMMIT_LOST == 1 => Fate::Lost,
-            _ => Fate::Passed,
+            chance if chance % RESPONSE_LOST_ONE_IN == 0 => CommitAction::AnswerLost,
+            chance if chance % COMMIT_LOST_ONE_IN == 1 => CommitAction::Lost,
+            _ => CommitAction::Passed,
         });
         let address = watch::Sender::new(Some(process.address));
         Self { proxy, policy: policy.to_owned(), process: process.into(), address }
@@ -89,7 +89,7 @@ impl Replica {
 
     /// How many COMMITs, or their responses, were lost.
     pub fn lost(&self) -> usize {
-        self.proxy.struck()
+        self.proxy.disrupted()
     }
 
     async fn kill_and_restart(&self, dead_for: Duration) {

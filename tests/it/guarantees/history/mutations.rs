@@ -36,7 +36,7 @@ impl History {
     }
 
     /// Renumbers the log and updates the rows, so that only the intended fault remains.
-    fn mend(&mut self) {
+    fn repair(&mut self) {
         for (event, revision) in self.events.iter_mut().zip(1..) {
             event.revision = revision;
         }
@@ -67,29 +67,29 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("time_does_not_go_back", "an event is earlier than the one before", |history| {
         history.event("denied", EventKind::Withdrawn).time -= SignedDuration::from_secs(1);
     }),
-    ("changes_are_those_of_the_table", "a withdrawn approval is approved", |history| {
+    ("transitions_follow_the_state_table", "a withdrawn approval is approved", |history| {
         let mut approved = history.event("denied", EventKind::Withdrawn).clone();
         (approved.kind, approved.state) = (EventKind::Approved, State::Approved);
         approved.actor = Some(BOB.to_owned());
         history.events.push(approved);
-        history.mend();
+        history.repair();
     }),
-    ("changes_are_those_of_the_table", "a result is reported twice", |history| {
+    ("transitions_follow_the_state_table", "a result is reported twice", |history| {
         let again = history.event("minted", EventKind::ResultReported).clone();
         history.events.push(again);
-        history.mend();
+        history.repair();
     }),
-    ("changes_are_those_of_the_table", "an approval begins as approved", |history| {
+    ("transitions_follow_the_state_table", "an approval begins as approved", |history| {
         let first = history.event("own", EventKind::Requested);
         (first.kind, first.state) = (EventKind::Approved, State::Approved);
-        history.mend();
+        history.repair();
     }),
     ("one_open_approval_for_each_operation", "two people ask the same at once", |history| {
         history.rows[4].operation = history.rows[3].operation.clone();
     }),
     ("enough_others_have_approved", "one approval is taken for two", |history| {
         history.remove("minted", EventKind::Reviewed);
-        history.mend();
+        history.repair();
     }),
     ("enough_others_have_approved", "one person counts twice", |history| {
         history.event("minted", EventKind::Approved).actor = Some(ALICE.to_owned());
@@ -119,7 +119,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         denial.time -= SignedDuration::from_millis(1);
         history.rows.push(denied);
         history.events.insert(place.expect("one"), denial);
-        history.mend();
+        history.repair();
     }),
     ("a_denial_holds_for_its_cooldown", "another requester's is consumed meanwhile", |history| {
         history.row("minted").operation = operation("denied", "two", "");
@@ -132,7 +132,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         history.rows.push(denied);
         history.events.insert(0, event);
         history.events.insert(0, requested);
-        history.mend();
+        history.repair();
     }),
     ("the_cap_is_never_exceeded", "one more is pending", |history| {
         history.terms.max_pending = 1;
@@ -143,7 +143,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
             event.expire_time += SignedDuration::from_millis(1);
         }
         history.remove("full", EventKind::Expired);
-        history.mend();
+        history.repair();
     }),
     ("deadlines_hold", "an approval is used after it has lapsed", |history| {
         let approved = history.event("minted", EventKind::Approved);
@@ -162,54 +162,54 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("a_key_consumes_once", "one key has consumed two", |history| {
         history.row("silent").consumed_key = Some("attempt".to_owned());
     }),
-    ("rows_are_as_the_log_left_them", "a row is at another state", |history| {
+    ("rows_match_the_log", "a row is at another state", |history| {
         history.row("own").state = State::Approved;
     }),
-    ("rows_are_as_the_log_left_them", "a row is at another version", |history| {
+    ("rows_match_the_log", "a row is at another version", |history| {
         history.row("own").version += 1;
     }),
-    ("rows_are_as_the_log_left_them", "a row has no event", |history| {
+    ("rows_match_the_log", "a row has no event", |history| {
         history.remove("own", EventKind::Requested);
-        history.mend();
+        history.repair();
     }),
-    ("an_approval_lets_one_attempt_through", "two are let through", |history| {
+    ("an_approval_allows_one_attempt", "two are let through", |history| {
         let again = history.call(was_let_through(true));
         if let Answer::LetThrough { replayed, .. } = &mut again.answer {
             *replayed = false;
         }
     }),
-    ("what_is_let_through_has_been_consumed", "it was for another workspace", |history| {
+    ("allowed_attempts_consumed_their_approval", "it was for another workspace", |history| {
         let call = history.call(was_let_through(false));
         if let Ask::Require { operation, .. } = &mut call.ask {
             operation.workspace = "elsewhere".to_owned();
         }
     }),
-    ("what_is_let_through_has_been_consumed", "it was for somebody else", |history| {
+    ("allowed_attempts_consumed_their_approval", "it was for somebody else", |history| {
         let call = history.call(was_let_through(false));
         if let Ask::Require { operation, .. } = &mut call.ask {
             operation.on_behalf_of = "dave".to_owned();
         }
     }),
-    ("what_is_let_through_has_been_consumed", "it is approved and not consumed", |history| {
+    ("allowed_attempts_consumed_their_approval", "it is approved and not consumed", |history| {
         let call = history.call(was_let_through(false));
         if let Answer::LetThrough { seen, .. } = &mut call.answer {
             seen.version -= 1;
         }
     }),
-    ("what_is_let_through_has_been_consumed", "nothing is in the log", |history| {
+    ("allowed_attempts_consumed_their_approval", "nothing is in the log", |history| {
         let calls = &mut history.calls;
         let held = calls.iter_mut().find(|call| matches!(call.answer, Answer::Held(_)));
         let held = held.expect("one");
         let seen = held.answer.seen().expect("it");
         held.answer = Answer::LetThrough { seen, replayed: false };
     }),
-    ("only_the_attempt_that_consumed_is_told_again", "another key is", |history| {
+    ("only_the_consuming_attempt_is_replayed", "another key is", |history| {
         let call = history.call(was_let_through(true));
         if let Ask::Require { key, .. } = &mut call.ask {
             *key = Some("another".to_owned());
         }
     }),
-    ("only_the_attempt_that_consumed_is_told_again", "a call without a key is", |history| {
+    ("only_the_consuming_attempt_is_replayed", "a call without a key is", |history| {
         history.row("minted").consumed_key = None;
         for call in &mut history.calls {
             if let (Ask::Require { key, .. }, Answer::LetThrough { .. }) =
@@ -219,55 +219,51 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
             }
         }
     }),
-    ("only_the_attempt_that_consumed_is_told_again", "after the result", |history| {
+    ("only_the_consuming_attempt_is_replayed", "after the result", |history| {
         let late = history.calls.last().expect("one").ended;
         let call = history.call(was_let_through(true));
         (call.began, call.ended) = (late + late, late + late);
     }),
-    ("what_was_acknowledged_is_in_the_log", "a verdict is lost", |history| {
+    ("acknowledged_changes_are_in_the_log", "a verdict is lost", |history| {
         history.remove("minted", EventKind::Reviewed);
-        history.mend();
+        history.repair();
     }),
-    ("what_was_acknowledged_is_in_the_log", "the last event is lost", |history| {
+    ("acknowledged_changes_are_in_the_log", "the last event is lost", |history| {
         history.remove("own", EventKind::Requested);
-        history.mend();
+        history.repair();
     }),
-    ("what_was_acknowledged_is_in_the_log", "a withdrawal is lost", |history| {
+    ("acknowledged_changes_are_in_the_log", "a withdrawal is lost", |history| {
         history.remove("denied", EventKind::Withdrawn);
-        history.mend();
+        history.repair();
     }),
-    ("what_was_acknowledged_is_in_the_log", "a verdict is another's", |history| {
+    ("acknowledged_changes_are_in_the_log", "a verdict is another's", |history| {
         history.event("minted", EventKind::Reviewed).actor = Some("tokens:erin".to_owned());
     }),
-    ("what_was_acknowledged_is_in_the_log", "another operation's approval is joined", |history| {
+    ("acknowledged_changes_are_in_the_log", "another operation's approval is joined", |history| {
         history.row("own").operation.context = "{\"n\":1}".to_owned();
     }),
-    ("nothing_is_in_the_log_that_nobody_asked_for", "what was refused is done", |history| {
+    ("every_event_has_a_matching_call", "what was refused is done", |history| {
         let call = history.call(|call| matches!(call.ask, Ask::Withdraw { .. }));
         call.answer = Answer::Refused("NOT_PENDING".to_owned());
     }),
-    ("nothing_is_in_the_log_that_nobody_asked_for", "a verdict nobody gave", |history| {
+    ("every_event_has_a_matching_call", "a verdict nobody gave", |history| {
         history.event("silent", EventKind::Approved).actor = Some("tokens:erin".to_owned());
     }),
-    (
-        "nothing_is_in_the_log_that_nobody_asked_for",
-        "one verdict is there three times",
-        |history| {
-            let reviewed = history.event("silent", EventKind::Reviewed).clone();
-            let at = reviewed.revision as usize;
-            history.events.splice(at..at, [reviewed.clone(), reviewed]);
-            history.mend();
-        },
-    ),
-    ("nothing_is_in_the_log_that_nobody_asked_for", "a refused call consumes", |history| {
+    ("every_event_has_a_matching_call", "one verdict is there three times", |history| {
+        let reviewed = history.event("silent", EventKind::Reviewed).clone();
+        let at = reviewed.revision as usize;
+        history.events.splice(at..at, [reviewed.clone(), reviewed]);
+        history.repair();
+    }),
+    ("every_event_has_a_matching_call", "a refused call consumes", |history| {
         let call = history
             .call(|call| matches!(&call.ask, Ask::Require { key: Some(key), .. } if key == "lost"));
         call.answer = Answer::Refused("STORE_UNAVAILABLE".to_owned());
     }),
-    ("nothing_is_in_the_log_that_nobody_asked_for", "another attempt consumes", |history| {
+    ("every_event_has_a_matching_call", "another attempt consumes", |history| {
         history.row("silent").consumed_key = Some("another".to_owned());
     }),
-    ("nothing_is_in_the_log_that_nobody_asked_for", "one call asks twice", |history| {
+    ("every_event_has_a_matching_call", "one call asks twice", |history| {
         // Its first request may be the work of the call that consumed, and one of these of the call
         // that asked.
         for id in [98, 99] {
@@ -277,18 +273,14 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
             history.rows.push(row);
             history.events.push(requested);
         }
-        history.mend();
+        history.repair();
     }),
-    (
-        "the_log_is_in_the_order_of_time",
-        "a let-through is logged before what preceded it",
-        |history| {
-            let late = history.calls.last().expect("one").ended;
-            let call = history.call(was_let_through(false));
-            (call.began, call.ended) = (late + late, late + late);
-        },
-    ),
-    ("nobody_is_shown_what_is_over", "a verdict is shown before it was given", |history| {
+    ("log_order_matches_real_time", "a let-through is logged before what preceded it", |history| {
+        let late = history.calls.last().expect("one").ended;
+        let call = history.call(was_let_through(false));
+        (call.began, call.ended) = (late + late, late + late);
+    }),
+    ("responses_are_not_stale", "a verdict is shown before it was given", |history| {
         let reviewed = history.event("minted", EventKind::Reviewed).clone();
         let late = history.calls.last().expect("one").ended;
         let stale = history
@@ -312,15 +304,15 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     }),
     ("run_makes_other_requests_stale", "a verdict outlives a run", |history| {
         history.remove("deployed", EventKind::Replaced);
-        history.mend();
+        history.repair();
     }),
     ("no_budget_allows_a_stale_operation", "a budget rolls back", |history| {
         history.uses[0].request = ["deployed", "two", "{}"].map(str::to_owned);
     }),
-    ("stop_ends_what_came_before_it", "a budget is used during a stop", |history| {
+    ("stop_closes_earlier_approvals", "a budget is used during a stop", |history| {
         history.stops[0].workspace = "refunded".to_owned();
     }),
-    ("stop_ends_what_came_before_it", "an older approval is consumed", |history| {
+    ("stop_closes_earlier_approvals", "an older approval is consumed", |history| {
         history.event("deployed", EventKind::Consumed).time += SignedDuration::from_secs(2);
         history.stops[0].resume_time = Some(history.stops[0].time);
     }),
@@ -343,7 +335,7 @@ fn one_call_without_a_response_may_cause_a_request_and_a_consumption() {
 }
 
 #[test]
-fn each_rule_finds_its_faults() {
+fn each_rule_detects_its_mutations() {
     for (rule, what, mutate) in MUTATIONS {
         let mut history = valid_history();
         mutate(&mut history);

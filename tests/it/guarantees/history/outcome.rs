@@ -130,7 +130,7 @@ impl Figures {
                 Ask::Revoke { .. } => "revoke",
                 Ask::Report { .. } => "report",
             };
-            let told = match &call.answer {
+            let label = match &call.answer {
                 Answer::LetThrough { replayed: false, .. } => "let through".to_owned(),
                 Answer::LetThrough { replayed: true, .. } => "replayed".to_owned(),
                 Answer::Allowed { .. } => "allowed".to_owned(),
@@ -139,7 +139,7 @@ impl Figures {
                 Answer::Refused(reason) => reason.clone(),
                 Answer::Unknown => "unknown".to_owned(),
             };
-            *self.answers.entry(format!("{asked}: {told}")).or_default() += 1;
+            *self.answers.entry(format!("{asked}: {label}")).or_default() += 1;
         }
         for event in &history.events {
             *self.events.entry(event.kind.as_str()).or_default() += 1;

@@ -11,7 +11,7 @@ use super::{
     faults::{Postgres, Replica, inject},
     outcome::Figures,
     record::{History, Terms},
-    traffic::{Amount, Traffic},
+    traffic::{Traffic, TrafficConfig},
 };
 use crate::{
     database::deploy,
@@ -21,7 +21,8 @@ use crate::{
 
 const DATABASE: &str = "approvals";
 const REPLICAS: usize = 3;
-const AMOUNT: Amount = Amount { clients: 12, subscribers: 4, calls_of_each: 400, pause: 0..20 };
+const TRAFFIC: TrafficConfig =
+    TrafficConfig { clients: 12, subscribers: 4, calls_of_each: 400, pause: 0..20 };
 
 /// Short times, so that approvals expire during a short run.
 pub const POLICY: &str = r#"
@@ -71,7 +72,7 @@ pub fn terms() -> Terms {
 }
 
 /// Responses and events that the runs must contain. Without them, they prove little.
-const MUST_HAPPEN: &[&str] = &[
+const REQUIRED_COVERAGE: &[&str] = &[
     "require: let through",
     "require: replayed",
     "require: allowed",
@@ -95,8 +96,8 @@ const MUST_HAPPEN: &[&str] = &[
 /// Set `HISTORY_SEED` to repeat a run. A seed repeats the choices, not the order in which they take
 /// effect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_history_keeps_the_promises() {
-    let mut missing = MUST_HAPPEN.to_vec();
+async fn random_histories_satisfy_all_invariants() {
+    let mut missing = REQUIRED_COVERAGE.to_vec();
     // On a busy machine, approvals expire before much happens to them. Then it takes more runs.
     for _ in 0..3 {
         let Figures { answers, events, lost, .. } = checked_run().await;
@@ -120,7 +121,7 @@ async fn checked_run() -> Figures {
         "seed {seed}: {} calls of {} clients to {REPLICAS} servers in {:?}; {} servers killed, {} stopped, {} \
          crashes of the database, {} COMMITs or their responses lost\n  answers: {:?}\n  {} events: {:?}",
         history.calls.len(),
-        AMOUNT.clients,
+        TRAFFIC.clients,
         began.elapsed(),
         figures.kills,
         figures.stops,
@@ -150,7 +151,7 @@ async fn run(seed: u64) -> (History, Vec<String>, Figures) {
         while admin.put_workspace(workspace, parent).await.is_err() {}
     }
 
-    let traffic = Traffic::start(&servers, &AMOUNT, &mut rng);
+    let traffic = Traffic::start(&servers, &TRAFFIC, &mut rng);
     let mut figures = Figures::default();
     let postgres = inject(&replicas, postgres, Rng::new(rng.next()), &mut figures).await;
     figures.lost = replicas.iter().map(Replica::lost).sum();

@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    client::{Board, Client},
+    client::{Client, RecentApprovals},
     faults::Address,
     outcome::{read, stops, uses},
     record::{Call, History, Terms},
@@ -26,12 +26,12 @@ use super::{
 };
 use crate::{
     database::connect,
-    guarantees::nothing_is_lost::check::{self as feed, Asked, check_log, check_stream},
+    guarantees::nothing_is_lost::check::{self as feed, EventCoverage, check_log, check_stream},
     rng::Rng,
 };
 
 /// How many clients there are, and how fast they call.
-pub struct Amount {
+pub struct TrafficConfig {
     pub clients: usize,
     pub subscribers: usize,
     /// Each client makes at least so many calls.
@@ -49,11 +49,11 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    pub fn start(servers: &[Address], amount: &Amount, rng: &mut Rng) -> Self {
+    pub fn start(servers: &[Address], config: &TrafficConfig, rng: &mut Rng) -> Self {
         let began = Instant::now();
-        let board = Arc::new(Board::default());
+        let board = Arc::new(RecentApprovals::default());
         let enough = Arc::new(AtomicBool::new(false));
-        let clients = (0..amount.clients).map(|number| {
+        let clients = (0..config.clients).map(|number| {
             let client = Client {
                 number,
                 rng: Rng::new(rng.next()),
@@ -63,11 +63,11 @@ impl Traffic {
                 calls: Vec::new(),
                 callers: HashMap::new(),
             };
-            tokio::spawn(work(client, amount.calls_of_each, amount.pause.clone(), enough.clone()))
+            tokio::spawn(work(client, config.calls_of_each, config.pause.clone(), enough.clone()))
         });
         let clients = clients.collect();
         let (end, ending) = watch::channel(None);
-        let subscribers = (0..amount.subscribers).map(|_| {
+        let subscribers = (0..config.subscribers).map(|_| {
             let rng = Rng::new(rng.next());
             tokio::spawn(subscriber::follow(servers.to_vec(), rng, ending.clone()))
         });
@@ -94,9 +94,9 @@ impl Traffic {
         let stops = stops(&connect(url).await).await;
         let log = feed::log(url).await;
         for sent in subscribers {
-            // The keeper went on after the subscriber had left.
+            // Background jobs continued after the subscriber had left.
             let reached = feed::entries(&sent).len().min(log.len());
-            let found = check_stream(&sent, Asked::All);
+            let found = check_stream(&sent, EventCoverage::All);
             let found = found.into_iter().chain(check_log(&sent, &log[..reached]));
             violations.extend(found.map(|violation| format!("a subscriber: {violation:?}")));
         }
@@ -119,7 +119,7 @@ async fn work(
     client.calls
 }
 
-/// A client or subscriber panics when a server breaks the contract.
+/// A client or subscriber panics when a server violates the API.
 fn without_panics<T>(ended: Vec<Result<T, JoinError>>, violations: &mut Vec<String>) -> Vec<T> {
     let ended = ended.into_iter().map(|it| it.map_err(|panic| violations.push(panic.to_string())));
     ended.filter_map(Result::ok).collect()

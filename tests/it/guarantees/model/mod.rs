@@ -58,13 +58,13 @@ fn the_service_behaves_like_the_model() {
         }
         Err(other) => panic!("{other}"),
     }
-    for wanted in WANTED.iter().filter(|_| cases >= CASES) {
+    for wanted in REQUIRED_COVERAGE.iter().filter(|_| cases >= CASES) {
         assert!(counts.contains_key(*wanted), "never seen: {wanted}");
     }
 }
 
 /// A run must have seen all of these, or it proves little.
-const WANTED: &[&str] = &[
+const REQUIRED_COVERAGE: &[&str] = &[
     "require APPROVED",
     "require APPROVED again",
     "require DENIED",

@@ -10,12 +10,12 @@ use approval_client::proto::{
 use tonic::Code;
 
 use super::types::{
-    APPROVERS, About, Answer, Command, Entry, Operation, REQUESTERS, Rule, Shown, Target,
-    ancestors, meant_by, rule,
+    APPROVERS, Answer, ApprovalView, Command, LogEntry, Operation, REQUESTERS, Rule, SentHash,
+    Target, ancestors, approver_named_by, rule,
 };
 
 /// How long the attempt that used an approval can read its answer again.
-const REPLAY: u32 = 2;
+const REPLAY_WINDOW: u32 = 2;
 const DAY: u32 = 24 * 12;
 
 #[derive(Clone, Debug)]
@@ -34,14 +34,14 @@ pub struct Approval {
     result: OperationResult,
     recent_denials: i32,
     /// How many ancestors know, and how many of the steps towards them have passed.
-    told: usize,
+    escalations: usize,
     passed: usize,
 }
 
 impl Approval {
     /// Whether the attempt that used it has the time to ask again.
     pub fn may_be_read_again(&self, now: u32) -> bool {
-        !self.key.is_empty() && now < self.used + REPLAY
+        !self.key.is_empty() && now < self.used + REPLAY_WINDOW
     }
 }
 
@@ -50,19 +50,19 @@ impl Approval {
 pub struct World {
     pub now: u32,
     pub approvals: Vec<Approval>,
-    pub log: Vec<Entry>,
+    pub log: Vec<LogEntry>,
 }
 
 impl World {
     pub fn find(&self, target: &Target) -> Option<usize> {
-        let same = |place: &usize| self.approvals[*place].operation == target.operation;
+        let same = |index: &usize| self.approvals[*index].operation == target.operation;
         (0..self.approvals.len()).rev().filter(same).nth(target.before)
     }
 
-    pub fn about(&self, place: usize) -> About {
-        let approval = &self.approvals[place];
-        About {
-            approval: place,
+    pub fn about(&self, index: usize) -> ApprovalView {
+        let approval = &self.approvals[index];
+        ApprovalView {
+            approval: index,
             state: approval.state,
             version: approval.version,
             verdicts: approval
@@ -77,9 +77,9 @@ impl World {
 
     /// Applies all deadlines that have passed.
     pub fn settle(&mut self) {
-        for place in 0..self.approvals.len() {
-            self.lapse(place);
-            let approval = &self.approvals[place];
+        for index in 0..self.approvals.len() {
+            self.expire(index);
+            let approval = &self.approvals[index];
             if approval.state != ApprovalState::Pending {
                 continue;
             }
@@ -87,39 +87,39 @@ impl World {
             let passed = due.iter().filter(|step| approval.created + **step <= self.now).count();
             let mut last = "";
             for _ in approval.passed..passed {
-                let next = self.next_told(place);
+                let next = self.next_escalation_target(index);
                 if next == last {
                     break;
                 }
-                self.climb(place, next);
+                self.escalate(index, next);
                 last = next;
             }
-            self.approvals[place].passed = passed;
+            self.approvals[index].passed = passed;
         }
     }
 
-    pub fn carry_out(&mut self, command: &Command) -> Answer {
+    pub fn execute(&mut self, command: &Command) -> Answer {
         let answer = match command {
             Command::Require { operation, key, named } => {
                 let named = named.as_ref().map(|on| self.find(on));
                 self.require(operation, key, named)
             }
             Command::Decide { on, by, decision, shown } => {
-                self.on(on, by, APPROVERS).and_then(|place| {
-                    self.decide(place, by, *decision, *shown)?;
-                    Ok(Answer::Approval(self.about(place)))
+                self.on(on, by, APPROVERS).and_then(|index| {
+                    self.decide(index, by, *decision, *shown)?;
+                    Ok(Answer::Approval(self.about(index)))
                 })
             }
-            Command::Withdraw { on, by } => self.on(on, by, REQUESTERS).and_then(|place| {
-                self.requested_by(place, by)?;
-                self.must_be(place, ApprovalState::Pending, "NOT_PENDING")?;
-                self.enter(place, ApprovalState::Withdrawn, EventType::Withdrawn, by);
-                Ok(Answer::Approval(self.about(place)))
+            Command::Withdraw { on, by } => self.on(on, by, REQUESTERS).and_then(|index| {
+                self.requested_by(index, by)?;
+                self.must_be(index, ApprovalState::Pending, "NOT_PENDING")?;
+                self.enter(index, ApprovalState::Withdrawn, EventType::Withdrawn, by);
+                Ok(Answer::Approval(self.about(index)))
             }),
-            Command::Revoke { on, by } => self.on(on, by, APPROVERS).and_then(|place| {
-                self.must_be(place, ApprovalState::Approved, "NOT_APPROVED")?;
-                self.enter(place, ApprovalState::Revoked, EventType::Revoked, by);
-                Ok(Answer::Approval(self.about(place)))
+            Command::Revoke { on, by } => self.on(on, by, APPROVERS).and_then(|index| {
+                self.must_be(index, ApprovalState::Approved, "NOT_APPROVED")?;
+                self.enter(index, ApprovalState::Revoked, EventType::Revoked, by);
+                Ok(Answer::Approval(self.about(index)))
             }),
             Command::Report { on, by, result } => self.report(on, by, *result),
         };
@@ -144,21 +144,21 @@ impl World {
                 && !key.is_empty()
                 && (a.operation.requester, a.key) == (operation.requester, key)
         };
-        if let Some(place) = self.approvals.iter().position(attempt) {
-            let used = &self.approvals[place];
-            if used.operation != *operation || named.is_some_and(|named| named != Some(place)) {
+        if let Some(index) = self.approvals.iter().position(attempt) {
+            let used = &self.approvals[index];
+            if used.operation != *operation || named.is_some_and(|named| named != Some(index)) {
                 return Err(refused(Code::Aborted, "IDEMPOTENCY_KEY_REUSED", ""));
             }
             let reported = used.result != OperationResult::Unspecified;
-            if reported || self.now >= used.used + REPLAY {
+            if reported || self.now >= used.used + REPLAY_WINDOW {
                 return Err(refused(Code::Aborted, "IDEMPOTENCY_KEY_SPENT", ""));
             }
-            let about = Some(self.about(place));
+            let about = Some(self.about(index));
             let outcome = Outcome::Approved;
             return Ok(Answer::Gate { outcome, about, retry_after: None, replayed: true });
         }
-        if let Some(place) = named.flatten().filter(|it| Some(*it) == self.open(operation)) {
-            self.lapse(place);
+        if let Some(index) = named.flatten().filter(|it| Some(*it) == self.open(operation)) {
+            self.expire(index);
         }
         if let Some(named) = named.filter(|named| named.is_none() || *named != self.open(operation))
         {
@@ -169,10 +169,10 @@ impl World {
                     && named.operation.is_denied_with(operation)
                     && named.decided.0 + cooldown > self.now
             });
-            if let Some(place) = denial {
-                let (outcome, about) = (Outcome::Denied, Some(self.about(place)));
+            if let Some(index) = denial {
+                let (outcome, about) = (Outcome::Denied, Some(self.about(index)));
                 let retry_after =
-                    Some((self.approvals[place].decided.0 + cooldown - self.now).into());
+                    Some((self.approvals[index].decided.0 + cooldown - self.now).into());
                 return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
             }
             let own =
@@ -188,31 +188,31 @@ impl World {
             }
             self.must_be(own, ApprovalState::Approved, "NOT_APPROVED")?;
         }
-        let denied = (0..self.approvals.len()).filter(|place| {
-            let denied = &self.approvals[*place];
+        let denied = (0..self.approvals.len()).filter(|index| {
+            let denied = &self.approvals[*index];
             denied.state == ApprovalState::Denied && denied.operation.is_denied_with(operation)
         });
-        if let Some(place) = denied.max_by_key(|place| self.approvals[*place].decided) {
-            let end = self.approvals[place].decided.0 + rule.as_ref().expect("gated").cooldown;
+        if let Some(index) = denied.max_by_key(|index| self.approvals[*index].decided) {
+            let end = self.approvals[index].decided.0 + rule.as_ref().expect("gated").cooldown;
             if end > self.now {
-                let about = Some(self.about(place));
+                let about = Some(self.about(index));
                 let retry_after = Some((end - self.now).into());
                 let outcome = Outcome::Denied;
                 return Ok(Answer::Gate { outcome, about, retry_after, replayed: false });
             }
         }
-        if let Some(place) = self.open(operation) {
-            self.lapse(place);
-            match self.approvals[place].state {
+        if let Some(index) = self.open(operation) {
+            self.expire(index);
+            match self.approvals[index].state {
                 ApprovalState::Pending => {
-                    return Ok(gate(Outcome::Pending, Some(self.about(place))));
+                    return Ok(gate(Outcome::Pending, Some(self.about(index))));
                 }
                 ApprovalState::Approved => {
-                    self.approvals[place].used = self.now;
-                    self.approvals[place].key = key;
+                    self.approvals[index].used = self.now;
+                    self.approvals[index].key = key;
                     let by = operation.requester;
-                    self.enter(place, ApprovalState::Consumed, EventType::Consumed, by);
-                    return Ok(gate(Outcome::Approved, Some(self.about(place))));
+                    self.enter(index, ApprovalState::Consumed, EventType::Consumed, by);
+                    return Ok(gate(Outcome::Approved, Some(self.about(index))));
                 }
                 _ => {}
             }
@@ -227,8 +227,8 @@ impl World {
             let limit = rule.cap.to_string();
             return Err(refused(Code::ResourceExhausted, "TOO_MANY_PENDING", &limit));
         }
-        let place = self.ask(operation, &rule);
-        Ok(gate(Outcome::Pending, Some(self.about(place))))
+        let index = self.ask(operation, &rule);
+        Ok(gate(Outcome::Pending, Some(self.about(index))))
     }
 
     fn open(&self, operation: &Operation) -> Option<usize> {
@@ -259,62 +259,62 @@ impl World {
             used: 0,
             result: OperationResult::Unspecified,
             recent_denials,
-            told: 0,
+            escalations: 0,
             passed: 0,
         });
-        let place = self.approvals.len() - 1;
-        self.tell(place, EventType::Requested, operation.requester);
+        let index = self.approvals.len() - 1;
+        self.append_event(index, EventType::Requested, operation.requester);
         if let Some(parent) = ancestors(operation.workspace).first() {
-            self.climb(place, parent);
+            self.escalate(index, parent);
         }
-        place
+        index
     }
 
     fn decide(
         &mut self,
-        place: usize,
+        index: usize,
         by: &'static str,
         decision: Decision,
-        shown: Shown,
+        shown: SentHash,
     ) -> Result<(), Answer> {
-        let operation = &self.approvals[place].operation;
+        let operation = &self.approvals[index].operation;
         let rule = rule(operation.action).expect("gated");
-        let is_own = operation.requester == by || meant_by(operation.on_behalf_of) == by;
+        let is_own = operation.requester == by || approver_named_by(operation.on_behalf_of) == by;
         if decision == Decision::Approve && is_own {
             return Err(refused(Code::PermissionDenied, "SELF_APPROVAL", ""));
         }
-        if shown == Shown::Another {
+        if shown == SentHash::Another {
             return Err(refused(Code::Aborted, "HASH_MISMATCH", ""));
         }
-        if self.approvals[place].verdicts.get(by) == Some(&decision) {
+        if self.approvals[index].verdicts.get(by) == Some(&decision) {
             return Ok(());
         }
-        self.must_be(place, ApprovalState::Pending, "NOT_PENDING")?;
+        self.must_be(index, ApprovalState::Pending, "NOT_PENDING")?;
         let decided = (self.now, self.log.len());
-        let approval = &mut self.approvals[place];
+        let approval = &mut self.approvals[index];
         approval.verdicts.insert(by, decision);
         if decision == Decision::Deny {
             approval.decided = decided;
-            self.enter(place, ApprovalState::Denied, EventType::Denied, by);
-            self.revoke_unused(place, by);
+            self.enter(index, ApprovalState::Denied, EventType::Denied, by);
+            self.revoke_unused(index, by);
         } else if approval.verdicts.len() >= rule.quorum {
             approval.decided = decided;
             approval.deadline = self.now + rule.approved;
-            self.enter(place, ApprovalState::Approved, EventType::Approved, by);
+            self.enter(index, ApprovalState::Approved, EventType::Approved, by);
         } else {
-            self.tell(place, EventType::Reviewed, by);
+            self.append_event(index, EventType::Reviewed, by);
         }
         Ok(())
     }
 
     /// A denial takes back every unused approval for the same workspace, action and context.
     fn revoke_unused(&mut self, denied: usize, by: &str) {
-        for place in 0..self.approvals.len() {
-            let operation = &self.approvals[place].operation;
+        for index in 0..self.approvals.len() {
+            let operation = &self.approvals[index].operation;
             if operation.is_denied_with(&self.approvals[denied].operation) {
-                self.lapse(place);
-                if self.approvals[place].state == ApprovalState::Approved {
-                    self.enter(place, ApprovalState::Revoked, EventType::Revoked, by);
+                self.expire(index);
+                if self.approvals[index].state == ApprovalState::Approved {
+                    self.enter(index, ApprovalState::Revoked, EventType::Revoked, by);
                 }
             }
         }
@@ -327,13 +327,13 @@ impl World {
             let reason = if role == APPROVERS { "NOT_AN_APPROVER" } else { "ROLE_MISSING" };
             return Err(refused(Code::PermissionDenied, reason, ""));
         }
-        let visible = |place: &usize| {
-            APPROVERS.contains(&by) || self.approvals[*place].operation.requester == by
+        let visible = |index: &usize| {
+            APPROVERS.contains(&by) || self.approvals[*index].operation.requester == by
         };
         let found = self.find(target).filter(visible);
-        let place = found.ok_or_else(|| refused(Code::NotFound, "APPROVAL_NOT_FOUND", ""))?;
-        self.lapse(place);
-        Ok(place)
+        let index = found.ok_or_else(|| refused(Code::NotFound, "APPROVAL_NOT_FOUND", ""))?;
+        self.expire(index);
+        Ok(index)
     }
 
     fn report(
@@ -342,31 +342,31 @@ impl World {
         by: &'static str,
         result: OperationResult,
     ) -> Result<Answer, Answer> {
-        let place = self.on(on, by, &[REQUESTERS, APPROVERS].concat())?;
-        self.must_be(place, ApprovalState::Consumed, "NOT_CONSUMED")?;
-        match self.approvals[place].result {
-            recorded if recorded == result => return Ok(Answer::Approval(self.about(place))),
-            OperationResult::Unspecified => self.requested_by(place, by)?,
+        let index = self.on(on, by, &[REQUESTERS, APPROVERS].concat())?;
+        self.must_be(index, ApprovalState::Consumed, "NOT_CONSUMED")?;
+        match self.approvals[index].result {
+            recorded if recorded == result => return Ok(Answer::Approval(self.about(index))),
+            OperationResult::Unspecified => self.requested_by(index, by)?,
             OperationResult::Unknown => {}
             recorded => {
                 let word = recorded.as_str_name().trim_start_matches("RESULT_");
                 return Err(refused(Code::FailedPrecondition, "RESULT_RECORDED", word));
             }
         }
-        self.approvals[place].result = result;
-        self.tell(place, EventType::ResultReported, by);
-        Ok(Answer::Approval(self.about(place)))
+        self.approvals[index].result = result;
+        self.append_event(index, EventType::ResultReported, by);
+        Ok(Answer::Approval(self.about(index)))
     }
 
-    fn requested_by(&self, place: usize, by: &str) -> Result<(), Answer> {
-        if self.approvals[place].operation.requester == by {
+    fn requested_by(&self, index: usize, by: &str) -> Result<(), Answer> {
+        if self.approvals[index].operation.requester == by {
             return Ok(());
         }
         Err(refused(Code::PermissionDenied, "ROLE_MISSING", ""))
     }
 
-    fn must_be(&self, place: usize, state: ApprovalState, or: &str) -> Result<(), Answer> {
-        let is = self.approvals[place].state;
+    fn must_be(&self, index: usize, state: ApprovalState, or: &str) -> Result<(), Answer> {
+        let is = self.approvals[index].state;
         if is == state {
             return Ok(());
         }
@@ -374,37 +374,37 @@ impl World {
         Err(refused(Code::FailedPrecondition, or, word))
     }
 
-    fn lapse(&mut self, place: usize) {
-        let approval = &self.approvals[place];
+    fn expire(&mut self, index: usize) {
+        let approval = &self.approvals[index];
         let open = matches!(approval.state, ApprovalState::Pending | ApprovalState::Approved);
         if open && approval.deadline <= self.now {
-            self.enter(place, ApprovalState::Expired, EventType::Expired, "");
+            self.enter(index, ApprovalState::Expired, EventType::Expired, "");
         }
     }
 
     /// The next ancestor. At the root, the root again.
-    fn next_told(&self, place: usize) -> &'static str {
-        let Approval { operation, told, .. } = &self.approvals[place];
+    fn next_escalation_target(&self, index: usize) -> &'static str {
+        let Approval { operation, escalations, .. } = &self.approvals[index];
         let ancestors = ancestors(operation.workspace);
-        ancestors.get(*told).or(ancestors.last()).copied().unwrap_or(operation.workspace)
+        ancestors.get(*escalations).or(ancestors.last()).copied().unwrap_or(operation.workspace)
     }
 
-    fn climb(&mut self, place: usize, to: &str) {
-        self.approvals[place].told += 1;
-        self.tell(place, EventType::Escalated, "");
+    fn escalate(&mut self, index: usize, to: &str) {
+        self.approvals[index].escalations += 1;
+        self.append_event(index, EventType::Escalated, "");
         self.log.last_mut().expect("told").workspace = to.to_owned();
     }
 
-    fn enter(&mut self, place: usize, state: ApprovalState, kind: EventType, actor: &str) {
-        self.approvals[place].state = state;
-        self.tell(place, kind, actor);
+    fn enter(&mut self, index: usize, state: ApprovalState, kind: EventType, actor: &str) {
+        self.approvals[index].state = state;
+        self.append_event(index, kind, actor);
     }
 
-    fn tell(&mut self, place: usize, kind: EventType, actor: &str) {
-        let approval = &mut self.approvals[place];
+    fn append_event(&mut self, index: usize, kind: EventType, actor: &str) {
+        let approval = &mut self.approvals[index];
         approval.version += 1;
-        self.log.push(Entry {
-            approval: place,
+        self.log.push(LogEntry {
+            approval: index,
             version: approval.version,
             kind,
             workspace: approval.operation.workspace.to_owned(),

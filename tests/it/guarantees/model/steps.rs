@@ -8,7 +8,7 @@ use proptest_state_machine::ReferenceStateMachine;
 
 use super::{
     rules::{Approval, World},
-    types::{APPROVERS, Command, Operation, REQUESTERS, Shown, Target},
+    types::{APPROVERS, Command, Operation, REQUESTERS, SentHash, Target},
 };
 
 /// Lets some time pass, and then calls one of the servers.
@@ -16,7 +16,7 @@ use super::{
 pub struct Step {
     /// In units of the model.
     pub pass: u32,
-    /// Whether the call comes before the keeper has handled due approvals.
+    /// Whether the call comes before the background job has handled due approvals.
     pub hurry: bool,
     pub server: usize,
     pub command: Command,
@@ -43,7 +43,7 @@ impl ReferenceStateMachine for Model {
     fn apply(mut world: World, step: &Step) -> World {
         world.now += step.pass;
         world.settle();
-        world.carry_out(&step.command);
+        world.execute(&step.command);
         world
     }
 }
@@ -87,8 +87,8 @@ type Named = (Target, &'static str);
 
 fn known(world: &World) -> Vec<(Named, &Approval)> {
     let approvals = world.approvals.iter().enumerate();
-    let named = approvals.map(|(place, approval)| {
-        let later = world.approvals[place + 1..].iter();
+    let named = approvals.map(|(index, approval)| {
+        let later = world.approvals[index + 1..].iter();
         let before = later.filter(|later| later.operation == approval.operation).count();
         let target = Target { operation: approval.operation.clone(), before };
         ((target, approval.key), approval)
@@ -96,15 +96,16 @@ fn known(world: &World) -> Vec<(Named, &Approval)> {
     named.collect()
 }
 
-/// Mostly approvals that fit, sometimes others or missing ones. Also returns a weight, which is low
-/// if none fits.
+/// Mostly approvals that match, sometimes others or missing ones. Also returns a weight, which is
+/// low if none matches.
 fn likely(
     known: &[(Named, &Approval)],
-    fits: impl Fn(&Approval) -> bool,
+    matches_filter: impl Fn(&Approval) -> bool,
 ) -> (BoxedStrategy<Named>, u32) {
     let named = |(named, _): &(Named, &Approval)| named.clone();
     let all: Vec<Named> = known.iter().map(named).collect();
-    let fit: Vec<Named> = known.iter().filter(|(_, approval)| fits(approval)).map(named).collect();
+    let fit: Vec<Named> =
+        known.iter().filter(|(_, approval)| matches_filter(approval)).map(named).collect();
     let missing = operation().prop_map(|operation| (Target { operation, before: 2 }, ""));
     let weight = if fit.is_empty() { 1 } else { 6 };
     let fit = if fit.is_empty() { all.clone() } else { fit };
@@ -161,8 +162,8 @@ fn decision() -> impl Strategy<Value = Decision> {
     prop_oneof![4 => Just(Decision::Approve), 1 => Just(Decision::Deny)]
 }
 
-fn shown() -> impl Strategy<Value = Shown> {
-    prop_oneof![6 => Just(Shown::Unsaid), 6 => Just(Shown::This), 1 => Just(Shown::Another)]
+fn shown() -> impl Strategy<Value = SentHash> {
+    prop_oneof![6 => Just(SentHash::Omitted), 6 => Just(SentHash::This), 1 => Just(SentHash::Another)]
 }
 
 fn result() -> impl Strategy<Value = OperationResult> {

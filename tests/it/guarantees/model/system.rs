@@ -12,7 +12,7 @@ use tonic_types::StatusExt;
 use super::{
     rules::World,
     steps::Step,
-    types::{About, Answer, Command, Entry, POLICY, Shown, TREE, Target},
+    types::{Answer, ApprovalView, Command, LogEntry, POLICY, SentHash, TREE, Target},
 };
 use crate::{
     database::Database,
@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// A unit of the model, in seconds.
-const UNIT: i64 = 300;
+const UNIT_SECONDS: i64 = 300;
 
 /// An id that no approval has.
-const NOBODYS: &str = "01890000-0000-7000-8000-000000000000";
+const UNKNOWN_ID: &str = "01890000-0000-7000-8000-000000000000";
 
 const DUE: &str = "SELECT count(*) FROM approval_authority.approvals
     WHERE state IN ('PENDING', 'APPROVED') AND least(expire_time, escalate_time) <= approval_authority.clock()";
@@ -57,10 +57,10 @@ pub struct System {
 
 /// The compared content of the database.
 #[derive(Debug, PartialEq, Eq)]
-struct Written {
+struct DatabaseState {
     /// The new events.
-    log: Vec<Entry>,
-    approvals: Vec<About>,
+    log: Vec<LogEntry>,
+    approvals: Vec<ApprovalView>,
 }
 
 impl System {
@@ -95,7 +95,7 @@ impl System {
         let hurry = step.hurry && step.pass > 0;
         if step.pass > 0 {
             self.world.now += step.pass;
-            let minutes = i64::from(self.world.now) * UNIT / 60;
+            let minutes = i64::from(self.world.now) * UNIT_SECONDS / 60;
             self.database.move_clock(&format!("{minutes} minutes")).await;
         }
         if !hurry {
@@ -104,19 +104,20 @@ impl System {
             settled.settle();
             let written = self.written(true).await?;
             let expected = self.expected(&settled, true);
-            prop_assert_eq!(written, expected, "what the keeper left before {:?}", step);
+            prop_assert_eq!(written, expected, "what the background job left before {:?}", step);
             self.world = settled;
         }
         let answer = self.call(step).await;
         let mut model = self.world.clone();
-        let mut expected = model.carry_out(&step.command);
+        let mut expected = model.execute(&step.command);
         if hurry {
-            // The command may have come before the keeper or after it. Nothing else may differ.
+            // The command may have come before the background job or after it. Nothing else may
+            // differ.
             self.keep().await;
             model.settle();
             let mut other = self.world.clone();
             other.settle();
-            let other_answer = other.carry_out(&step.command);
+            let other_answer = other.execute(&step.command);
             if answer == other_answer && self.written(true).await? == self.expected(&other, true) {
                 (model, expected) = (other, other_answer);
             }
@@ -129,7 +130,7 @@ impl System {
     }
 
     /// All events so far.
-    pub fn log(&self) -> &[Entry] {
+    pub fn log(&self) -> &[LogEntry] {
         &self.world.log
     }
 
@@ -143,17 +144,17 @@ impl System {
     }
 
     /// The content of the database, once it has caught up with the model.
-    fn expected(&self, model: &World, any_order: bool) -> Written {
+    fn expected(&self, model: &World, any_order: bool) -> DatabaseState {
         let mut log = model.log[self.world.log.len()..].to_vec();
         if any_order {
             log.sort();
         }
-        let approvals = (0..model.approvals.len()).map(|place| model.about(place)).collect();
-        Written { log, approvals }
+        let approvals = (0..model.approvals.len()).map(|index| model.about(index)).collect();
+        DatabaseState { log, approvals }
     }
 
-    /// The content of the database. The keeper may handle several approvals in any order.
-    async fn written(&self, any_order: bool) -> Result<Written, TestCaseError> {
+    /// The content of the database. The background job may handle several approvals in any order.
+    async fn written(&self, any_order: bool) -> Result<DatabaseState, TestCaseError> {
         let seen = self.world.log.len() as i64;
         let rows = self.client.query(EVENTS, &[&seen]).await.expect("the log");
         let mut log = Vec::new();
@@ -161,8 +162,8 @@ impl System {
             prop_assert_eq!(row.get::<_, i64>(0), revision, "revisions are dense");
             let kind = format!("EVENT_TYPE_{}", row.get::<_, &str>(3));
             let actor: String = row.get(5);
-            log.push(Entry {
-                approval: self.place(row.get(1)),
+            log.push(LogEntry {
+                approval: self.index_of(row.get(1)),
                 version: row.get(2),
                 kind: proto::EventType::from_str_name(&kind).expect("a type"),
                 workspace: row.get(4),
@@ -173,34 +174,34 @@ impl System {
             log.sort();
         }
         let rows = self.client.query(ROWS, &[]).await.expect("the rows");
-        let mut approvals: Vec<About> = rows
+        let mut approvals: Vec<ApprovalView> = rows
             .iter()
             .map(|row| {
                 let state = format!("APPROVAL_STATE_{}", row.get::<_, &str>(1));
-                About {
-                    approval: self.place(row.get(0)),
+                ApprovalView {
+                    approval: self.index_of(row.get(0)),
                     state: proto::ApprovalState::from_str_name(&state).expect("a state"),
                     version: row.get(2),
                     verdicts: row.get::<_, Option<Vec<String>>>(3).unwrap_or_default(),
-                    deadline: (row.get::<_, i64>(4) - self.start) / UNIT,
+                    deadline: (row.get::<_, i64>(4) - self.start) / UNIT_SECONDS,
                     recent_denials: row.get(5),
                 }
             })
             .collect();
         approvals.sort_by_key(|about| about.approval);
-        Ok(Written { log, approvals })
+        Ok(DatabaseState { log, approvals })
     }
 
-    /// Runs another keeper until nothing is due.
+    /// Runs the background jobs until nothing is due.
     async fn keep(&self) {
         let due =
             async || -> i64 { self.client.query_one(DUE, &[]).await.expect("a count").get(0) };
-        // A keeper opens connections, which takes longer than all the rest of a step.
+        // The background jobs open connections, which takes longer than the rest of a step.
         if due().await == 0 {
             return;
         }
         let executor = Executor::new(self.store.clone());
-        let keeper = BackgroundJobs::new(self.store.clone(), executor, RETENTION);
+        let jobs = BackgroundJobs::new(self.store.clone(), executor, RETENTION);
         let nothing_is_due = async {
             while due().await > 0 {
                 crate::poll::pause().await;
@@ -208,18 +209,20 @@ impl System {
         };
         tokio::select! {
             () = nothing_is_due => {}
-            () = keeper.run() => {}
+            () = jobs.run() => {}
         }
     }
 
     /// The index of an approval in the model. An approval that the model does not know comes after
     /// all others.
-    fn place(&self, id: &str) -> usize {
+    fn index_of(&self, id: &str) -> usize {
         self.ids.iter().position(|known| known == id).unwrap_or(self.ids.len())
     }
 
     fn id(&self, target: &Target) -> String {
-        self.world.find(target).map_or_else(|| NOBODYS.to_owned(), |place| self.ids[place].clone())
+        self.world
+            .find(target)
+            .map_or_else(|| UNKNOWN_ID.to_owned(), |index| self.ids[index].clone())
     }
 
     async fn call(&mut self, step: &Step) -> Answer {
@@ -287,15 +290,15 @@ impl System {
     }
 
     /// The request hash that an approver sends.
-    async fn hash(&self, id: &str, shown: Shown) -> String {
+    async fn hash(&self, id: &str, shown: SentHash) -> String {
         let of_it = "SELECT encode(request_hash, 'hex') FROM approval_authority.approvals
             WHERE id = $1::text::uuid";
         let row = self.client.query_opt(of_it, &[&id]).await.expect("a row");
         let hash = row.map_or_else(|| "00".repeat(32), |row| row.get(0));
         match shown {
-            Shown::Unsaid => String::new(),
-            Shown::This => hash,
-            Shown::Another => hash.chars().rev().collect(),
+            SentHash::Omitted => String::new(),
+            SentHash::This => hash,
+            SentHash::Another => hash.chars().rev().collect(),
         }
     }
 
@@ -309,7 +312,10 @@ impl System {
         Answer::Gate {
             outcome: gate.outcome(),
             about: gate.approval.as_ref().map(|approval| self.about(approval)),
-            retry_after: gate.retry_after.as_ref().map(|after| (after.seconds + UNIT - 1) / UNIT),
+            retry_after: gate
+                .retry_after
+                .as_ref()
+                .map(|after| (after.seconds + UNIT_SECONDS - 1) / UNIT_SECONDS),
             replayed: gate.replayed,
         }
     }
@@ -318,18 +324,18 @@ impl System {
         Answer::Approval(self.about(&approval.expect("the approval")))
     }
 
-    fn about(&self, approval: &proto::Approval) -> About {
+    fn about(&self, approval: &proto::Approval) -> ApprovalView {
         let deadline = approval.expire_time.as_ref().expect("a deadline");
         let verdicts = approval.verdicts.iter();
         let mut verdicts: Vec<String> =
             verdicts.map(|v| format!("{} {}", v.approver, v.decision().as_str_name())).collect();
         verdicts.sort();
-        About {
-            approval: self.place(&approval.id),
+        ApprovalView {
+            approval: self.index_of(&approval.id),
             state: approval.state(),
             version: approval.version,
             verdicts,
-            deadline: (deadline.seconds - self.start) / UNIT,
+            deadline: (deadline.seconds - self.start) / UNIT_SECONDS,
             recent_denials: approval.recent_denials,
         }
     }

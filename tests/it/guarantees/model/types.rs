@@ -84,7 +84,7 @@ pub fn ancestors(workspace: &str) -> &'static [&'static str] {
 }
 
 /// The approver that a name in `on_behalf_of` means.
-pub fn meant_by(on_behalf_of: &str) -> &'static str {
+pub fn approver_named_by(on_behalf_of: &str) -> &'static str {
     match on_behalf_of {
         "bob" => "bob",
         "Carol@corp.example" => "carol",
@@ -118,8 +118,8 @@ pub struct Target {
 
 /// The request hash that an approver sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
-    Unsaid,
+pub enum SentHash {
+    Omitted,
     This,
     Another,
 }
@@ -136,7 +136,7 @@ pub enum Command {
         on: Target,
         by: &'static str,
         decision: Decision,
-        shown: Shown,
+        shown: SentHash,
     },
     Withdraw {
         on: Target,
@@ -155,7 +155,7 @@ pub enum Command {
 
 /// An approval in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct About {
+pub struct ApprovalView {
     pub approval: usize,
     pub state: ApprovalState,
     pub version: i32,
@@ -167,14 +167,13 @@ pub struct About {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    Gate { outcome: Outcome, about: Option<About>, retry_after: Option<i64>, replayed: bool },
-    Approval(About),
+    Gate { outcome: Outcome, about: Option<ApprovalView>, retry_after: Option<i64>, replayed: bool },
+    Approval(ApprovalView),
     Refused { code: Code, reason: String, detail: String },
 }
 
-/// An event of the log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
+pub struct LogEntry {
     pub approval: usize,
     pub version: i32,
     pub kind: EventType,

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::Streaming;
 
 use super::{
-    check::{self, Asked, check_log, check_stream},
+    check::{self, EventCoverage, check_log, check_stream},
     event,
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
 const STREAMS: usize = 60;
 
 /// Time between the starts of two streams, so that their bookmarks are due one after the other.
-const STAGGER: Duration = Duration::from_millis(25);
+const START_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Writes events that no stream is for, until it is stopped.
 async fn write_other_events(backend: Caller, stopped: watch::Receiver<bool>) {
@@ -71,7 +71,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
         request.workspace_ids = vec![format!("w{number}")];
         let stream = viewer.watch(request).await.expect("a stream");
         watchers.push(tokio::spawn(up_to_the_event(stream, quiet.clone())));
-        tokio::time::sleep(STAGGER).await;
+        tokio::time::sleep(START_INTERVAL).await;
     }
     let nothing = WatchApprovalsRequest {
         event_types: vec![EventType::Revoked.into()],
@@ -87,7 +87,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     while !left.is_empty() {
         let number = left.swap_remove(rng.index(0..left.len()));
         backend.require(&format!("w{number}"), "secret_write").await;
-        tokio::time::sleep(STAGGER).await;
+        tokio::time::sleep(START_INTERVAL).await;
     }
     let histories: Vec<_> =
         join_all(watchers).await.into_iter().map(|watcher| watcher.expect("watched")).collect();
@@ -99,7 +99,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     let log = check::log(&database.url).await;
     let mut with_bookmarks = 0;
     for (number, history) in histories.iter().enumerate() {
-        assert_eq!(check_stream(history, Asked::Some), []);
+        assert_eq!(check_stream(history, EventCoverage::Some), []);
         let workspace = format!("w{number}");
         let asked: Vec<_> = log.iter().filter(|e| e.workspace == workspace).cloned().collect();
         assert_eq!(check_log(history, &asked), []);
@@ -113,7 +113,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     assert!(with_bookmarks > 0);
 
     // The stream without events has moved, too, and resumes from there on the other server.
-    assert_eq!(check_stream(&moved, Asked::Some), []);
+    assert_eq!(check_stream(&moved, EventCoverage::Some), []);
     assert!(moved.iter().all(is_bookmark) && revision(&moved[0]) == 0);
     assert!(revision(&moved[1]) > 0, "{moved:?}");
     let following = events(&two.caller("viewer").await, after(&moved[1].cursor), 1).await;

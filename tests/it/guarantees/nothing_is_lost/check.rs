@@ -9,7 +9,7 @@ use approval_client::proto::{
 
 use crate::database::connect;
 
-/// A fault in the messages of a subscriber.
+/// An error in the messages of a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// An event that came twice, or too late.
@@ -44,13 +44,13 @@ pub struct Entry {
 
 /// Whether the subscriber asked for all events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum EventCoverage {
     All,
     Some,
 }
 
 /// The revision of the cursor in a response.
-fn place(response: &WatchApprovalsResponse) -> Option<i64> {
+fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
     match response.message.as_ref().expect("a message") {
         Message::Event(event) => Some(event.revision),
         Message::WorkspaceEvent(event) => Some(event.revision),
@@ -78,7 +78,7 @@ pub fn entries(history: &[WatchApprovalsResponse]) -> Vec<Entry> {
 }
 
 /// Checks the messages of one subscriber, from one stream or from several that were resumed.
-pub fn check_stream(history: &[WatchApprovalsResponse], asked: Asked) -> Vec<Violation> {
+pub fn check_stream(history: &[WatchApprovalsResponse], asked: EventCoverage) -> Vec<Violation> {
     let mut violations = Vec::new();
     let (mut last_event, mut reached) = (None, None);
     let mut pending_is_over = false;
@@ -96,7 +96,7 @@ pub fn check_stream(history: &[WatchApprovalsResponse], asked: Asked) -> Vec<Vio
                     (_, Some(bookmark)) if revision <= bookmark => {
                         violations.push(Violation::BookmarkAhead { bookmark, revision });
                     }
-                    (_, Some(after)) if asked == Asked::All && revision > after + 1 => {
+                    (_, Some(after)) if asked == EventCoverage::All && revision > after + 1 => {
                         violations.push(Violation::Gap { after, revision });
                     }
                     _ => {}
@@ -110,7 +110,7 @@ pub fn check_stream(history: &[WatchApprovalsResponse], asked: Asked) -> Vec<Vio
                     Some(after) if bookmark < after => {
                         violations.push(Violation::BookmarkBack { after, bookmark });
                     }
-                    Some(after) if asked == Asked::All && bookmark > after => {
+                    Some(after) if asked == EventCoverage::All && bookmark > after => {
                         violations.push(Violation::BookmarkAhead { bookmark, revision: after + 1 });
                     }
                     _ => {}
@@ -134,7 +134,7 @@ fn check_cursors(history: &[WatchApprovalsResponse]) -> Vec<Violation> {
     let mut cursors: BTreeMap<i64, &str> = BTreeMap::new();
     let mut places: BTreeMap<&str, i64> = BTreeMap::new();
     for response in history {
-        let (cursor, place) = (response.cursor.as_str(), place(response));
+        let (cursor, place) = (response.cursor.as_str(), cursor_revision(response));
         if cursor.is_empty() != place.is_none() {
             violations.push(Violation::Cursor { revision: place.unwrap_or_default() });
         }
@@ -197,58 +197,65 @@ mod tests {
     }
 
     /// Events 3 to 8, with a bookmark before them and one in the middle.
-    fn whole() -> Vec<WatchApprovalsResponse> {
+    fn valid_messages() -> Vec<WatchApprovalsResponse> {
         vec![marked(2), sent(3), sent(4), sent(5), marked(5), sent(6), sent(7), sent(8)]
     }
 
     fn found(history: &[WatchApprovalsResponse]) -> Vec<Violation> {
-        check_stream(history, Asked::All)
+        check_stream(history, EventCoverage::All)
     }
 
     #[test]
-    fn valid_messages_have_no_fault() {
-        assert_eq!(found(&whole()), []);
-        assert_eq!(check_log(&whole(), &entries(&whole())), []);
+    fn valid_messages_have_no_violation() {
+        assert_eq!(found(&valid_messages()), []);
+        assert_eq!(check_log(&valid_messages(), &entries(&valid_messages())), []);
         let filtered = [marked(2), sent(4), marked(6), sent(8), marked(8)];
-        assert_eq!(check_stream(&filtered, Asked::Some), []);
+        assert_eq!(check_stream(&filtered, EventCoverage::Some), []);
     }
 
     #[test]
     fn lost_repeated_and_late_events_are_found() {
-        for at in 1..whole().len() {
-            let Some(Message::Event(event)) = &whole()[at].message else { continue };
+        for at in 1..valid_messages().len() {
+            let Some(Message::Event(event)) = &valid_messages()[at].message else { continue };
             let revision = event.revision;
-            let mut history = whole();
+            let mut history = valid_messages();
             let repeated = history[at].clone();
             history.push(repeated);
             assert_eq!(found(&history), [Violation::Back { after: 8, revision }]);
 
-            let mut history = whole();
+            let mut history = valid_messages();
             let lost = entries(&[history.remove(at)]).remove(0);
-            assert_eq!(check_log(&history, &entries(&whole())), [Violation::Missing(lost)]);
+            assert_eq!(
+                check_log(&history, &entries(&valid_messages())),
+                [Violation::Missing(lost)]
+            );
             assert_eq!(found(&history).is_empty(), revision == 8, "{revision} is lost");
         }
-        let mut swapped = whole();
+        let mut swapped = valid_messages();
         swapped.swap(1, 2);
         let (gap, back) =
             (Violation::Gap { after: 2, revision: 4 }, Violation::Back { after: 4, revision: 3 });
         assert_eq!(found(&swapped), [gap, back]);
-        let mut altered = whole();
+        let mut altered = valid_messages();
         altered[2] = sent(40);
         altered[2].cursor = "c4".to_owned();
-        assert_eq!(check_log(&altered, &entries(&whole())).len(), 2, "one lost, one unknown");
+        assert_eq!(
+            check_log(&altered, &entries(&valid_messages())).len(),
+            2,
+            "one lost, one unknown"
+        );
     }
 
     #[test]
     fn early_and_late_bookmarks_are_found() {
-        let mut ahead = whole();
+        let mut ahead = valid_messages();
         ahead[4] = marked(6);
         let violation = Violation::BookmarkAhead { bookmark: 6, revision: 6 };
-        assert_eq!(check_stream(&ahead, Asked::Some), std::slice::from_ref(&violation));
+        assert_eq!(check_stream(&ahead, EventCoverage::Some), std::slice::from_ref(&violation));
         assert_eq!(found(&ahead), [violation.clone(), violation]);
-        let mut back = whole();
+        let mut back = valid_messages();
         back[4] = marked(4);
-        for asked in [Asked::All, Asked::Some] {
+        for asked in [EventCoverage::All, EventCoverage::Some] {
             let violation = Violation::BookmarkBack { after: 5, bookmark: 4 };
             assert_eq!(check_stream(&back, asked), [violation]);
         }
@@ -256,10 +263,10 @@ mod tests {
 
     #[test]
     fn missing_and_wrong_cursors_are_found() {
-        let mut without = whole();
+        let mut without = valid_messages();
         without[3].cursor.clear();
         assert!(found(&without).contains(&Violation::Cursor { revision: 5 }));
-        let mut another = whole();
+        let mut another = valid_messages();
         another[5].cursor = "c5".to_owned();
         assert_eq!(found(&another), [Violation::CursorsDiffer { revision: 6 }]);
     }
@@ -272,7 +279,7 @@ mod tests {
         let complete = WatchApprovalsResponse { message, cursor: "c2".to_owned() };
         assert_eq!(found(&[pending.clone(), complete.clone(), sent(3)]), []);
         assert_eq!(found(&[complete, pending.clone()]), [Violation::PendingLate]);
-        let told = WatchApprovalsResponse { cursor: "c2".to_owned(), ..pending };
-        assert_eq!(found(&[told]), [Violation::Cursor { revision: 0 }]);
+        let with_cursor = WatchApprovalsResponse { cursor: "c2".to_owned(), ..pending };
+        assert_eq!(found(&[with_cursor]), [Violation::Cursor { revision: 0 }]);
     }
 }

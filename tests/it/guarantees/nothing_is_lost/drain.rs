@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use tonic::Code;
 
 use super::{
-    check::{Asked, check_stream, entries},
+    check::{EventCoverage, check_stream, entries},
     read_to_the_end,
     unread::large,
 };
@@ -34,7 +34,7 @@ async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
         backend.ask(ask)
     };
     try_join_all((0..50).map(acme)).await.expect("held");
-    let never_reads = Caller::with_least_windows(process.address, "viewer").await;
+    let never_reads = Caller::with_min_windows(process.address, "viewer").await;
     let unread = WatchApprovalsRequest { namespace: "acme".to_owned(), ..from(Start::Oldest) };
     let unread = never_reads.watch(unread).await.expect("a stream");
 
@@ -56,7 +56,7 @@ async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
     for reader in join_all(readers).await {
         let (history, ended) = reader.expect("read");
         assert_eq!(refusal(&ended), (Code::Unavailable, "DRAINING".to_owned()), "{ended:?}");
-        assert_eq!(check_stream(&history, Asked::All), []);
+        assert_eq!(check_stream(&history, EventCoverage::All), []);
         let seen: Vec<String> = entries(&history).into_iter().map(|entry| entry.approval).collect();
         assert_eq!(seen, std::slice::from_ref(&last), "its last event");
     }

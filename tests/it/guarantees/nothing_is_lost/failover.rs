@@ -18,10 +18,10 @@ use tokio_postgres::Client;
 use tonic::{Code, Status};
 
 use crate::{
-    database::{Database, cluster_folder, connect, deploy, installation, service_url},
-    harness::{id, refusal, request, told},
+    database::{Database, cluster_dir, connect, deploy, installation, service_url},
+    harness::{id, outcome_and_state, refusal, request},
     notify::{Endpoint, programs::until_followed, receiver::Receiver},
-    processes::{Silence, processes, signal},
+    processes::{FrozenCluster, processes, signal},
     server::{Process, TestServer},
     telemetry::numbers,
     watch::{after, from, next, revision},
@@ -35,29 +35,28 @@ pub const CANCEL: &str =
 pub struct Pair {
     pub primary: Cluster,
     pub standby: Cluster,
-    standby_folder: PathBuf,
+    standby_dir: PathBuf,
 }
 
 impl Pair {
     pub async fn start() -> Self {
-        let folder = cluster_folder();
+        let dir = cluster_dir();
         let primary =
-            Cluster::start(&installation(), &folder, &[], Keep::Nothing).await.expect("started");
+            Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
         deploy(&primary, "approvals").await;
 
-        // Within the primary's folder, and so removed with it.
-        let standby_folder = folder.join("standby");
-        base_backup(&folder, &standby_folder);
-        let standby = Cluster::start(&installation(), &standby_folder, &[], Keep::Data)
-            .await
-            .expect("started");
+        // Within the primary's directory, and so removed with it.
+        let standby_dir = dir.join("standby");
+        base_backup(&dir, &standby_dir);
+        let standby =
+            Cluster::start(&installation(), &standby_dir, &[], Keep::Data).await.expect("started");
         let admin = connect(&primary.url("postgres")).await;
         let synchronous = "ALTER SYSTEM SET synchronous_standby_names = '*'";
         admin.batch_execute(synchronous).await.expect("set");
         admin.batch_execute("SELECT pg_reload_conf()").await.expect("reloaded");
         let follows = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
         until_positive(&admin, follows).await;
-        Self { primary, standby, standby_folder }
+        Self { primary, standby, standby_dir }
     }
 
     /// The primary's machine dies, its WAL senders too.
@@ -76,7 +75,7 @@ impl Pair {
     pub async fn promote(self) -> (Cluster, Cluster) {
         signal(&processes(&self.standby), Signal::SIGKILL);
         drop(self.standby);
-        let promoted = Cluster::start(&installation(), &self.standby_folder, &[], Keep::Data)
+        let promoted = Cluster::start(&installation(), &self.standby_dir, &[], Keep::Data)
             .await
             .expect("started");
         let admin = connect(&promoted.url("postgres")).await;
@@ -149,7 +148,7 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
     elsewhere.namespace = "acme".to_owned();
     let pending = id(&backend.ask(elsewhere).await.expect("held"));
 
-    let silence = Silence::of(&pair.standby);
+    let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
     let consume = tokio::spawn({
         let backend = backend.clone();
@@ -180,7 +179,7 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
     drop(server);
 
     let (dead, promoted) = pair.fail_over().await;
-    drop(silence);
+    drop(frozen_standby);
     let server = TestServer::on(&service_url(&promoted, "approvals")).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let decided = alice.approvals.clone().decide(decide).await.expect("decided").into_inner();
@@ -190,7 +189,11 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
         "the verdict was lost, and is given again"
     );
     let first = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&first), (Outcome::Approved, ApprovalState::Consumed), "for the first time");
+    assert_eq!(
+        outcome_and_state(&first),
+        (Outcome::Approved, ApprovalState::Consumed),
+        "for the first time"
+    );
     let second = backend.require("w1", "delete_workspace").await;
     assert_eq!(second.outcome(), Outcome::Pending, "and the last");
     promoted.stop();
@@ -208,7 +211,7 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
 
     // One COMMIT is cancelled while the standby is silent; then it speaks, and the executor finds
     // out.
-    let silence = Silence::of(&pair.standby);
+    let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("approvals")).await;
     let consume = tokio::spawn({
         let backend = backend.clone();
@@ -220,9 +223,9 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
         "SELECT count(*), ({CANCEL}) FROM approval_authority.approvals WHERE state = 'CONSUMED'"
     );
     until_positive(&admin, &cancelled).await;
-    drop(silence);
+    drop(frozen_standby);
     let through = consume.await.expect("no panic").expect("found out");
-    assert_eq!(told(&through), (Outcome::Approved, ApprovalState::Consumed));
+    assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
     assert_eq!(unknown_commits(page).await, [1.0, 0.0, 0.0], "it was committed");
 
     let (dead, promoted) = pair.fail_over().await;
@@ -242,7 +245,7 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "delete_workspace").await);
 
-    let silence = Silence::of(&pair.standby);
+    let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
     for attempt in ["the first", "a repeated"] {
         let deny = tokio::spawn({
@@ -253,7 +256,7 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
         assert_unknown(denied);
         assert!(cancelled > 0, "{attempt} denial waits for the standby");
     }
-    drop(silence);
+    drop(frozen_standby);
     let denied = alice.deny(&held).await;
     assert_eq!(denied.state(), ApprovalState::Denied);
 
@@ -273,7 +276,7 @@ async fn a_call_joins_only_what_survives_a_failover() {
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
 
-    let silence = Silence::of(&pair.standby);
+    let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
     for attempt in ["the call that requests", "the call that joins"] {
         let ask = tokio::spawn({
@@ -285,7 +288,7 @@ async fn a_call_joins_only_what_survives_a_failover() {
         assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
         assert!(cancelled > 0, "{attempt} waits for the standby");
     }
-    drop(silence);
+    drop(frozen_standby);
     let joined = id(&backend.require("w2", "delete_workspace").await);
 
     let (dead, promoted) = pair.fail_over().await;
@@ -308,7 +311,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     let last = next(&mut stream).await;
     assert_eq!(revision(&last), 1);
 
-    let silence = Silence::of(&pair.standby);
+    let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
     let approve = tokio::spawn({
         let (alice, held) = (alice.clone(), held.clone());
@@ -322,7 +325,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     drop(server);
 
     let (dead, promoted) = pair.fail_over().await;
-    drop(silence);
+    drop(frozen_standby);
     let server = TestServer::on(&service_url(&promoted, "approvals")).await;
     let alice = server.caller("alice").await;
     assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Pending);
@@ -346,7 +349,7 @@ async fn a_replaced_primary_reports_newer_cursors_as_unavailable() {
     server.caller("backend").await.require("w1", "delete_workspace").await;
     receiver.next().await;
     server.stop().await;
-    let frozen = Silence::of(&pair.primary);
+    let frozen = FrozenCluster::of(&pair.primary);
     let (replaced, promoted) = pair.promote().await;
     receiver.answers(StatusCode::OK, None);
     let server = endpoint.server(&service_url(&promoted, "approvals")).await;

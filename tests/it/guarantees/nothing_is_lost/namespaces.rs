@@ -6,7 +6,7 @@ use approval_client::proto::{RequireApprovalRequest, Start, WatchApprovalsReques
 use futures_util::future::join_all;
 
 use super::{
-    check::{Asked, check_stream, entries},
+    check::{EventCoverage, check_stream, entries},
     read_up_to,
 };
 use crate::{
@@ -17,20 +17,20 @@ use crate::{
 };
 
 const NAMESPACES: usize = 10_000;
-const IN_USE: usize = 100;
+const ACTIVE_NAMESPACES: usize = 100;
 
 /// The server polls two or three times during this time.
-const WHILE: Duration = Duration::from_millis(2_500);
+const OBSERVATION_TIME: Duration = Duration::from_millis(2_500);
 
-/// Less than one for each namespace in use, and more than the keeper, the polls and the test need
+/// Less than one for each namespace in use, and more than background jobs, polls and the test need
 /// during that time.
-const TRANSACTIONS: i64 = 30;
+const MAX_TRANSACTIONS: i64 = 30;
 
-const LISTENING: &str = "SELECT count(*) FROM pg_stat_activity
+const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
     WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE '-- ping()%')";
 
 /// Transactions so far. Sessions report theirs with a delay.
-const TOLD: &str =
+const COUNT_TRANSACTIONS: &str =
     "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,8 +45,9 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
     database.connect().await.batch_execute(&fill).await.expect("filled");
     let process = Process::serve(&database.url).await;
     let viewer = process.caller("viewer").await;
-    let namespace = |number: usize| format!("org-{}", number * (NAMESPACES / IN_USE) + 1);
-    let opened = (0..IN_USE).map(|number| {
+    let namespace =
+        |number: usize| format!("org-{}", number * (NAMESPACES / ACTIVE_NAMESPACES) + 1);
+    let opened = (0..ACTIVE_NAMESPACES).map(|number| {
         let watch =
             WatchApprovalsRequest { namespace: namespace(number), ..from(Start::Unspecified) };
         let viewer = viewer.clone();
@@ -57,20 +58,22 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
     });
     let watchers = join_all(opened).await;
 
-    assert_eq!(database.count(LISTENING).await, 1, "one session listens");
+    assert_eq!(database.count(COUNT_LISTENERS).await, 1, "one session listens");
     // Sessions report earlier transactions late, so the quietest period counts.
     let mut quietest = i64::MAX;
     for _ in 0..8 {
-        let before = database.count(TOLD).await;
-        tokio::time::sleep(WHILE).await;
-        quietest = quietest.min(database.count(TOLD).await - before);
-        if quietest < TRANSACTIONS {
+        let before = database.count(COUNT_TRANSACTIONS).await;
+        tokio::time::sleep(OBSERVATION_TIME).await;
+        quietest = quietest.min(database.count(COUNT_TRANSACTIONS).await - before);
+        if quietest < MAX_TRANSACTIONS {
             break;
         }
     }
-    println!("{IN_USE} namespaces in use of {NAMESPACES}: {quietest} transactions in {WHILE:?}");
-    assert!(quietest < TRANSACTIONS);
-    assert_eq!(database.count(LISTENING).await, 1, "one session listens");
+    println!(
+        "{ACTIVE_NAMESPACES} namespaces in use of {NAMESPACES}: {quietest} transactions in {OBSERVATION_TIME:?}"
+    );
+    assert!(quietest < MAX_TRANSACTIONS);
+    assert_eq!(database.count(COUNT_LISTENERS).await, 1, "one session listens");
 
     let backend = process.caller("backend").await;
     for (number, (mut history, mut stream)) in watchers.into_iter().enumerate() {
@@ -80,7 +83,7 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
         };
         let held = backend.ask(ask).await.expect("held");
         read_up_to(&mut stream, 1, &mut history).await.expect("it goes on");
-        assert_eq!(check_stream(&history, Asked::All), []);
+        assert_eq!(check_stream(&history, EventCoverage::All), []);
         assert_eq!(entries(&history)[0].approval, id(&held), "its own");
     }
 }

@@ -45,7 +45,7 @@ async fn through(service: &Service) {
 }
 
 #[tokio::test]
-async fn a_log_is_cut_up_to_the_oldest_open_approval() {
+async fn log_is_pruned_up_to_the_oldest_open_approval() {
     let service = Service::new().await;
     through(&service).await;
     service.database.move_clock("89 days 23 hours").await;
@@ -92,7 +92,7 @@ async fn a_denial_is_kept_during_its_cooldown() {
 }
 
 #[tokio::test]
-async fn a_cut_delays_nobody_and_only_one_runs_at_a_time() {
+async fn pruning_blocks_no_calls_and_never_runs_concurrently() {
     let service = Service::new().await;
     through(&service).await;
     service.database.move_clock("91 days").await;
@@ -117,7 +117,7 @@ async fn a_cut_delays_nobody_and_only_one_runs_at_a_time() {
 
 /// A reader either continues without a gap or gets an error, wherever the log is cut.
 #[tokio::test]
-async fn a_reader_behind_a_cut_gets_an_error() {
+async fn reading_pruned_events_is_an_error() {
     let service = Service::new().await;
     for _ in 0..4 {
         through(&service).await;
@@ -160,9 +160,9 @@ async fn bookmark(
     Ok(stream.message().await?.expect("a message"))
 }
 
-/// Through the wire, with the server's own keeper.
+/// Through the wire, with the server's own retention job.
 #[tokio::test]
-async fn a_server_cuts_old_events_and_their_cursors_expire() {
+async fn server_prunes_old_events_and_their_cursors_expire() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let begin = bookmark(&alice, "", Start::Oldest).await.expect("a place").cursor;
@@ -185,7 +185,7 @@ async fn a_server_cuts_old_events_and_their_cursors_expire() {
 
 /// One log with much to cut kept all others waiting until it was through.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_log_does_not_keep_others_from_being_cut() {
+async fn long_log_does_not_keep_others_from_being_pruned() {
     let database = Database::new().await;
     let fill = "INSERT INTO approval_authority.logs (namespace, epoch)
             SELECT unnest('{large,small}'::text[]), gen_random_uuid();

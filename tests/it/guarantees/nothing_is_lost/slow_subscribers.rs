@@ -50,10 +50,10 @@ async fn read_to_the_end(
 }
 
 #[tokio::test]
-async fn one_that_does_not_read_is_closed_and_resumes_where_it_was() {
+async fn stalled_subscriber_is_disconnected_and_can_resume() {
     const EVENTS: i64 = 200;
     let database = Database::new().await;
-    let limits = Limits { calls_per_principal: 1, unread: Duration::from_secs(2), ..LIMITS };
+    let limits = Limits { calls_per_principal: 1, write_timeout: Duration::from_secs(2), ..LIMITS };
     let server = TestServer::with_limits(&database.url, limits).await;
     let writing = TestServer::on(&database.url).await;
     let backend = writing.caller("backend").await;
@@ -96,7 +96,7 @@ async fn next(
 
 /// More than are read at once, while people decide on those that have not been read yet.
 #[tokio::test]
-async fn what_was_pending_is_told_as_it_was_and_what_came_of_it_follows() {
+async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     const PENDING: usize = 120;
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -106,9 +106,9 @@ async fn what_was_pending_is_told_as_it_was_and_what_came_of_it_follows() {
         asked.push(id(&backend.require(&workspace, "delete_workspace").await));
     }
     let mut stream = alice.watch(from(Start::Pending)).await.expect("a stream");
-    let mut told = Vec::new();
-    decide_while_reading(&alice, &asked, &mut stream, &mut told).await;
-    assert_eq!(told, asked, "oldest first");
+    let mut received = Vec::new();
+    decide_while_reading(&alice, &asked, &mut stream, &mut received).await;
+    assert_eq!(received, asked, "oldest first");
     let Message::Bookmark(bookmark) = next(&mut stream).await else { panic!("a bookmark") };
     assert!(bookmark.pending_complete);
     assert_eq!(bookmark.revision, PENDING as i64);
@@ -123,13 +123,13 @@ async fn decide_while_reading(
     alice: &Caller,
     asked: &[String],
     stream: &mut tonic::Streaming<approval_client::proto::WatchApprovalsResponse>,
-    told: &mut Vec<String>,
+    received: &mut Vec<String>,
 ) {
-    while told.len() < asked.len() {
+    while received.len() < asked.len() {
         let Message::PendingApproval(approval) = next(stream).await else { panic!("pending") };
         assert_eq!((approval.state(), approval.version), (ApprovalState::Pending, 1));
-        told.push(approval.id);
-        if told.len() == 1 {
+        received.push(approval.id);
+        if received.len() == 1 {
             for id in asked.iter().rev().take(10) {
                 alice.deny(id).await;
             }

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use super::{
-    check::{Asked, Entry, check_stream, entries},
+    check::{Entry, EventCoverage, check_stream, entries},
     read_up_to,
 };
 use crate::{
@@ -75,9 +75,8 @@ fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, V
     (snapshot, unfit)
 }
 
-/// The ways to take a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum SnapshotMethod {
     /// One page of a list.
     Page,
     /// Several pages of a list. Later pages may already show events after the cursor.
@@ -87,21 +86,21 @@ enum Way {
 }
 
 /// A snapshot, and the messages after it.
-struct Taken {
-    way: Way,
+struct SnapshotWithMessages {
+    way: SnapshotMethod,
     snapshot: Snapshot,
     messages: Vec<WatchApprovalsResponse>,
 }
 
 /// Takes a snapshot from one server, and the events after it from another.
 async fn take(
-    way: Way,
+    way: SnapshotMethod,
     one: Caller,
     other: Caller,
     mut end: watch::Receiver<Option<i64>>,
-) -> Taken {
+) -> SnapshotWithMessages {
     let (mut approvals, mut messages) = (Vec::new(), Vec::new());
-    let mut stream = if way == Way::Pending {
+    let mut stream = if way == SnapshotMethod::Pending {
         let mut stream = other.watch(from(Start::Pending)).await.expect("a stream");
         loop {
             let response = next(&mut stream).await;
@@ -116,13 +115,13 @@ async fn take(
             }
         }
     } else {
-        let page_size = if way == Way::Page { 500 } else { 7 };
+        let page_size = if way == SnapshotMethod::Page { 500 } else { 7 };
         let mut request = ListApprovalsRequest { page_size, ..Default::default() };
         let first = one.list(request.clone()).await.expect("a page");
         let (cursor, mut token) = (first.watch_cursor, first.next_page_token);
         approvals.extend(first.approvals);
         while !token.is_empty() {
-            assert_eq!(way, Way::Pages, "all of them on one page");
+            assert_eq!(way, SnapshotMethod::Pages, "all of them on one page");
             request.page_token = token;
             let page = one.list(request.clone()).await.expect("a page");
             approvals.extend(page.approvals);
@@ -137,7 +136,7 @@ async fn take(
     if crate::watch::revision(at) < head {
         read_up_to(&mut stream, head, &mut messages).await.expect("it goes on");
     }
-    Taken { way, snapshot: Snapshot::of(&approvals), messages }
+    SnapshotWithMessages { way, snapshot: Snapshot::of(&approvals), messages }
 }
 
 /// Changes approvals in a few workspaces that other writers change, too.
@@ -180,7 +179,8 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let mut rng = Rng::drawn("snapshots");
     let mut snapshots = Vec::new();
     for number in 0..SNAPSHOTS {
-        let way = [Way::Page, Way::Pages, Way::Pending][number % 3];
+        let way =
+            [SnapshotMethod::Page, SnapshotMethod::Pages, SnapshotMethod::Pending][number % 3];
         let first = rng.index(0..2);
         let one = servers[first].caller("alice").await;
         let other = servers[1 - first].caller("viewer").await;
@@ -198,19 +198,19 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     end.send_replace(Some(head));
     let state = state(&database).await;
     for taken in join_all(snapshots).await {
-        let Taken { way, snapshot, messages } = taken.expect("taken");
-        assert_eq!(check_stream(&messages, Asked::All), []);
+        let SnapshotWithMessages { way, snapshot, messages } = taken.expect("taken");
+        assert_eq!(check_stream(&messages, EventCoverage::All), []);
         let mut events = entries(&messages);
         println!("{way:?}: {} approvals, {} events after them", snapshot.0.len(), events.len());
-        if way == Way::Pages {
+        if way == SnapshotMethod::Pages {
             // Later pages already showed these events.
             events.retain(|event| {
                 snapshot.0.get(&event.approval).is_none_or(|(version, _)| event.version > *version)
             });
         }
-        let (reached, unfit) = follow(snapshot, &events, way != Way::Pending);
+        let (reached, unfit) = follow(snapshot, &events, way != SnapshotMethod::Pending);
         assert_eq!(unfit, [], "{way:?}");
-        if way == Way::Pending {
+        if way == SnapshotMethod::Pending {
             assert_eq!(reached.pending(), state.pending());
         } else {
             assert_eq!(reached, state, "{way:?}");
@@ -230,7 +230,7 @@ async fn state(database: &Database) -> Snapshot {
 }
 
 #[test]
-fn repeated_and_missing_events_do_not_fit() {
+fn snapshot_rejects_repeated_and_missing_events() {
     let event = |version, kind| Entry {
         revision: i64::from(version),
         kind,

@@ -14,16 +14,15 @@ use tokio::time::timeout;
 use crate::service::{Service, call, principal};
 
 /// More than the tail keeps.
-const MANY: i64 = 1_500;
+const EVENTS_BEYOND_TAIL: i64 = 1_500;
 
 /// The messages before a subscription reads its first full page. It starts with small pages.
-const SMALL_PAGES: i64 = 32 + 64 + 128 + 256;
+const SMALL_PAGES_TOTAL: i64 = 32 + 64 + 128 + 256;
 
-/// A whole page.
-const PAGE: i64 = 512;
+const PAGE_SIZE: i64 = 512;
 
 /// Much longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks about so many workspaces, each of which is an event.
 async fn write(service: &Service, revisions: Range<i64>) {
@@ -52,7 +51,7 @@ fn subscribe(service: &Service) -> Subscription {
 /// Takes exactly these revisions.
 async fn take(subscription: &mut Subscription, revisions: Range<i64>) {
     for revision in revisions {
-        let next = timeout(PATIENCE, subscription.next()).await.expect("not for ever");
+        let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("not for ever");
         let logged: Arc<_> = next.expect("an event");
         assert_eq!(logged.revision, revision);
     }
@@ -70,21 +69,21 @@ async fn lock_log(service: &Service) -> tokio_postgres::Client {
 async fn a_slow_subscription_reads_the_table_until_it_reaches_the_tail() {
     let service = Service::new().await;
     let [mut slow, mut quick] = [(); 2].map(|()| subscribe(&service));
-    for first in (1..MANY).step_by(250) {
+    for first in (1..EVENTS_BEYOND_TAIL).step_by(250) {
         write(&service, first..first + 250).await;
         take(&mut quick, first..first + 250).await;
     }
-    let met = SMALL_PAGES + 1;
-    assert!(met > MANY - 1_024, "the tail holds what follows");
+    let met = SMALL_PAGES_TOTAL + 1;
+    assert!(met > EVENTS_BEYOND_TAIL - 1_024, "the tail holds what follows");
     take(&mut slow, 1..met).await;
     let _locked = lock_log(&service).await;
-    take(&mut slow, met..MANY + 1).await;
+    take(&mut slow, met..EVENTS_BEYOND_TAIL + 1).await;
 }
 
 #[tokio::test]
 async fn events_read_ahead_are_not_delivered_twice() {
     let service = Service::new().await;
-    let read = SMALL_PAGES + PAGE;
+    let read = SMALL_PAGES_TOTAL + PAGE_SIZE;
     for first in (1..read).step_by(248) {
         write(&service, first..first + 248).await;
     }

@@ -9,7 +9,7 @@ use tonic::Streaming;
 
 use super::{
     assert_resumable,
-    check::{self, Asked, check_log, check_stream},
+    check::{self, EventCoverage, check_log, check_stream},
     read_up_to,
 };
 use crate::{
@@ -21,26 +21,26 @@ use crate::{
 };
 
 /// Half of them start at the oldest event, behind the tail, and half at the newest.
-const UNREAD: usize = 200;
+const STALLED_SUBSCRIBERS: usize = 200;
 
 const WRITERS: usize = 16;
 
 /// Events before the subscribers come, and after.
-const BEFORE: usize = 480;
-const AFTER: usize = 1_600;
+const EVENTS_BEFORE: usize = 480;
+const EVENTS_AFTER: usize = 1_600;
 
 /// The size of each context.
-const BYTES: usize = 4_000;
+const CONTEXT_BYTES: usize = 4_000;
 
 /// The memory for each client that does not read: a message, HTTP/2's window and the connection.
-const KEPT_KIB: i64 = 512;
+const PER_CLIENT_KIB: i64 = 512;
 
 /// And for each that is behind the tail, a page of 64 events that it is in no hurry to take: as
 /// rows, as events, and as what the allocator does not give back.
 const PAGE_KIB: i64 = 3 * 64 * 4;
 
 /// The memory for all other work, such as the tail of the log and other calls.
-const REST_KIB: i64 = 64 * 1024;
+const OTHER_KIB: i64 = 64 * 1024;
 
 /// A request that is about so large.
 pub fn large(workspace: &str, bytes: usize) -> RequireApprovalRequest {
@@ -54,7 +54,7 @@ async fn write(backend: &Caller, events: std::ops::Range<usize>) {
     let numbers: Vec<usize> = events.collect();
     let writers = numbers.chunks(numbers.len() / WRITERS).map(|numbers| async move {
         for number in numbers {
-            backend.ask(large(&format!("w{number}"), BYTES)).await.expect("held");
+            backend.ask(large(&format!("w{number}"), CONTEXT_BYTES)).await.expect("held");
         }
     });
     join_all(writers).await;
@@ -66,7 +66,7 @@ fn memory(process: &Process) -> [i64; 2] {
 }
 
 /// Reads what a stream has for its subscriber, and goes on behind it when it is closed: why it was.
-async fn read_whole(
+async fn read_and_resume(
     address: std::net::SocketAddr,
     mut stream: Streaming<WatchApprovalsResponse>,
     head: i64,
@@ -88,18 +88,18 @@ async fn read_whole(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_hundred_that_never_read_cost_one_that_does_nothing() {
+async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let database = Database::new().await;
     let settings = [("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
     let process = Process::with_settings(&database.url, &settings).await;
     let backend = process.caller("backend").await;
-    write(&backend, 0..BEFORE).await;
-    let head = i64::try_from(BEFORE + AFTER).expect("fits");
+    write(&backend, 0..EVENTS_BEFORE).await;
+    let head = i64::try_from(EVENTS_BEFORE + EVENTS_AFTER).expect("fits");
     let [before, _] = memory(&process);
 
-    let opened = (0..UNREAD).map(|number| async move {
+    let opened = (0..STALLED_SUBSCRIBERS).map(|number| async move {
         let start = if number % 2 == 0 { Start::Oldest } else { Start::Unspecified };
-        let viewer = Caller::with_least_windows(process.address, "viewer").await;
+        let viewer = Caller::with_min_windows(process.address, "viewer").await;
         viewer.watch(from(start)).await.expect("a stream")
     });
     let mut unread = join_all(opened).await;
@@ -108,43 +108,45 @@ async fn two_hundred_that_never_read_cost_one_that_does_nothing() {
     let stream = alice.watch(from(Start::Oldest)).await.expect("a stream");
     let address = process.address;
     let reading = tokio::spawn(async move {
-        let (history, closed) = read_whole(address, stream, head).await;
+        let (history, closed) = read_and_resume(address, stream, head).await;
         println!("the reader was closed for {closed:?}");
         (history, Instant::now())
     });
-    write(&backend, BEFORE..BEFORE + AFTER).await;
+    write(&backend, EVENTS_BEFORE..EVENTS_BEFORE + EVENTS_AFTER).await;
     let written = Instant::now();
     let (history, read) = reading.await.expect("read");
     let [after, most] = memory(&process);
     let log = check::log(&database.url).await;
-    assert_eq!(check_stream(&history, Asked::All), []);
+    assert_eq!(check_stream(&history, EventCoverage::All), []);
     assert_eq!(check_log(&history, &log), []);
     println!(
-        "{head} events of {BYTES} bytes beside {UNREAD} that never read: the reader had the last {:?} after its \
+        "{head} events of {CONTEXT_BYTES} bytes beside {STALLED_SUBSCRIBERS} that never read: the reader had the last {:?} after its \
          answer; the server held {before} KiB without them, {opened} with them, {after} at the end, {most} at most",
         read.saturating_duration_since(written)
     );
-    let bound = i64::try_from(UNREAD).expect("fits") * (KEPT_KIB + PAGE_KIB / 2) + REST_KIB;
+    let bound = i64::try_from(STALLED_SUBSCRIBERS).expect("fits") * (PER_CLIENT_KIB + PAGE_KIB / 2)
+        + OTHER_KIB;
     assert!(most - before < bound, "{} KiB more, and {bound} are allowed", most - before);
 
     // At last some of them read. The others go, and hold nothing up.
     let mut rng = Rng::drawn("readers");
     for number in 0..8 {
         let at = rng.index(0..unread.len());
-        let (history, closed) = read_whole(process.address, unread.swap_remove(at), head).await;
-        assert_eq!(check_stream(&history, Asked::All), []);
+        let (history, closed) =
+            read_and_resume(process.address, unread.swap_remove(at), head).await;
+        assert_eq!(check_stream(&history, EventCoverage::All), []);
         let first = check::entries(&history)[0].revision;
         let due: Vec<_> = log.iter().filter(|entry| entry.revision >= first).cloned().collect();
         assert_eq!(check_log(&history, &due), []);
-        assert!([1, 1 + i64::try_from(BEFORE).expect("fits")].contains(&first), "{first}");
+        assert!([1, 1 + i64::try_from(EVENTS_BEFORE).expect("fits")].contains(&first), "{first}");
         println!("reader {number}: {} messages, closed for {closed:?}", history.len());
     }
 }
 
-/// A context of many small lists takes thirty times the room in the contract's words, and a stream
+/// A context of many small lists takes thirty times the room as proto messages, and a stream
 /// that was not read kept tens of them so.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_read_is_not_spelt_out() {
+async fn unread_messages_are_not_expanded_in_memory() {
     const PENDING: usize = 40;
     const STREAMS: usize = 12;
     let database = Database::new().await;

@@ -6,7 +6,7 @@ use approval_client::proto::{Start, WatchApprovalsResponse};
 use tonic::Streaming;
 
 use super::{
-    check::{self, Asked, check_log, check_stream},
+    check::{self, EventCoverage, check_log, check_stream},
     read_up_to,
 };
 use crate::{
@@ -20,10 +20,10 @@ use crate::{
 const EVENTS: i64 = 5;
 
 /// Much longer than the time between two polls.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sessions that listen for wake-ups.
-const LISTENING: &str = "SELECT count(*) FROM pg_stat_activity
+const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
     WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE '-- ping()%')";
 
 /// A server that listens through a proxy, and another one that writes.
@@ -52,8 +52,8 @@ impl Scene {
     }
 
     async fn until_listening(&self, sessions: i64) {
-        let until = Instant::now() + PATIENCE;
-        while self.database.count(LISTENING).await != sessions {
+        let until = Instant::now() + TEST_TIMEOUT;
+        while self.database.count(COUNT_LISTENERS).await != sessions {
             assert!(Instant::now() < until, "{sessions} sessions should listen");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -61,7 +61,7 @@ impl Scene {
 
     /// Ends the sessions that listen.
     async fn end_listening(&self) {
-        let terminate = LISTENING.replace("count(*)", "count(pg_terminate_backend(pid))");
+        let terminate = COUNT_LISTENERS.replace("count(*)", "count(pg_terminate_backend(pid))");
         assert_eq!(self.database.count(&terminate).await, 2);
     }
 
@@ -75,19 +75,19 @@ impl Scene {
             backend.require(&format!("w{revision}"), "secret_write").await;
             let written = Instant::now();
             let arrives = read_up_to(&mut self.stream, revision, &mut self.history);
-            let arrived = tokio::time::timeout(PATIENCE, arrives).await;
+            let arrived = tokio::time::timeout(TEST_TIMEOUT, arrives).await;
             arrived.expect("the poll finds it").expect("the stream goes on");
             delays.push(written.elapsed());
         }
         println!("{fault}: from the answer to the subscriber {delays:?}");
-        assert_eq!(check_stream(&self.history, Asked::All), []);
+        assert_eq!(check_stream(&self.history, EventCoverage::All), []);
         assert_eq!(check_log(&self.history, &check::log(&self.database.url).await), []);
     }
 }
 
 /// The connection looks healthy until the server uses it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_arrive_when_the_listening_connection_is_swallowed() {
+async fn events_arrive_when_the_listening_connection_is_blackholed() {
     let mut scene = Scene::new().await;
     scene.until_listening(2).await;
     scene.write_and_watch("wake-ups arrive").await;

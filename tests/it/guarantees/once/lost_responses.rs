@@ -9,8 +9,8 @@ use tonic_types::StatusExt;
 
 use crate::{
     database::Database,
-    harness::{Caller, id, refusal, request, told},
-    proxy::{Fate, Proxy},
+    harness::{Caller, id, outcome_and_state, refusal, request},
+    proxy::{CommitAction, Proxy},
     server::{Process, policy_text},
 };
 
@@ -57,7 +57,7 @@ fn attempt(workspace: &str) -> RequireApprovalRequest {
 }
 
 fn assert_let_through(answer: &RequireApprovalResponse, approval: &str, replayed: bool) {
-    assert_eq!(told(answer), (Outcome::Approved, ApprovalState::Consumed));
+    assert_eq!(outcome_and_state(answer), (Outcome::Approved, ApprovalState::Consumed));
     assert_eq!((id(answer).as_str(), answer.replayed), (approval, replayed));
 }
 
@@ -65,10 +65,10 @@ fn assert_let_through(answer: &RequireApprovalResponse, approval: &str, replayed
 async fn a_repeated_call_gets_the_response_that_a_killed_server_did_not_send() {
     let mut scene = Scene::new().await;
     let approved = scene.approved("w1").await;
-    scene.proxy.next(&[Fate::AnswerHeld]);
+    scene.proxy.next(&[CommitAction::AnswerHeld]);
     let backend = scene.behind.caller("backend").await;
     let unanswered = tokio::spawn(async move { backend.ask(attempt("w1")).await });
-    scene.proxy.until_struck(1).await;
+    scene.proxy.until_disrupted(1).await;
     assert_eq!(scene.times("CONSUMED", &approved).await, 1, "committed, and nobody was told");
     scene.behind.child.kill().await.expect("killed");
     unanswered.await.expect("no panic").expect_err("the server is gone");
@@ -87,20 +87,23 @@ async fn a_repeated_call_gets_the_response_that_a_killed_server_did_not_send() {
 async fn the_executor_finds_out_whether_a_commit_succeeded() {
     let scene = Scene::new().await;
     let backend = scene.behind.caller("backend").await;
-    let cases: [(&str, &[Fate]); 4] = [
-        ("the answer is lost", &[Fate::AnswerLost]),
-        ("so is that of the first try to find out", &[Fate::AnswerLost, Fate::AnswerLost]),
-        ("COMMIT is lost", &[Fate::Lost]),
-        ("the answer does not come", &[Fate::AnswerHeld]),
+    let cases: [(&str, &[CommitAction]); 4] = [
+        ("the answer is lost", &[CommitAction::AnswerLost]),
+        (
+            "so is that of the first try to find out",
+            &[CommitAction::AnswerLost, CommitAction::AnswerLost],
+        ),
+        ("COMMIT is lost", &[CommitAction::Lost]),
+        ("the answer does not come", &[CommitAction::AnswerHeld]),
     ];
-    let mut struck = 0;
+    let mut disrupted = 0;
     for (case, fates) in cases {
         let approved = scene.approved(case).await;
         scene.proxy.next(fates);
         let through = backend.ask(attempt(case)).await.expect(case);
         assert_let_through(&through, &approved, false);
-        struck += fates.len();
-        assert_eq!(scene.proxy.struck(), struck, "{case}");
+        disrupted += fates.len();
+        assert_eq!(scene.proxy.disrupted(), disrupted, "{case}");
         assert_eq!(scene.times("CONSUMED", &approved).await, 1, "{case}");
         let again = backend.ask(attempt(case)).await.expect(case);
         assert_let_through(&again, &approved, true);
@@ -108,12 +111,12 @@ async fn the_executor_finds_out_whether_a_commit_succeeded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_that_failed_says_so_and_changes_nothing() {
+async fn failed_call_returns_an_error_and_changes_nothing() {
     let scene = Scene::new().await;
     let approved = scene.approved("w1").await;
     let backend = scene.behind.caller("backend").await;
     // With the second COMMIT the executor finds out whether the first succeeded.
-    scene.proxy.next(&[Fate::Lost, Fate::Passed, Fate::Lost]);
+    scene.proxy.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
     let refused = backend.ask(attempt("w1")).await.expect_err("lost twice");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert!(refused.message().contains("nothing was decided"), "{refused:?}");
@@ -129,7 +132,7 @@ async fn a_repeated_response_is_not_sent_without_a_confirmed_commit() {
     let approved = scene.approved("w1").await;
     let backend = scene.behind.caller("backend").await;
     assert_let_through(&backend.ask(attempt("w1")).await.expect("first"), &approved, false);
-    for fate in [Fate::Lost, Fate::AnswerLost] {
+    for fate in [CommitAction::Lost, CommitAction::AnswerLost] {
         scene.proxy.next(&[fate]);
         let refused = backend.ask(attempt("w1")).await.expect_err("not confirmed");
         assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
@@ -143,10 +146,10 @@ async fn a_verdict_counts_once_if_its_response_is_lost() {
     let scene = Scene::new().await;
     let held = id(&scene.beside.caller("backend").await.require("w1", "org_token_mint").await);
     let alice = scene.behind.caller("alice").await;
-    scene.proxy.next(&[Fate::AnswerLost]);
+    scene.proxy.next(&[CommitAction::AnswerLost]);
     let reviewed = alice.decide(&held, Decision::Approve).await.expect("found out");
     assert_eq!((reviewed.state(), reviewed.version), (ApprovalState::Pending, 2));
-    assert_eq!((scene.proxy.struck(), scene.times("REVIEWED", &held).await), (1, 1));
+    assert_eq!((scene.proxy.disrupted(), scene.times("REVIEWED", &held).await), (1, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,10 +169,11 @@ async fn an_idempotency_key_is_valid_for_ten_minutes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn max_pending_is_exact_across_servers() {
-    const LIMIT: usize = 5;
+    const MAX_PENDING: usize = 5;
     const CALLS: usize = 60;
     let database = Database::new().await;
-    let policy = policy_text().replacen("max_pending = 100", &format!("max_pending = {LIMIT}"), 1);
+    let policy =
+        policy_text().replacen("max_pending = 100", &format!("max_pending = {MAX_PENDING}"), 1);
     let serve = || Process::with_policy(&database.url, &policy);
     let (one, two) = tokio::join!(serve(), serve());
     let backends: [Caller; 2] = [one.caller("backend").await, two.caller("backend").await];
@@ -191,12 +195,12 @@ async fn max_pending_is_exact_across_servers() {
                 assert_eq!(refusal(&status), expected);
                 let details = status.get_error_details();
                 let info = details.error_info().expect("details");
-                assert_eq!(info.metadata["limit"], LIMIT.to_string());
+                assert_eq!(info.metadata["limit"], MAX_PENDING.to_string());
                 refused += 1;
             }
         }
     }
-    assert_eq!((pending, refused), (LIMIT, CALLS - LIMIT));
+    assert_eq!((pending, refused), (MAX_PENDING, CALLS - MAX_PENDING));
     let rows = "SELECT count(*) FROM approval_authority.approvals";
     assert_eq!(database.count(rows).await, 5);
 }

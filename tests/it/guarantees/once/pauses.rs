@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::guarantees::fail_closed::stops::stop;
 use crate::{
-    harness::{Caller, TestServer, id, refusal, request, told},
+    harness::{Caller, TestServer, id, outcome_and_state, refusal, request},
     server::{policy_text, tokens_text},
 };
 
@@ -22,8 +22,12 @@ async fn ask(caller: &Caller, workspace: &str, action: &str) -> Option<Approval>
     response.into_inner().approval
 }
 
-/// Goes on with an approval, as a new attempt.
-async fn go_on(caller: &Caller, workspace: &str, id: &str) -> Result<Outcome, (Code, String)> {
+/// Resumes with an approval, as a new attempt.
+async fn resume_with(
+    caller: &Caller,
+    workspace: &str,
+    id: &str,
+) -> Result<Outcome, (Code, String)> {
     let named = RequireApprovalRequest {
         approval_id: id.to_owned(),
         idempotency_key: uuid::Uuid::new_v4().to_string(),
@@ -44,22 +48,22 @@ async fn an_agent_that_pauses_asks_once_and_executes_once() {
 
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
     assert_eq!(asked.state(), ApprovalState::Pending);
-    assert_eq!(go_on(&backend, "w1", &asked.id).await, Ok(Outcome::Pending), "too early");
+    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Pending), "too early");
 
     alice.approve(&asked.id).await;
     for _ in 0..2 {
         let again = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
         assert_eq!((again.state(), &again.id), (ApprovalState::Approved, &asked.id));
     }
-    let other = go_on(&backend, "w2", &asked.id).await;
+    let other = resume_with(&backend, "w2", &asked.id).await;
     assert_eq!(other, refused(Code::Aborted, "HASH_MISMATCH"));
     let stranger = server.caller("backend-2").await;
-    let theirs = go_on(&stranger, "w1", &asked.id).await;
+    let theirs = resume_with(&stranger, "w1", &asked.id).await;
     assert_eq!(theirs, refused(Code::NotFound, "APPROVAL_NOT_FOUND"));
 
-    assert_eq!(go_on(&backend, "w1", &asked.id).await, Ok(Outcome::Approved));
+    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Approved));
     for _ in 0..2 {
-        let twice = go_on(&backend, "w1", &asked.id).await;
+        let twice = resume_with(&backend, "w1", &asked.id).await;
         assert_eq!(twice, refused(Code::FailedPrecondition, "NOT_APPROVED"));
     }
     let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
@@ -67,14 +71,14 @@ async fn an_agent_that_pauses_asks_once_and_executes_once() {
 }
 
 #[tokio::test]
-async fn a_denial_answers_a_call_that_only_asks() {
+async fn ask_only_call_reports_a_denial() {
     let (_database, server) = TestServer::new().await;
     let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("an approval");
     alice.deny(&asked.id).await;
     let again = ask(&backend, "w1", "delete_workspace").await.expect("the denial");
     assert_eq!((again.state(), &again.id), (ApprovalState::Denied, &asked.id));
-    assert_eq!(go_on(&backend, "w1", &asked.id).await, Ok(Outcome::Denied));
+    assert_eq!(resume_with(&backend, "w1", &asked.id).await, Ok(Outcome::Denied));
 }
 
 #[tokio::test]
@@ -85,35 +89,35 @@ async fn asking_about_an_ungated_operation_records_nothing() {
     let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
     assert_eq!(all.approvals, []);
     let later = backend.require("w1", "delete_workspace").await;
-    assert_eq!(told(&later), (Outcome::Pending, ApprovalState::Pending));
+    assert_eq!(outcome_and_state(&later), (Outcome::Pending, ApprovalState::Pending));
 }
 
 /// Otherwise the approval would stay unused, and permit the same once more after the next reload.
 #[tokio::test]
-async fn the_named_approval_answers_alone_also_when_none_is_needed_any_more() {
+async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() {
     let (_database, server) = TestServer::new().await;
     let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
     let [used, open] = ["w1", "w2"].map(|workspace| ask(&backend, workspace, "delete_workspace"));
     let (used, open) = (used.await.expect("asked").id, open.await.expect("asked").id);
     alice.approve(&used).await;
-    assert_eq!(go_on(&backend, "w1", &used).await, Ok(Outcome::Approved));
+    assert_eq!(resume_with(&backend, "w1", &used).await, Ok(Outcome::Approved));
     let none = "\n[[actions.delete_workspace.cases]]\nwhen = \"true\"\nallow = true\n";
     server.reload(&(policy_text() + none), &tokens_text()).await;
 
     let ended = refused(Code::FailedPrecondition, "NOT_APPROVED");
-    assert_eq!(go_on(&backend, "w1", &used).await, ended, "its response may have been lost");
-    assert_eq!(go_on(&backend, "w2", &open).await, Ok(Outcome::Pending));
-    let other = go_on(&backend, "w3", &open).await;
+    assert_eq!(resume_with(&backend, "w1", &used).await, ended, "its response may have been lost");
+    assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Pending));
+    let other = resume_with(&backend, "w3", &open).await;
     assert_eq!(other, refused(Code::Aborted, "HASH_MISMATCH"));
     alice.approve(&open).await;
-    assert_eq!(go_on(&backend, "w2", &open).await, Ok(Outcome::Approved));
-    assert_eq!(go_on(&backend, "w2", &open).await, ended);
+    assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Approved));
+    assert_eq!(resume_with(&backend, "w2", &open).await, ended);
     let unnamed = backend.require("w2", "delete_workspace").await;
     assert_eq!(unnamed.outcome(), Outcome::NotRequired);
 }
 
 #[tokio::test]
-async fn a_used_key_does_not_answer_for_another_approval() {
+async fn used_key_is_not_replayed_for_another_approval() {
     let (_database, server) = TestServer::new().await;
     let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
     let call = |id: &str| RequireApprovalRequest {
@@ -134,7 +138,7 @@ async fn a_used_key_does_not_answer_for_another_approval() {
 }
 
 #[tokio::test]
-async fn a_call_that_waits_for_a_named_approval_hears_that_it_was_withdrawn() {
+async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
     let (_database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let asked = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;

@@ -12,13 +12,13 @@ use crate::{
 const CALLS: usize = 200;
 const RUNS: usize = 8;
 
-struct Two {
+struct TwoServers {
     database: Database,
     one: Process,
     two: Process,
 }
 
-impl Two {
+impl TwoServers {
     async fn new() -> Self {
         let database = Database::new().await;
         let (one, two) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
@@ -51,8 +51,8 @@ impl Two {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_calls_one_creates_the_request_and_one_consumes_the_approval() {
-    let two = Two::new().await;
+async fn concurrent_calls_create_one_request_and_consume_it_once() {
+    let two = TwoServers::new().await;
     let [alice, _] = two.both("alice").await;
     for run in 0..RUNS {
         let workspace = format!("w{run}");
@@ -75,9 +75,9 @@ async fn of_many_calls_one_creates_the_request_and_one_consumes_the_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_verdicts_at_once_one_counts() {
+async fn only_one_of_two_concurrent_verdicts_counts() {
     const RUNS: usize = 100;
-    let two = Two::new().await;
+    let two = TwoServers::new().await;
     let [backend, _] = two.both("backend").await;
     let (alice, bob) = (two.one.caller("alice").await, two.two.caller("bob").await);
     let mut denied = 0;
@@ -113,7 +113,7 @@ async fn of_two_verdicts_at_once_one_counts() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_quorum_is_counted_across_servers() {
     const RUNS: usize = 50;
-    let two = Two::new().await;
+    let two = TwoServers::new().await;
     let [backend, _] = two.both("backend").await;
     let (alice, bob) = (two.one.caller("alice").await, two.two.caller("bob").await);
     for run in 0..RUNS {

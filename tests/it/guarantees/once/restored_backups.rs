@@ -20,16 +20,16 @@ async fn end_of_log(caller: &Caller) -> String {
     stream.message().await.expect("a message").expect("no end").cursor
 }
 
-fn migrate(database: &Database, folder: &std::path::Path, flag: &str) -> Command {
-    let config = write_deployment(folder, &database.owner_url, "");
+fn migrate(database: &Database, dir: &std::path::Path, flag: &str) -> Command {
+    let config = write_deployment(dir, &database.owner_url, "");
     let mut migrate = program();
     migrate.arg("migrate").arg("--config").arg(config).arg(flag);
     migrate
 }
 
 async fn begin_history(database: &Database) -> std::process::Output {
-    let folder = tempfile::tempdir().expect("a folder");
-    migrate(database, folder.path(), "--new-history").output().await.expect("the program")
+    let dir = tempfile::tempdir().expect("a folder");
+    migrate(database, dir.path(), "--new-history").output().await.expect("the program")
 }
 
 async fn new_history(database: &Database) -> String {
@@ -55,8 +55,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let backend = server.caller("backend").await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
-    let said = new_history(&restored).await;
-    assert!(said.contains("default: a new history; open approvals ended: 2\n"), "{said}");
+    let printed = new_history(&restored).await;
+    assert!(printed.contains("default: a new history; open approvals ended: 2\n"), "{printed}");
     let server = TestServer::on(&restored.url).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let asked = backend.require("w1", "delete_workspace").await;
@@ -72,8 +72,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let refused = alice.watch(resume).await.expect_err("a cursor of the history before");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
     let oldest = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
-    let told = crate::watch::events(&alice, oldest, 6).await;
-    assert!(told[3..5].iter().all(|event| event.actor.is_empty()), "the authority did it");
+    let received = crate::watch::events(&alice, oldest, 6).await;
+    assert!(received[3..5].iter().all(|event| event.actor.is_empty()), "the authority did it");
 
     let too_early = begin_history(&restored).await;
     assert_eq!(too_early.status.code(), Some(1), "{too_early:?}");
@@ -107,18 +107,18 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let holder = client.transaction().await.expect("begun");
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
-    let folder = tempfile::tempdir().expect("a folder");
-    let mut interrupted = migrate(&database, folder.path(), "--new-history").spawn().expect("it");
+    let dir = tempfile::tempdir().expect("a folder");
+    let mut interrupted = migrate(&database, dir.path(), "--new-history").spawn().expect("it");
     database.until_a_lock_is_waited_for().await;
     interrupted.kill().await.expect("killed");
     holder.rollback().await.expect("released");
     let alive = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'APPROVED'";
     assert_eq!(database.count(alive).await, 1, "of the second namespace");
 
-    write_deployment(folder.path(), &database.url, "");
-    let why = refuses(folder.path()).await;
+    write_deployment(dir.path(), &database.url, "");
+    let why = refuses(dir.path()).await;
     assert!(why.contains("`migrate --new-history`") && why.contains("run it again"), "{why}");
-    let status = migrate(&database, folder.path(), "--status").output().await.expect("it");
+    let status = migrate(&database, dir.path(), "--status").output().await.expect("it");
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(
         new_history(&database).await.contains("default: a new history; open approvals ended: 1\n")

@@ -5,7 +5,7 @@ use std::{pin::pin, time::Duration};
 use approval_api::names::Namespace;
 use approval_authority::{
     feed::Feed,
-    rpc::wait::Waiting,
+    rpc::wait::WaitingCall,
     store::{Store, StoreConfig},
 };
 use approval_core::approval::{
@@ -18,13 +18,17 @@ use tokio::time::{Instant, timeout};
 use crate::service::{Service, call};
 
 /// Longer than any of these tests lasts.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 async fn wait(service: &Service, feed: &Feed) -> Permission {
     let ask = || async { service.require(call()).await.map(Some) };
     let Require { namespace, operation, consumes, .. } = &call();
-    let waiting =
-        Waiting { namespace, operation, consumes: *consumes, until: Instant::now() + LONG };
+    let waiting = WaitingCall {
+        namespace,
+        operation,
+        consumes: *consumes,
+        until: Instant::now() + LONG_WAIT,
+    };
     waiting.ask(feed, ask, std::future::pending()).await.expect("an answer")
 }
 
@@ -44,7 +48,7 @@ async fn a_decision_before_the_first_response_ends_the_wait() {
     service.pending().await;
     service.decide(id, Decision::Approve).await.expect("approved");
     subscription.next().await.expect("the feed has told of it");
-    let gate = timeout(LONG / 2, waits).await.expect("woken");
+    let gate = timeout(LONG_WAIT / 2, waits).await.expect("woken");
     assert!(let_through(&gate), "{gate:?}");
 }
 
@@ -64,6 +68,6 @@ async fn a_decision_before_the_feed_begins_ends_the_wait() {
     assert!(poll!(waits.as_mut()).is_pending(), "it was told, and waits");
     service.decide(id, Decision::Approve).await.expect("approved");
     drop(taken);
-    let gate = timeout(LONG / 2, waits).await.expect("woken");
+    let gate = timeout(LONG_WAIT / 2, waits).await.expect("woken");
     assert!(let_through(&gate), "{gate:?}");
 }

@@ -13,12 +13,12 @@ use tonic::{Code, Request, Status};
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, request, told},
+    harness::{Caller, TestServer, id, outcome_and_state, request},
     server::Process,
 };
 
 /// Longer than any of these tests: a call that returns later was not woken.
-const LONG: Duration = Duration::from_secs(60);
+const LONG_WAIT: Duration = Duration::from_secs(60);
 
 fn waiting(workspace: &str, wait: Duration) -> RequireApprovalRequest {
     let wait = prost_types::Duration::try_from(wait).expect("a duration");
@@ -33,25 +33,31 @@ fn call(caller: &Caller, request: RequireApprovalRequest) -> Call {
 }
 
 async fn answer(call: Call) -> RequireApprovalResponse {
-    let answer = tokio::time::timeout(LONG / 2, call).await.expect("it was woken");
+    let answer = tokio::time::timeout(LONG_WAIT / 2, call).await.expect("it was woken");
     answer.expect("no panic").expect("an answer of the gate's")
 }
 
 #[tokio::test]
-async fn a_waiting_call_hears_of_decisions_on_any_server() {
+async fn waiting_call_is_woken_by_a_decision_on_any_server() {
     let (database, server) = TestServer::new().await;
     let other = TestServer::on(&database.url).await;
     let (backend, alice) = (server.caller("backend").await, other.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
     let denied = id(&backend.require("w2", "delete_workspace").await);
-    let (one, two) = (waiting("w1", LONG), waiting("w2", LONG));
+    let (one, two) = (waiting("w1", LONG_WAIT), waiting("w2", LONG_WAIT));
     let (one, two) = (call(&backend, one), call(&backend, two));
     alice.approve(&approved).await;
     alice.deny(&denied).await;
     let one = answer(one).await;
-    assert_eq!((told(&one), id(&one)), ((Outcome::Approved, ApprovalState::Consumed), approved));
+    assert_eq!(
+        (outcome_and_state(&one), id(&one)),
+        ((Outcome::Approved, ApprovalState::Consumed), approved)
+    );
     let two = answer(two).await;
-    assert_eq!((told(&two), id(&two)), ((Outcome::Denied, ApprovalState::Denied), denied));
+    assert_eq!(
+        (outcome_and_state(&two), id(&two)),
+        ((Outcome::Denied, ApprovalState::Denied), denied)
+    );
     assert!(two.retry_after.is_some());
 }
 
@@ -65,7 +71,7 @@ async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
         let (backend, alice) = (backend.clone(), alice.clone());
         async move {
             let namespace = format!("round-{round}");
-            let ask = RequireApprovalRequest { namespace, ..waiting("w", LONG) };
+            let ask = RequireApprovalRequest { namespace, ..waiting("w", LONG_WAIT) };
             let held = RequireApprovalRequest { wait: None, ..ask.clone() };
             let held = backend.ask(held).await.expect("held");
             let verdict = approval_client::proto::DecideRequest {
@@ -87,7 +93,7 @@ async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_r
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let first = id(&backend.require("w1", "delete_workspace").await);
-    let calls = [(); 2].map(|()| call(&backend, waiting("w1", LONG)));
+    let calls = [(); 2].map(|()| call(&backend, waiting("w1", LONG_WAIT)));
     alice.approve(&first).await;
     let [mut one, mut two] = calls;
     let (through, held) = tokio::select! {
@@ -109,7 +115,7 @@ async fn a_denial_of_the_same_operation_for_another_requester_ends_the_wait() {
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "delete_workspace").await;
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
-    let call = call(&backend, waiting("w1", LONG));
+    let call = call(&backend, waiting("w1", LONG_WAIT));
     alice.deny(&others).await;
     let refused = answer(call).await;
     assert_eq!((refused.outcome(), id(&refused)), (Outcome::Denied, others));
@@ -122,7 +128,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let asked = "SELECT count(*) FROM approval_authority.approvals";
-    let call = call(&backend, waiting("w1", LONG));
+    let call = call(&backend, waiting("w1", LONG_WAIT));
     while database.count(asked).await == 0 {
         crate::poll::pause().await;
     }
@@ -144,7 +150,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
 }
 
 #[tokio::test]
-async fn a_wait_ends_after_its_time_or_before_the_callers_deadline() {
+async fn wait_ends_at_its_timeout_or_before_the_callers_deadline() {
     let (_, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let began = Instant::now();
@@ -152,7 +158,7 @@ async fn a_wait_ends_after_its_time_or_before_the_callers_deadline() {
     assert_eq!(short.outcome(), Outcome::Pending);
     assert!(began.elapsed() >= Duration::from_millis(300), "it waited");
 
-    let mut hurried = Request::new(waiting("w1", LONG));
+    let mut hurried = Request::new(waiting("w1", LONG_WAIT));
     hurried.set_timeout(Duration::from_secs(3));
     let held = backend.approvals.clone().require_approval(hurried).await.expect("in time");
     assert_eq!(held.into_inner(), short);
@@ -172,7 +178,7 @@ async fn a_draining_server_ends_waiting_calls() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let calls: Vec<Call> =
-        (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG))).collect();
+        (0..50).map(|number| call(&backend, waiting(&format!("w{number}"), LONG_WAIT))).collect();
     let asked = "SELECT count(*) FROM approval_authority.approvals";
     while database.count(asked).await < 50 {
         crate::poll::pause().await;
@@ -183,8 +189,8 @@ async fn a_draining_server_ends_waiting_calls() {
     }
 }
 
-/// While they wait, only the keeper and the feed use the database. The server is a process of its
-/// own, so that the test can measure its memory.
+/// While they wait, only background jobs and the feed use the database. The server is a process of
+/// its own, so that the test can measure its memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_waiting_calls_do_not_use_the_database() {
     const WAITERS: usize = 10_000;
@@ -212,7 +218,7 @@ async fn ten_thousand_waiting_calls_do_not_use_the_database() {
         // More at once would wait too long for the database while other tests run.
         for number in calls.len()..calls.len() + WAITERS / 20 {
             let workspace = format!("w{}", number % OPERATIONS);
-            calls.push(call(&callers[number % CALLERS], waiting(&workspace, LONG)));
+            calls.push(call(&callers[number % CALLERS], waiting(&workspace, LONG_WAIT)));
         }
         // After the response to a later call on the same connection, the server has read the
         // earlier ones.

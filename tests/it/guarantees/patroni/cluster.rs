@@ -17,15 +17,15 @@ use crate::database::{connect, store};
 /// The address of etcd. Clients use another one on the same interface, so that a node can lose one
 /// and keep the other.
 pub const ETCD: &str = "10.77.0.2";
-const CLIENTS: &str = "10.77.0.1";
+const CLIENT_ADDRESS: &str = "10.77.0.1";
 
 /// How often we look at the cluster, and how many times: for longer than any failover takes, with a
 /// new base backup for the old primary.
-const PAUSE: Duration = Duration::from_millis(200);
-const LOOKS: usize = 900;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_POLLS: usize = 900;
 
 /// Longer than a planned switchover takes.
-const SWITCHOVER: Duration = Duration::from_secs(60);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 const SERVICE: &str = "service";
 
@@ -40,7 +40,7 @@ impl Cluster {
     /// Starts everything, in the network and the `/run` that `scripts/failover` has made for it.
     pub async fn start() -> Self {
         ip("link add nodes type bridge");
-        ip(&format!("addr add {CLIENTS}/24 dev nodes"));
+        ip(&format!("addr add {CLIENT_ADDRESS}/24 dev nodes"));
         ip(&format!("addr add {ETCD}/24 dev nodes"));
         ip("link set nodes up");
         let etcd = start_etcd();
@@ -51,7 +51,7 @@ impl Cluster {
         let nodes = nodes.collect();
         let http = reqwest::Client::builder().timeout(Duration::from_secs(2)).build();
         let cluster = Self { nodes, http: http.expect("a client"), _etcd: etcd };
-        cluster.until_whole().await;
+        cluster.until_healthy().await;
         cluster
     }
 
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes agree on a primary that both others follow. Returns it.
-    pub async fn until_whole(&self) -> &Node {
+    pub async fn until_healthy(&self) -> &Node {
         self.until("a cluster without faults", async || {
             let views = join_all(self.nodes.iter().map(|node| self.members(node))).await;
             let primaries = views.iter().map(|members| primary(members.as_ref()?));
@@ -105,7 +105,7 @@ impl Cluster {
     pub async fn switch_over(&self, old: &Node) {
         let url = format!("http://{}:8008/switchover", old.address);
         let body = format!("{{\"leader\": \"{}\"}}", old.name);
-        let asked = self.http.post(url).timeout(SWITCHOVER).body(body).send().await;
+        let asked = self.http.post(url).timeout(SWITCHOVER_TIMEOUT).body(body).send().await;
         let answer = asked.expect("an answer");
         assert_eq!(answer.status(), StatusCode::OK, "{:?}", answer.text().await);
     }
@@ -122,11 +122,11 @@ impl Cluster {
     }
 
     async fn until<T>(&self, what: &str, look: impl AsyncFn() -> Option<T>) -> T {
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_POLLS {
             if let Some(found) = look().await {
                 return found;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         panic!("still not {what}; see {}", log_file("n*").display())
     }

@@ -10,10 +10,10 @@ use crate::database::connect;
 use crate::guarantees::nothing_is_lost::failover::CANCEL;
 
 /// How long a replaced primary goes on beside the new one.
-const OVERLAP: Duration = Duration::from_secs(3);
+const OVERLAP_DURATION: Duration = Duration::from_secs(3);
 
 /// How long COMMITs are cancelled.
-const CANCELLING: Duration = Duration::from_secs(2);
+const CANCEL_DURATION: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -53,7 +53,7 @@ impl Fault {
 
     /// Lets the primary fail, waits for another one, and repairs the old one. Returns how many
     /// COMMITs were cancelled.
-    pub async fn happen(self, cluster: &Cluster, primary: &Node) -> i64 {
+    pub async fn inject(self, cluster: &Cluster, primary: &Node) -> i64 {
         let nodes: Vec<_> = cluster.others(primary).map(|node| node.address.as_str()).collect();
         let all = [&nodes[..], &[ETCD]].concat();
         let mut cancelled = 0;
@@ -71,7 +71,7 @@ impl Fault {
             }
         }
         cluster.successor(primary).await;
-        tokio::time::sleep(OVERLAP).await;
+        tokio::time::sleep(OVERLAP_DURATION).await;
         match self {
             Self::SwitchedOver | Self::PostgresKilled => {}
             Self::MachineDead => primary.boot(),
@@ -91,7 +91,7 @@ impl Fault {
 async fn cancel_commits(primary: &Node) -> i64 {
     let admin = connect(&url(&primary.address, "postgres", "postgres")).await;
     let mut cancelled = 0;
-    let until = tokio::time::Instant::now() + CANCELLING;
+    let until = tokio::time::Instant::now() + CANCEL_DURATION;
     while tokio::time::Instant::now() < until {
         cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
         tokio::time::sleep(Duration::from_millis(20)).await;

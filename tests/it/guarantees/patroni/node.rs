@@ -14,7 +14,7 @@ use super::cluster::ETCD;
 use crate::{database::installation, processes::signal};
 
 /// A link address that nobody has.
-const NOBODY: &str = "02:00:00:00:00:99";
+const UNUSED_MAC_ADDRESS: &str = "02:00:00:00:00:99";
 
 /// An unprivileged user that may read everything, since Python can be below a closed home
 /// directory.
@@ -24,7 +24,7 @@ const AS_POSTGRES: &str = "setpriv --reuid=postgres --regid=postgres --clear-gro
 pub struct Node {
     pub name: String,
     pub address: String,
-    folder: PathBuf,
+    dir: PathBuf,
     patroni: Mutex<Option<Child>>,
 }
 
@@ -38,19 +38,19 @@ impl Node {
         ip(&format!("-n {name} addr add {address}/24 dev eth0"));
         ip(&format!("-n {name} link set eth0 up"));
         ip(&format!("-n {name} link set lo up"));
-        let folder = PathBuf::from("/run").join(&name);
-        fs::create_dir(&folder).expect("a folder");
+        let dir = PathBuf::from("/run").join(&name);
+        fs::create_dir(&dir).expect("a folder");
         let user = User::from_name("postgres").expect("users").expect("the user postgres");
-        chown(&folder, Some(user.uid.as_raw()), Some(user.gid.as_raw())).expect("owned");
-        let node = Self { name, address, folder, patroni: Mutex::default() };
-        fs::write(node.folder.join("patroni.yml"), node.configuration()).expect("written");
+        chown(&dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).expect("owned");
+        let node = Self { name, address, dir, patroni: Mutex::default() };
+        fs::write(node.dir.join("patroni.yml"), node.configuration()).expect("written");
         node.run();
         node
     }
 
     /// Patroni's own limits are a `ttl` of 20 and a `retry_timeout` of 3 seconds at least.
     fn configuration(&self) -> String {
-        let (Self { name, address, .. }, folder) = (self, self.folder.display());
+        let (Self { name, address, .. }, dir) = (self, self.dir.display());
         let programs = installation();
         let programs = programs.bin().display();
         format!(
@@ -72,13 +72,13 @@ bootstrap:
 postgresql:
   listen: "{address}:5432"
   connect_address: "{address}:5432"
-  data_dir: {folder}/data
+  data_dir: {dir}/data
   bin_dir: {programs}
-  pgpass: {folder}/pgpass
+  pgpass: {dir}/pgpass
   authentication:
     superuser: {{username: postgres}}
     replication: {{username: replicator}}
-  parameters: {{unix_socket_directories: {folder}}}
+  parameters: {{unix_socket_directories: {dir}}}
   pg_hba: ["local all all trust", "host all all 10.77.0.0/24 trust", "host replication all 10.77.0.0/24 trust"]
   remove_data_directory_on_rewind_failure: true
   remove_data_directory_on_diverged_timelines: true
@@ -93,7 +93,7 @@ postgresql:
         let log = log.expect("a log");
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).args(AS_POSTGRES.split_whitespace());
-        command.args([&python, "-m", "patroni"]).arg(self.folder.join("patroni.yml"));
+        command.args([&python, "-m", "patroni"]).arg(self.dir.join("patroni.yml"));
         command.current_dir("/").stdout(log.try_clone().expect("the log")).stderr(log);
         let patroni = command.spawn().expect("patroni");
         *self.patroni.lock().unwrap_or_else(PoisonError::into_inner) = Some(patroni);
@@ -101,7 +101,7 @@ postgresql:
 
     /// Kills PostgreSQL's first process. Patroni lives.
     pub fn kill_postgres(&self) {
-        let file = fs::read_to_string(self.folder.join("data/postmaster.pid")).expect("running");
+        let file = fs::read_to_string(self.dir.join("data/postmaster.pid")).expect("running");
         let pid = file.lines().next().and_then(|line| line.parse().ok()).expect("a number");
         signal(&[pid], Signal::SIGKILL);
     }
@@ -116,7 +116,7 @@ postgresql:
 
     /// The machine starts again after its death.
     pub fn boot(&self) {
-        let _ = fs::remove_file(self.folder.join("data/postmaster.pid"));
+        let _ = fs::remove_file(self.dir.join("data/postmaster.pid"));
         self.plug();
         self.run();
     }
@@ -141,7 +141,10 @@ postgresql:
     /// Drops the packets that the node sends to these addresses.
     pub fn lose_packets_to(&self, addresses: &[&str]) {
         for address in addresses {
-            ip(&format!("-n {} neigh replace {address} lladdr {NOBODY} dev eth0", self.name));
+            ip(&format!(
+                "-n {} neigh replace {address} lladdr {UNUSED_MAC_ADDRESS} dev eth0",
+                self.name
+            ));
         }
     }
 

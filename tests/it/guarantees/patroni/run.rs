@@ -14,17 +14,18 @@ use crate::{
     guarantees::history::{
         check::violations,
         run::{POLICY, terms},
-        traffic::{Amount, Traffic},
+        traffic::{Traffic, TrafficConfig},
     },
     harness::BINDINGS,
     rng::Rng,
     server::Process,
 };
 
-const AMOUNT: Amount = Amount { clients: 8, subscribers: 2, calls_of_each: 0, pause: 0..200 };
+const TRAFFIC: TrafficConfig =
+    TrafficConfig { clients: 8, subscribers: 2, calls_of_each: 0, pause: 0..200 };
 
 /// Clients call for so long before the first fault and after the last one.
-const CALM: Duration = Duration::from_secs(3);
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "`make failover` runs it"]
@@ -47,7 +48,7 @@ async fn failovers_lose_nothing_and_allow_nothing_twice() {
 }
 
 async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Summary) {
-    cluster.until_whole().await;
+    cluster.until_healthy().await;
     let database = format!("round_{number}");
     let url = cluster.deploy(&database).await;
     let policy = format!("{POLICY}{BINDINGS}");
@@ -56,20 +57,20 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
     let addresses = servers.iter().map(|server| watch::channel(Some(server.address)).1);
     let addresses: Vec<_> = addresses.collect();
 
-    let traffic = Traffic::start(&addresses, &AMOUNT, rng);
+    let traffic = Traffic::start(&addresses, &TRAFFIC, rng);
     let mut faults = Fault::ALL.to_vec();
     let mut times = Vec::new();
     while !faults.is_empty() {
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(QUIET_PERIOD).await;
         let fault = faults.swap_remove(rng.index(0..faults.len()));
-        let primary = cluster.until_whole().await;
+        let primary = cluster.until_healthy().await;
         let from = traffic.now();
-        summary.cancelled += fault.happen(cluster, primary).await;
-        let next = cluster.until_whole().await;
+        summary.cancelled += fault.inject(cluster, primary).await;
+        let next = cluster.until_healthy().await;
         println!("{}: {} -> {}", fault.name(), primary.name, next.name);
         times.push((fault, from, traffic.now()));
     }
-    tokio::time::sleep(CALM).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
 
     let owner = cluster.url("postgres", &database);
     let (history, mut found) = traffic.end(servers, &owner, terms()).await;

@@ -21,30 +21,30 @@ use crate::{
     service::{Service, call},
 };
 
+mod auto_explain;
 mod proofs;
-mod told;
 mod uses;
 
-use told::{NOT_SEEN, explain};
+use auto_explain::{UNPLANNED_STATEMENTS, explain};
 use uses::use_all;
 
 /// Approvals and workspaces in the namespace that is used; and as many of both in the one that
 /// statistics tell of.
 const APPROVALS: usize = 8_000;
 const WORKSPACES: usize = 1_499;
-const BESIDE: usize = 20_000;
+const OTHER_NAMESPACE_ROWS: usize = 20_000;
 
 /// Workspaces of a tree in which only some of the oldest approvals are.
-const RARE: usize = 1_200;
+const RARE_WORKSPACES: usize = 1_200;
 
 /// The most rows that one statement may read from a table: a page of the feed, a lookup in each
 /// namespace, a thousand approvals of each state for a list of a large tree, and the ancestors of
 /// their workspaces.
-const MOST: f64 = 4_000.0;
+const MAX_ROWS_READ: f64 = 4_000.0;
 
 /// The same among millions, where a list walks down a tree of thousands of workspaces before it
 /// gives up looking at each.
-const MOST_OF_MILLIONS: f64 = 15_000.0;
+const MAX_ROWS_READ_OF_MILLIONS: f64 = 15_000.0;
 
 /// Adds approvals in all states with two events each. Some workspaces lie below others. Two fifths
 /// of the approvals are consumed and belong to one workspace. The oldest five hundred are past
@@ -74,7 +74,7 @@ pub(super) fn fill(
         FROM generate_series(1, {workspaces} - 1) AS n;
         INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
         SELECT '{namespace}', 'rare', NULL, '' UNION ALL
-        SELECT '{namespace}', 'r' || n, 'rare', '' FROM generate_series(1, {RARE}) AS n;
+        SELECT '{namespace}', 'r' || n, 'rare', '' FROM generate_series(1, {RARE_WORKSPACES}) AS n;
         INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
             requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
             policy_digest, recent_denials, create_time, state, version, verdicts, expire_time, decide_time, consume_time,
@@ -102,7 +102,7 @@ pub(super) fn fill(
 }
 
 /// As many namespaces with one of everything, so that an average one has next to nothing.
-const SMALL: &str = "
+const INSERT_SMALL_NAMESPACES: &str = "
     INSERT INTO approval_authority.logs (namespace, epoch)
     SELECT 'small-' || n, gen_random_uuid() FROM generate_series(1, 1000) AS n;
     INSERT INTO approval_authority.workspaces (namespace, id, display_name)
@@ -124,7 +124,7 @@ const NO_AUTOVACUUM: &str = "
     ALTER TABLE approval_authority.workspaces SET (autovacuum_enabled = off)";
 
 /// Collects the nodes of a plan that read too much.
-fn faults(node: &Value, most: f64, found: &mut Vec<String>) {
+fn collect_excessive_reads(node: &Value, max_rows: f64, found: &mut Vec<String>) {
     let number = |key: &str| {
         node[key].as_f64().unwrap_or(0.0) * node["Actual Loops"].as_f64().unwrap_or(1.0)
     };
@@ -136,7 +136,7 @@ fn faults(node: &Value, most: f64, found: &mut Vec<String>) {
         found.push(format!("reads all of {relation}"));
     }
     // Each lookup of an open approval has an index that finds it at once.
-    if passed_over + number("Actual Rows") > most
+    if passed_over + number("Actual Rows") > max_rows
         || relation == "open_approvals" && passed_over > 100.0
     {
         found.push(format!(
@@ -145,7 +145,7 @@ fn faults(node: &Value, most: f64, found: &mut Vec<String>) {
         ));
     }
     for below in node["Plans"].as_array().into_iter().flatten() {
-        faults(below, most, found);
+        collect_excessive_reads(below, max_rows, found);
     }
 }
 
@@ -154,15 +154,23 @@ async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
     let database = Database::new().await;
     let client = database.connect().await;
     client.batch_execute(NO_AUTOVACUUM).await.expect("no ANALYZE but this test's");
-    client.batch_execute(&fill("beside", BESIDE, BESIDE, BESIDE)).await.expect("filled");
-    client.batch_execute(SMALL).await.expect("filled");
+    client
+        .batch_execute(&fill(
+            "beside",
+            OTHER_NAMESPACE_ROWS,
+            OTHER_NAMESPACE_ROWS,
+            OTHER_NAMESPACE_ROWS,
+        ))
+        .await
+        .expect("filled");
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
     // Most of the time hardly anything is open.
     let close = "DELETE FROM approval_authority.open_approvals WHERE namespace <> '*' AND ctid <>
         (SELECT max(o.ctid) FROM approval_authority.open_approvals AS o)";
     client.batch_execute(close).await.expect("closed");
     client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
-    examine(&database, RETENTION, Start::Pending, MOST).await;
+    examine(&database, RETENTION, Start::Pending, MAX_ROWS_READ).await;
 }
 
 /// A dump has no statistics. `migrate --new-history` makes them.
@@ -171,12 +179,12 @@ async fn no_statement_reads_too_much_after_a_restore() {
     let filled = Database::new().await;
     let client = filled.connect().await;
     client.batch_execute(NO_AUTOVACUUM).await.expect("no ANALYZE but that of the command");
-    client.batch_execute(SMALL).await.expect("filled");
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
     let restored = filled.restore_dump().await;
-    let begun = restored.owners_store().begin_new_history().await.expect("no server");
-    begun.end().await.expect("ended");
-    examine(&restored, RETENTION, Start::Pending, MOST).await;
+    let started = restored.owners_store().begin_new_history().await.expect("no server");
+    started.end().await.expect("ended");
+    examine(&restored, RETENTION, Start::Pending, MAX_ROWS_READ).await;
 }
 
 /// Somebody may vacuum a new database before it is used. The planner then takes its tables for
@@ -187,19 +195,19 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
     let client = database.connect().await;
     client.batch_execute(NO_AUTOVACUUM).await.expect("no ANALYZE but this test's");
     client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
-    client.batch_execute(SMALL).await.expect("filled");
+    client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
-    examine(&database, RETENTION, Start::Pending, MOST).await;
+    examine(&database, RETENTION, Start::Pending, MAX_ROWS_READ).await;
 }
 
 /// The same with ten million closed approvals, fifty million events and a million open approvals:
-/// `BENCH_DATABASE=folder make bench ARGS="-- full 10000000"`, and then with the same folder
+/// `BENCH_DATABASE=dir make bench ARGS="-- full 10000000"`, and then with the same directory
 /// `cargo test --test it plans -- --ignored`. Once for each filling: it cuts all that may be cut.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a database that benches/full.rs has filled"]
 async fn no_statement_reads_too_much_of_millions() {
-    let folder = std::env::var_os("BENCH_DATABASE").expect("where benches/full.rs keeps it");
-    let cluster = Cluster::start(&installation(), &PathBuf::from(folder), &[], Keep::Data).await;
+    let dir = std::env::var_os("BENCH_DATABASE").expect("where benches/full.rs keeps it");
+    let cluster = Cluster::start(&installation(), &PathBuf::from(dir), &[], Keep::Data).await;
     let cluster = cluster.expect("its cluster");
     let database = Database::of(&cluster, "bench");
     let lapse = "WITH woken AS (
@@ -210,19 +218,19 @@ async fn no_statement_reads_too_much_of_millions() {
             RETURNING approval_id)
         UPDATE approval_authority.approvals SET expire_time = clock_timestamp()
         WHERE namespace = 'default' AND id IN (SELECT w.approval_id FROM woken AS w)";
-    database.connect().await.batch_execute(lapse).await.expect("something for the keeper");
+    database.connect().await.batch_execute(lapse).await.expect("something for the background job");
     // An age that only some approvals have reached.
     let age = SignedDuration::from_hours(30 * 24);
     // Before whom a million were brought takes longer to find out, plans told, than a call may
     // take.
-    examine(&database, age, Start::Oldest, MOST_OF_MILLIONS).await;
+    examine(&database, age, Start::Oldest, MAX_ROWS_READ_OF_MILLIONS).await;
 }
 
 /// A database of which much was deleted by a statement, and that nobody has vacuumed since.
 async fn filled_and(cut: &str) -> Database {
     let database = Database::new().await;
     let client = database.connect().await;
-    for statements in [NO_AUTOVACUUM, &fill("default", BESIDE, WORKSPACES, 8), cut] {
+    for statements in [NO_AUTOVACUUM, &fill("default", OTHER_NAMESPACE_ROWS, WORKSPACES, 8), cut] {
         client.batch_execute(statements).await.expect("done");
     }
     database
@@ -240,12 +248,13 @@ async fn retention_does_not_read_deleted_rows() {
     let default = Namespace::default_namespace();
     assert_eq!(store.cut_log(&default, age).await.expect("none"), 0, "the rest is new");
     let plans = log.plans(&database).await;
-    for (which, most) in [("logs_with_old_events", 30), ("SELECT e.revision, e.batch_id", 100)] {
+    for (which, max_rows) in [("logs_with_old_events", 30), ("SELECT e.revision, e.batch_id", 100)]
+    {
         let plan = plans.iter().find(|(label, _)| label.starts_with(which));
         let (_, plan) = plan.unwrap_or_else(|| panic!("{which} is not told of"));
         let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64());
         let blocks: u64 = blocks.iter().map(|blocks| blocks.expect("a number")).sum();
-        assert!(blocks < most, "{which} reads {blocks} blocks");
+        assert!(blocks < max_rows, "{which} reads {blocks} blocks");
     }
 }
 
@@ -270,7 +279,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         FROM approval_authority.approvals AS a WHERE a.state = 'DENIED'"
     );
     service.database.connect().await.batch_execute(&more).await.expect("filled");
-    let told = explain(&service.database).await;
+    let plan_log = explain(&service.database).await;
     let store = service.database.store();
     let call = call();
     let subjects = Subjects {
@@ -285,7 +294,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         let counted = (inputs.pending, inputs.recent_denials);
         assert_eq!(counted, (PENDING, PENDING - 1));
     }
-    let plans = told.plans(&service.database).await;
+    let plans = plan_log.plans(&service.database).await;
     let (_, facts) = plans.iter().find(|(label, _)| label == "facts").expect("it is told of");
     let mut read = Vec::new();
     rows_of_approvals(facts, &mut read);
@@ -304,8 +313,8 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 }
 
 /// Uses all of the service on a database, and looks at what each statement did there.
-async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, most: f64) {
-    let told = explain(database).await;
+async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, max_rows: f64) {
+    let plan_log = explain(database).await;
     let server = TestServer::on(&database.url).await;
     use_all(database, &server, of_subtree).await;
     server.drain().await;
@@ -317,10 +326,10 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, mo
         assert!(store.cut_log(&namespace, age).await.expect("cut") > 0);
     }
 
-    let plans = told.plans(database).await;
+    let plans = plan_log.plans(database).await;
     let mut all: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (label, plan) in &plans {
-        faults(plan, most, all.entry(label).or_default());
+        collect_excessive_reads(plan, max_rows, all.entry(label).or_default());
     }
     let labels: Vec<&str> = all.keys().copied().collect();
     println!("{} statements of {} kinds", plans.len(), labels.len());
@@ -332,7 +341,9 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, mo
     all.retain(|_, faults| !faults.is_empty());
     assert!(all.is_empty(), "{all:#?}");
     let mut unseen = store_labels();
-    unseen.retain(|label| !labels.contains(&&label[..]) && !NOT_SEEN.contains(&&label[..]));
+    unseen.retain(|label| {
+        !labels.contains(&&label[..]) && !UNPLANNED_STATEMENTS.contains(&&label[..])
+    });
     assert!(unseen.is_empty(), "these were not carried out: {unseen:?}");
 }
 

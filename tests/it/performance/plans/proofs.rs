@@ -1,4 +1,4 @@
-//! The statements behind signed heads and receipts.
+//! The statements behind checkpoints and receipts.
 
 use approval_api::names::Namespace;
 use approval_authority::store::Store;
@@ -15,7 +15,7 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
             store.grow_tree(&tree, None).await.expect("grown").expect("nobody else is at it");
         let (origin, size) = ("test".to_owned(), grown.size.cast_unsigned());
         let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
-        store.publish_head(&tree, grown.size, &head).await.expect("published");
+        store.publish_checkpoint(&tree, grown.size, &head).await.expect("published");
     }
     assert!(
         store.receipt(&tree().await, approval, |_| true).await.expect("looked up").is_none(),

@@ -149,7 +149,7 @@ async fn notifications(store: &Store) {
     let default = Selector::Some(vec![Namespace::default_namespace()]);
     assert!(store.begin_cursors(&lease, &default).await.expect("begun"));
     assert!(store.extend_lease(&lease, LEASE).await.expect("asked"));
-    let news = store.logs_with_news(&lease, &all).await.expect("logs");
+    let news = store.logs_with_undelivered_events(&lease, &all).await.expect("logs");
     assert!(news.len() >= 1_000, "{}", news.len());
     let workspace = WorkspaceId::parse("w1").expect("a name");
     store.display_names(&Namespace::default_namespace(), &[workspace]).await.expect("names");

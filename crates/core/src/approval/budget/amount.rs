@@ -11,7 +11,7 @@ const MAX_FRACTION_DIGITS: usize = 18;
 const MAX_INTEGER_DIGITS: usize = 21;
 
 /// The largest number of a context (RFC 7493, section 2.2).
-const LARGEST: f64 = 9_007_199_254_740_991.0;
+const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
 /// A decimal of 0 or more, with at most 18 digits after the point.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ impl Amount {
     /// The shortest decimal that stands for a number, as in RFC 8785. `None` if it is negative,
     /// above 2^53 - 1, or has too many digits.
     pub fn of(number: f64) -> Option<Self> {
-        (0.0..=LARGEST).contains(&number).then(|| number.abs().to_string().parse().ok())?
+        (0.0..=MAX_SAFE_INTEGER).contains(&number).then(|| number.abs().to_string().parse().ok())?
     }
 
     /// The difference, or 0.
@@ -95,7 +95,7 @@ mod tests {
             (200.0, "200"),
             (19.99, "19.99"),
             (1e-18, "0.000000000000000001"),
-            (LARGEST, "9007199254740991"),
+            (MAX_SAFE_INTEGER, "9007199254740991"),
         ] {
             assert_eq!(Amount::of(number).unwrap().to_string(), text);
         }

@@ -28,7 +28,6 @@ pub struct Budget {
 /// The price of an operation in one budget.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charge {
-    /// The budget.
     pub budget: Budget,
     /// 0 if only calls count.
     pub amount: Amount,
@@ -65,11 +64,10 @@ pub enum Limit {
     Stale,
 }
 
-/// Why an operation does not fit its budget, for approvers to read.
+/// Why an operation exceeds its budget, for approvers to read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Excess {
-    /// The name of the budget.
     pub budget: String,
     /// The limit. The three amounts are in its unit.
     pub limit: Limit,
@@ -86,15 +84,12 @@ pub struct Excess {
 /// The event `ALLOWED`: an operation has used a budget.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AllowedEvent {
-    /// The workspace of the operation.
     pub workspace_id: WorkspaceId,
     /// The principal whose budget it was.
     pub actor: Principal,
     /// The person or agent that it acted for.
     pub on_behalf_of: Option<OnBehalfOf>,
-    /// The time.
     pub time: Timestamp,
-    /// The use.
     pub used: Use,
 }
 
@@ -102,11 +97,9 @@ pub struct AllowedEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Use {
-    /// The name of the budget.
     pub budget: String,
     /// As in [`Charge`].
     pub amount: Amount,
-    /// The action of the operation.
     pub action: Action,
     /// The request hash of the operation, in hex.
     pub request_hash: String,
@@ -119,15 +112,14 @@ pub struct Use {
 /// An attempt that has used a budget.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierUse {
-    /// When.
     pub time: Timestamp,
     /// Whether its operation is the one that is asked for now.
     pub is_same_operation: bool,
 }
 
 impl AllowedEvent {
-    /// The word for its kind in the database and in its leaf.
-    pub const WORD: &str = "ALLOWED";
+    /// The name of its type in the database and in its leaf.
+    pub const TYPE_NAME: &str = "ALLOWED";
 }
 
 impl Usage {

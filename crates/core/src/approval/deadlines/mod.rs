@@ -1,5 +1,5 @@
 //! The effect of time on an approval: it expires, or escalates to the next ancestor of its
-//! workspace. Where there is none, the same people are told again.
+//! workspace. Where there is none, the same people are reminded.
 
 use approval_api::names::WorkspaceId;
 use jiff::Timestamp;
@@ -68,13 +68,14 @@ fn steps(request: &Request) -> impl Iterator<Item = Timestamp> {
     request.escalate_after.iter().map(|step| after(request.create_time, *step))
 }
 
-/// The ancestor above the last one that was told. If the tree has changed and that one is no
+/// The ancestor above the last one that was notified. If the tree has changed and that one is no
 /// ancestor any more, escalation begins again at the parent. At the root, it is the root again.
 fn next_workspace<'a>(approval: &'a Approval, path: &'a [WorkspaceId]) -> &'a WorkspaceId {
     let ancestors = path.get(1..).unwrap_or_default();
-    let told = approval.status.escalated_to.as_ref();
-    let above = told.and_then(|told| ancestors.iter().position(|ancestor| ancestor == told));
-    let next = ancestors.get(above.map_or(0, |told| told + 1)).or(ancestors.last());
+    let notified = approval.status.escalated_to.as_ref();
+    let above =
+        notified.and_then(|notified| ancestors.iter().position(|ancestor| ancestor == notified));
+    let next = ancestors.get(above.map_or(0, |notified| notified + 1)).or(ancestors.last());
     next.unwrap_or(&approval.request.operation.workspace_id)
 }
 

@@ -6,22 +6,23 @@ fn path(ids: &[&str]) -> Vec<WorkspaceId> {
     ids.iter().map(|id| WorkspaceId::parse(*id).unwrap()).collect()
 }
 
-/// `Approval::example`, of the workspace "ws-1", brought before its parent when it was requested.
-fn told_the_parent() -> Approval {
+/// `Approval::example`, of the workspace "ws-1", escalated to its parent when it was requested.
+fn escalated_to_parent() -> Approval {
     let example = Approval::example();
-    let mut told = escalate(&example, &path(&["parent"])[0], example.request.create_time).approval;
-    told.status.escalate_time = example.status.escalate_time;
-    told
+    let mut notified =
+        escalate(&example, &path(&["parent"])[0], example.request.create_time).approval;
+    notified.status.escalate_time = example.status.escalate_time;
+    notified
 }
 
 /// Whom the events address.
-fn told(events: &[Event]) -> Vec<&str> {
+fn notified(events: &[Event]) -> Vec<&str> {
     assert!(events.iter().all(|event| event.kind == EventKind::Escalated));
     events.iter().map(|event| event.workspace_id.as_str()).collect()
 }
 
 /// The approval after some events.
-fn left(events: &[Event]) -> &Approval {
+fn last_approval(events: &[Event]) -> &Approval {
     &events.last().expect("an event").approval
 }
 
@@ -32,72 +33,72 @@ fn hours(approval: &Approval, hours: i64) -> Timestamp {
 const TREE: &[&str] = &["ws-1", "parent", "grandparent", "root"];
 
 #[test]
-fn each_step_brings_it_before_the_next_ancestor() {
-    let approval = told_the_parent();
+fn each_step_escalates_to_the_next_ancestor() {
+    let approval = escalated_to_parent();
     let before = hours(&approval, 1) - 1.nanosecond();
     assert_eq!(apply(&approval, &path(TREE), before), []);
 
     let first = apply(&approval, &path(TREE), hours(&approval, 1));
-    assert_eq!(told(&first), ["grandparent"]);
-    assert_eq!(left(&first).status.escalate_time, Some(hours(&approval, 4)));
-    assert_eq!(apply(left(&first), &path(TREE), hours(&approval, 3)), []);
+    assert_eq!(notified(&first), ["grandparent"]);
+    assert_eq!(last_approval(&first).status.escalate_time, Some(hours(&approval, 4)));
+    assert_eq!(apply(last_approval(&first), &path(TREE), hours(&approval, 3)), []);
 
-    let second = apply(left(&first), &path(TREE), hours(&approval, 5));
-    assert_eq!(told(&second), ["root"]);
-    assert_eq!(left(&second).status.escalate_time, None);
+    let second = apply(last_approval(&first), &path(TREE), hours(&approval, 5));
+    assert_eq!(notified(&second), ["root"]);
+    assert_eq!(last_approval(&second).status.escalate_time, None);
     assert_eq!((second[0].actor.as_ref(), second[0].time), (None, hours(&approval, 5)));
 }
 
 #[test]
-fn a_climb_moves_no_deadline_and_nothing_that_people_decide() {
-    let approval = told_the_parent();
-    let climbed = apply(&approval, &path(TREE), hours(&approval, 4));
+fn escalation_changes_neither_deadline_nor_verdicts() {
+    let approval = escalated_to_parent();
+    let escalated = apply(&approval, &path(TREE), hours(&approval, 4));
     let mut expected = approval.clone();
     expected.status.version = 4;
     expected.status.escalated_to = Some(path(&["root"])[0].clone());
     expected.status.escalate_time = None;
-    assert_eq!(*left(&climbed), expected);
+    assert_eq!(*last_approval(&escalated), expected);
 }
 
 #[test]
-fn steps_that_passed_unseen_are_made_up_for_one_ancestor_each() {
-    let approval = told_the_parent();
+fn each_missed_step_escalates_one_level() {
+    let approval = escalated_to_parent();
     let late = apply(&approval, &path(TREE), hours(&approval, 10));
-    assert_eq!(told(&late), ["grandparent", "root"]);
+    assert_eq!(notified(&late), ["grandparent", "root"]);
     let versions: Vec<u32> = late.iter().map(|e| e.approval.status.version).collect();
     assert_eq!(versions, [3, 4]);
 }
 
 #[test]
-fn where_nobody_is_left_above_the_same_people_are_told_again() {
-    let approval = told_the_parent();
+fn escalation_at_the_root_reminds_the_same_approvers() {
+    let approval = escalated_to_parent();
     for (tree, again) in [(&["ws-1", "parent"][..], "parent"), (&["ws-1"], "ws-1"), (&[], "ws-1")] {
         let first = apply(&approval, &path(tree), hours(&approval, 1));
-        assert_eq!(told(&first), [again], "{tree:?}");
-        assert_eq!(left(&first).status.escalate_time, Some(hours(&approval, 4)));
-        let second = apply(left(&first), &path(tree), hours(&approval, 4));
-        assert_eq!(told(&second), [again], "{tree:?}");
-        assert_eq!(left(&second).status.escalate_time, None);
+        assert_eq!(notified(&first), [again], "{tree:?}");
+        assert_eq!(last_approval(&first).status.escalate_time, Some(hours(&approval, 4)));
+        let second = apply(last_approval(&first), &path(tree), hours(&approval, 4));
+        assert_eq!(notified(&second), [again], "{tree:?}");
+        assert_eq!(last_approval(&second).status.escalate_time, None);
         let late = apply(&approval, &path(tree), hours(&approval, 10));
-        assert_eq!(told(&late), [again], "not twice at once");
+        assert_eq!(notified(&late), [again], "not twice at once");
     }
 }
 
 #[test]
-fn who_is_no_longer_above_it_is_not_told() {
-    let approval = told_the_parent();
+fn escalation_follows_the_current_tree() {
+    let approval = escalated_to_parent();
     let moved = apply(&approval, &path(&["ws-1", "new", "newer"]), hours(&approval, 4));
-    assert_eq!(told(&moved), ["new", "newer"]);
+    assert_eq!(notified(&moved), ["new", "newer"]);
     let put_between =
         apply(&approval, &path(&["ws-1", "new", "parent", "top"]), hours(&approval, 1));
-    assert_eq!(told(&put_between), ["top"], "those below have had their time");
+    assert_eq!(notified(&put_between), ["top"], "those below have had their time");
     let orphaned = Approval::example();
     let found = apply(&orphaned, &path(TREE), hours(&approval, 1));
-    assert_eq!(told(&found), ["parent"], "it had none when it was requested");
+    assert_eq!(notified(&found), ["parent"], "it had none when it was requested");
 }
 
 #[test]
-fn what_lapses_does_so_whatever_was_to_be_escalated() {
+fn expiry_takes_precedence_over_escalation() {
     for state in [State::Pending, State::Approved] {
         let approval = Approval::example_in(state);
         let applied = apply(&approval, &path(TREE), approval.deadline());
@@ -110,7 +111,7 @@ fn what_lapses_does_so_whatever_was_to_be_escalated() {
 }
 
 #[test]
-fn what_is_not_pending_climbs_no_further() {
+fn only_pending_requests_escalate() {
     for &state in State::ALL.iter().filter(|state| **state != State::Pending) {
         let settled = Approval::example_in(state);
         assert_eq!(apply(&settled, &path(TREE), settled.last_moment()), [], "{state:?}");

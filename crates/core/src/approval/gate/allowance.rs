@@ -16,7 +16,7 @@ use crate::{
 /// How a budget allows a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowance {
-    /// The call uses the budget. The event must be durable before the caller hears of it.
+    /// The call uses the budget. The event must be durable before the caller gets the response.
     Used(Box<AllowedEvent>),
     /// The same attempt has used it before.
     Replayed,
@@ -27,37 +27,37 @@ pub enum Allowance {
 /// Why no budget may allow an operation, even one that has room. `events` are those that the call
 /// has caused so far.
 fn obstacle(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     events: &[Event],
     now: Timestamp,
 ) -> Option<Limit> {
-    let block = events.iter().filter_map(block_start).chain(found.block_start).max();
-    let mut charges = command.terms.charges.iter();
+    let block = events.iter().filter_map(block_start).chain(inputs.block_start).max();
+    let mut charges = call.terms.charges.iter();
     if block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now))) {
         Some(Limit::Blocked)
-    } else if found.replace_time().is_some() {
+    } else if inputs.replace_time().is_some() {
         Some(Limit::Stale)
     } else {
-        found.has_other_request_over_budget.then_some(Limit::OpenRequest)
+        inputs.has_other_request_over_budget.then_some(Limit::OpenRequest)
     }
 }
 
 /// Uses the first budget that has room.
 pub(super) fn allow(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     events: &[Event],
     now: Timestamp,
 ) -> Option<Allowance> {
-    if obstacle(command, found, events, now).is_some() {
+    if obstacle(call, inputs, events, now).is_some() {
         return None;
     }
-    let mut budgets = command.terms.charges.iter().zip(&found.usages);
+    let mut budgets = call.terms.charges.iter().zip(&inputs.usages);
     let (Charge { budget, amount }, _) =
         budgets.find(|(charge, usage)| charge.excess(usage).is_none())?;
-    let operation = &command.operation;
-    match command.consumes {
+    let operation = &call.operation;
+    match call.consumes {
         Consumes::Only(_) => None,
         Consumes::Nothing => Some(Allowance::Unused),
         Consumes::Any => Some(Allowance::Used(Box::new(AllowedEvent {
@@ -70,7 +70,7 @@ pub(super) fn allow(
                 amount: amount.clone(),
                 action: operation.action.clone(),
                 request_hash: operation.request_hash.to_string(),
-                key: command.key.clone(),
+                key: call.key.clone(),
                 end_time: after(now, budget.within),
             },
         }))),
@@ -80,32 +80,32 @@ pub(super) fn allow(
 /// Why the first budget of a call does not allow it. An earlier refusal matters most to approvers,
 /// and then the figures.
 pub(super) fn excess(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     events: &[Event],
     now: Timestamp,
 ) -> Option<Excess> {
-    let charge = command.terms.charges.first()?;
-    let obstacle = obstacle(command, found, events, now);
-    let usage = found.usages.first().filter(|_| obstacle != Some(Limit::Blocked));
+    let charge = call.terms.charges.first()?;
+    let obstacle = obstacle(call, inputs, events, now);
+    let usage = inputs.usages.first().filter(|_| obstacle != Some(Limit::Blocked));
     usage.and_then(|usage| charge.excess(usage)).or_else(|| Some(charge.refusal(obstacle?)))
 }
 
 /// Answers an attempt that has used a budget already, by the rules for a consumed approval.
 pub(super) fn replay(
-    command: &Require,
+    call: &Require,
     earlier: EarlierUse,
-    found: &RequireInputs,
+    inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
 ) -> Result<Allowance, Error> {
-    if !earlier.is_same_operation || command.consumes.named().is_some() {
+    if !earlier.is_same_operation || call.consumes.named().is_some() {
         return Err(Error::IdempotencyKeyReused);
     }
-    let alias = command.requester_alias.as_ref();
+    let alias = call.requester_alias.as_ref();
     let mut since =
-        found.stops.iter().filter(|stop| !stop.is_lifted || earlier.time <= stop.stop_time);
-    if let Some(stop) = since.find(|stop| concerns(stop, command, alias, people)) {
+        inputs.stops.iter().filter(|stop| !stop.is_lifted || earlier.time <= stop.stop_time);
+    if let Some(stop) = since.find(|stop| concerns(stop, call, alias, people)) {
         return Err(Error::stopped_after_use(stop));
     }
     if after(earlier.time, REPLAY_WINDOW) <= now {

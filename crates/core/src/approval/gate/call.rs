@@ -37,7 +37,6 @@ impl Consumes {
 /// A call that asks for permission.
 #[derive(Clone, Debug)]
 pub struct Require {
-    /// The namespace.
     pub namespace: Namespace,
     /// The operation and its requester.
     pub operation: Operation,
@@ -60,8 +59,8 @@ impl Require {
     }
 }
 
-/// Everything in the database that bears on a call. [`require`](super::require) needs a copy that was read under
-/// locks; [`join`](super::join) does not.
+/// Everything in the database that bears on a call. [`require`](super::require) needs a copy that
+/// was read under locks; [`join`](super::join) does not.
 #[derive(Clone, Debug, Default)]
 pub struct RequireInputs {
     /// The approval that this caller consumed with the same idempotency key.
@@ -112,7 +111,6 @@ impl RequireInputs {
 pub enum Permission {
     /// The approval was consumed for this attempt.
     Approved {
-        /// The approval.
         approval: Approval,
         /// Whether this repeats a lost response.
         replayed: bool,

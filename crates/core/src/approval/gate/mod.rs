@@ -32,55 +32,54 @@ mod call;
 pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
 /// Most reasons that are recorded for one request. Models write a new one with each attempt.
-const REASONS: usize = 5;
+const MAX_REASONS: usize = 5;
 
 /// Consumes, joins or creates. `new_id` is the id of the approval that is created, if one is.
 ///
 /// Verdicts are counted again before an approval is consumed: since it was given, the policy may
 /// have said that two principals are one person, or that an approver is distrusted.
 pub fn require(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     people: &People,
     new_id: Uuid,
     now: Timestamp,
 ) -> Outcome<Permission> {
-    let alias = command.requester_alias.as_ref();
-    let is_in_force = |stop: &&Stop| !stop.is_lifted && concerns(stop, command, alias, people);
-    let stop = found.stops.iter().find(is_in_force);
-    if let Some(answer) = answer_for_key(command, found, people, now) {
+    let alias = call.requester_alias.as_ref();
+    let is_in_force = |stop: &&Stop| !stop.is_lifted && concerns(stop, call, alias, people);
+    let stop = inputs.stops.iter().find(is_in_force);
+    if let Some(answer) = answer_for_key(call, inputs, people, now) {
         return Outcome::unchanged(match (answer, stop) {
             (Err(Error::IdempotencyKeyReused), Some(stop)) => Err(Error::stopped(stop)),
             (answer, _) => answer,
         });
     }
-    if let Some(outcome) = answer_for_closed(command, found, now) {
+    if let Some(outcome) = answer_for_closed(call, inputs, now) {
         return outcome;
     }
     if let Some(stop) = stop {
         return Outcome::unchanged(Err(Error::stopped(stop)));
     }
-    if let Some(refusal) = refusal(found, now) {
+    if let Some(refusal) = refusal(inputs, now) {
         return Outcome::unchanged(Ok(refusal));
     }
     let mut events = Vec::new();
-    if let Some(open) = &found.open {
+    if let Some(open) = &inputs.open {
         if open.has_expired(now) {
             events.push(expire(open, now));
-        } else if let Some(stop) = found.stops.iter().find(|stop| ends(stop, open, command, people))
-        {
+        } else if let Some(stop) = inputs.stops.iter().find(|stop| ends(stop, open, call, people)) {
             events.extend(end(open, Some(&stop.stopped_by), Some(&stop.reason), now));
-        } else if missed_a_run(command, open, found) {
+        } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
         } else {
             match open.state() {
-                State::Pending => return join_pending(command, open, now),
-                State::Approved if open.is_approved_by_enough(people) => {
-                    return match command.consumes {
+                State::Pending => return join_pending(call, open, now),
+                State::Approved if open.has_quorum(people) => {
+                    return match call.consumes {
                         Consumes::Nothing => {
                             Outcome::unchanged(Ok(Permission::Unused(open.clone())))
                         }
-                        Consumes::Any | Consumes::Only(_) => consume(command, open, now),
+                        Consumes::Any | Consumes::Only(_) => consume(call, open, now),
                     };
                 }
                 State::Approved => events.push(revoke_uncounted(open, now)),
@@ -93,61 +92,61 @@ pub fn require(
             }
         }
     }
-    if command.consumes.named().is_some() {
+    if call.consumes.named().is_some() {
         // The approval has just ended.
         let ended = events.last().map_or(State::Expired, |event| event.approval.state());
         return Outcome { events, answer: Err(Error::NotApproved(ended)) };
     }
-    if let Some(allowance) = allowance::allow(command, found, &events, now) {
+    if let Some(allowance) = allowance::allow(call, inputs, &events, now) {
         return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
     }
-    if found.pending >= command.terms.max_pending {
-        let limit = command.terms.max_pending;
+    if inputs.pending >= call.terms.max_pending {
+        let limit = call.terms.max_pending;
         return Outcome { events, answer: Err(Error::TooManyPending { limit }) };
     }
-    ask(command, found, new_id, now, events)
+    create_request(call, inputs, new_id, now, events)
 }
 
 /// Whether a stop refuses a call, or ends its approval.
-pub fn meets_stop(command: &Require, found: &RequireInputs, people: &People) -> bool {
-    let alias = command.requester_alias.as_ref();
-    found.stops.iter().any(|stop| {
-        !stop.is_lifted && concerns(stop, command, alias, people)
-            || found.open.as_ref().is_some_and(|open| ends(stop, open, command, people))
+pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
+    let alias = call.requester_alias.as_ref();
+    inputs.stops.iter().any(|stop| {
+        !stop.is_lifted && concerns(stop, call, alias, people)
+            || inputs.open.as_ref().is_some_and(|open| ends(stop, open, call, people))
     })
 }
 
 /// The answer to a call that changes nothing and meets no stop: the pending request it joins, or
 /// the denial it finds. None: the call needs [`require`], with locks held.
-pub fn join(command: &Require, found: &RequireInputs, now: Timestamp) -> Option<Permission> {
-    if found.consumed_with_key.is_some() || found.allowed_with_key.is_some() {
+pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
+    if inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some() {
         return None;
     }
-    if let Some(outcome) = answer_for_closed(command, found, now) {
+    if let Some(outcome) = answer_for_closed(call, inputs, now) {
         return outcome.answer.ok();
     }
-    if let Some(refusal) = refusal(found, now) {
+    if let Some(refusal) = refusal(inputs, now) {
         return Some(refusal);
     }
-    let open = found.open.as_ref()?;
+    let open = inputs.open.as_ref()?;
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
-    (is_pending && !adds_reason(command, open)).then(|| Permission::Pending(open.clone()))
+    (is_pending && !adds_reason(call, open)).then(|| Permission::Pending(open.clone()))
 }
 
 /// Whether approvers should see the reason of a call for the same.
-fn adds_reason(command: &Require, pending: &Approval) -> bool {
+fn adds_reason(call: &Require, pending: &Approval) -> bool {
     let (first, further) = (&pending.request.reason, &pending.status.further_reasons);
-    !command.reason.is_blank()
-        && command.reason != *first
-        && further.len() + 1 < REASONS
-        && !further.contains(&command.reason)
+    !call.reason.is_blank()
+        && call.reason != *first
+        && further.len() + 1 < MAX_REASONS
+        && !further.contains(&call.reason)
 }
 
-fn join_pending(command: &Require, pending: &Approval, now: Timestamp) -> Outcome<Permission> {
-    if !adds_reason(command, pending) {
+fn join_pending(call: &Require, pending: &Approval, now: Timestamp) -> Outcome<Permission> {
+    if !adds_reason(call, pending) {
         return Outcome::unchanged(Ok(Permission::Pending(pending.clone())));
     }
-    let (requester, reason) = (&command.operation.requested_by, &command.reason);
+    let (requester, reason) = (&call.operation.requested_by, &call.reason);
     let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
         status.further_reasons.push(reason.clone());
     });
@@ -156,31 +155,36 @@ fn join_pending(command: &Require, pending: &Approval, now: Timestamp) -> Outcom
     Outcome { events: vec![event], answer: Ok(Permission::Pending(approval)) }
 }
 
-fn concerns(stop: &Stop, command: &Require, alias: Option<&Alias>, people: &People) -> bool {
-    let Operation { requested_by, on_behalf_of, .. } = &command.operation;
+fn concerns(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
+    let Operation { requested_by, on_behalf_of, .. } = &call.operation;
     let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
     stop.concerns(&requester, on_behalf_of.as_ref(), people)
 }
 
 /// Whether a stop ends the approval of a call.
-fn ends(stop: &Stop, open: &Approval, command: &Require, people: &People) -> bool {
-    stop.ends(open) && bears_on(stop, open, command, people)
+fn ends(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
+    stop.ends(open) && concerns_call_or_approval(stop, open, call, people)
 }
 
 /// Whether a stop concerns a call or its approval. The call may come without the alias with which
 /// the approval was requested.
-fn bears_on(stop: &Stop, approval: &Approval, command: &Require, people: &People) -> bool {
-    let aliases = [&approval.request.requester_alias, &command.requester_alias];
-    aliases.into_iter().any(|alias| concerns(stop, command, alias.as_ref(), people))
+fn concerns_call_or_approval(
+    stop: &Stop,
+    approval: &Approval,
+    call: &Require,
+    people: &People,
+) -> bool {
+    let aliases = [&approval.request.requester_alias, &call.requester_alias];
+    aliases.into_iter().any(|alias| concerns(stop, call, alias.as_ref(), people))
 }
 
 /// Whether an approval is stale without its approvers having been warned. Runs only mark the
 /// approvals of their series, and a reload may have changed the action's series since the request.
-fn missed_a_run(command: &Require, open: &Approval, found: &RequireInputs) -> bool {
-    let series = command.terms.series.as_ref().map(|membership| membership.series);
+fn missed_a_run(call: &Require, open: &Approval, inputs: &RequireInputs) -> bool {
+    let series = call.terms.series.as_ref().map(|membership| membership.series);
     open.state() == State::Approved
         && open.request.series != series
-        && found.replace_time().is_some()
+        && inputs.replace_time().is_some()
 }
 
 /// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
@@ -188,27 +192,28 @@ fn missed_a_run(command: &Require, open: &Approval, found: &RequireInputs) -> bo
 ///
 /// `None`: the call names no approval, or the open one for its operation.
 fn answer_for_closed(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     now: Timestamp,
 ) -> Option<Outcome<Permission>> {
-    let id = command.consumes.named()?;
-    if let Some(open) = found.open.as_ref().filter(|open| open.id() == id) {
+    let id = call.consumes.named()?;
+    if let Some(open) = inputs.open.as_ref().filter(|open| open.id() == id) {
         let answer = Err(Error::NotApproved(State::Expired));
         return open.has_expired(now).then(|| Outcome { events: vec![expire(open, now)], answer });
     }
-    let Some(named) = &found.named else {
+    let Some(named) = &inputs.named else {
         return Some(Outcome::unchanged(Err(Error::ApprovalNotFound)));
     };
     let operation = &named.request.operation;
-    // During its cooldown a denial is shown to everybody who asks for the same, so they may name it.
+    // During its cooldown a denial is shown to everybody who asks for the same, so they may name
+    // it.
     let denial = in_cooldown(named, now);
-    let answer = match denial.filter(|_| operation.denial_hash == command.operation.denial_hash) {
+    let answer = match denial.filter(|_| operation.denial_hash == call.operation.denial_hash) {
         Some(denial) => Ok(denial),
-        None if operation.requested_by != command.operation.requested_by => {
+        None if operation.requested_by != call.operation.requested_by => {
             Err(Error::ApprovalNotFound)
         }
-        None if !operation.is_same_as(&command.operation) => Err(Error::OtherOperation),
+        None if !operation.is_same_as(&call.operation) => Err(Error::OtherOperation),
         // A paused run can resume long after the cooldown, and must still get the reason.
         None if named.state() == State::Denied => {
             Ok(Permission::Denied { approval: named.clone(), retry_after: SignedDuration::ZERO })
@@ -220,36 +225,36 @@ fn answer_for_closed(
 
 /// Answers a call whose idempotency key has consumed an approval or used a budget before.
 fn answer_for_key(
-    command: &Require,
-    found: &RequireInputs,
+    call: &Require,
+    inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
 ) -> Option<Result<Permission, Error>> {
-    if let Some(consumed) = &found.consumed_with_key {
-        return Some(replay(command, consumed, found, people, now));
+    if let Some(consumed) = &inputs.consumed_with_key {
+        return Some(replay(call, consumed, inputs, people, now));
     }
-    let replayed = allowance::replay(command, found.allowed_with_key?, found, people, now);
+    let replayed = allowance::replay(call, inputs.allowed_with_key?, inputs, people, now);
     Some(replayed.map(Permission::Allowed))
 }
 
 /// Answers an attempt that has consumed an approval already. A stop has ended all attempts before
 /// it, also once it is lifted.
 fn replay(
-    command: &Require,
+    call: &Require,
     consumed: &Approval,
-    found: &RequireInputs,
+    inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
 ) -> Result<Permission, Error> {
-    let names_another = command.consumes.named().is_some_and(|id| id != consumed.id());
-    if names_another || !consumed.request.operation.is_same_as(&command.operation) {
+    let names_another = call.consumes.named().is_some_and(|id| id != consumed.id());
+    if names_another || !consumed.request.operation.is_same_as(&call.operation) {
         return Err(Error::IdempotencyKeyReused);
     }
     let has_ended_it = |stop: &&Stop| {
         (!stop.is_lifted || stop.is_newer_than(consumed))
-            && bears_on(stop, consumed, command, people)
+            && concerns_call_or_approval(stop, consumed, call, people)
     };
-    if let Some(stop) = found.stops.iter().find(has_ended_it) {
+    if let Some(stop) = inputs.stops.iter().find(has_ended_it) {
         return Err(Error::stopped_after_use(stop));
     }
     let Some(consumption) = &consumed.status.consumption else {
@@ -266,14 +271,14 @@ fn replay(
 ///
 /// Behind a proxy, a denial covers more than the request that was denied. So an approver can
 /// approve another one after it.
-fn refusal(found: &RequireInputs, now: Timestamp) -> Option<Permission> {
-    let denial = found.denial.as_ref()?;
+fn refusal(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
+    let denial = inputs.denial.as_ref()?;
     let is_exception = |open: &Approval| {
         open.state() == State::Approved
             && open.request.operation.own_denial_hash().is_some()
             && open.status.decide_time > denial.status.decide_time
     };
-    if found.open.as_ref().is_some_and(is_exception) {
+    if inputs.open.as_ref().is_some_and(is_exception) {
         return None;
     }
     in_cooldown(denial, now)
@@ -284,31 +289,30 @@ fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Permission> {
     retry_after.is_positive().then(|| Permission::Denied { approval: denial.clone(), retry_after })
 }
 
-fn consume(command: &Require, approved: &Approval, now: Timestamp) -> Outcome<Permission> {
-    let by = command.operation.requested_by.clone();
+fn consume(call: &Require, approved: &Approval, now: Timestamp) -> Outcome<Permission> {
+    let by = call.operation.requested_by.clone();
     let event = change(approved, EventKind::Consumed, Some(&by), now, |status| {
         status.state = State::Consumed;
-        status.consumption =
-            Some(Consumption { time: now, by: by.clone(), key: command.key.clone() });
+        status.consumption = Some(Consumption { time: now, by: by.clone(), key: call.key.clone() });
     });
     let approval = event.approval.clone();
     Outcome { events: vec![event], answer: Ok(Permission::Approved { approval, replayed: false }) }
 }
 
-fn ask(
-    command: &Require,
-    found: &RequireInputs,
+fn create_request(
+    call: &Require,
+    inputs: &RequireInputs,
     new_id: Uuid,
     now: Timestamp,
     mut events: Vec<Event>,
 ) -> Outcome<Permission> {
-    let terms = &command.terms;
+    let terms = &call.terms;
     let request = Request {
         id: new_id,
-        namespace: command.namespace.clone(),
-        operation: command.operation.clone(),
-        requester_alias: command.requester_alias.clone(),
-        reason: command.reason.clone(),
+        namespace: call.namespace.clone(),
+        operation: call.operation.clone(),
+        requester_alias: call.requester_alias.clone(),
+        reason: call.reason.clone(),
         approvals_required: terms.approvals_required,
         approvers_from: terms.approvers_from.clone(),
         condition: terms.condition.clone(),
@@ -317,26 +321,26 @@ fn ask(
         escalate_after: terms.escalate_after.clone(),
         self_approval: terms.self_approval,
         policy_digest: terms.policy_digest.clone(),
-        recent_denials: found.recent_denials,
+        recent_denials: inputs.recent_denials,
         series: terms.series.as_ref().map(|membership| membership.series),
-        first_request_time: found.continuation.map(|earlier| earlier.first_request_time),
-        excess: allowance::excess(command, found, &events, now).map(Box::new),
+        first_request_time: inputs.continuation.map(|earlier| earlier.first_request_time),
+        excess: allowance::excess(call, inputs, &events, now).map(Box::new),
         create_time: now,
     };
     let escalate_time = first_step(&request);
-    let unborn = Approval {
+    let initial = Approval {
         request: Arc::new(request),
         status: ApprovalStatus {
-            replace_time: found.replace_time(),
+            replace_time: inputs.replace_time(),
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
         last_run: None,
     };
-    let requester = &command.operation.requested_by;
-    let requested = change(&unborn, EventKind::Requested, Some(requester), now, |_| {});
+    let requester = &call.operation.requested_by;
+    let requested = change(&initial, EventKind::Requested, Some(requester), now, |_| {});
     let mut approval = requested.approval.clone();
     events.push(requested);
-    if let Some(parent) = &found.parent {
+    if let Some(parent) = &inputs.parent {
         let escalated = escalate(&approval, parent, now);
         approval = escalated.approval.clone();
         events.push(escalated);

@@ -11,12 +11,12 @@ use crate::approval::{
 };
 
 /// The limits: a sum in tenths, which floating point would add up wrongly, and calls.
-const TENTHS: u32 = 3;
-const CALLS: u32 = 2;
+const MAX_TENTHS: u32 = 3;
+const MAX_CALLS: u32 = 2;
 const WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Step {
+enum RefundStep {
     Ask {
         tenths: u32,
         key: Option<&'static str>,
@@ -30,15 +30,15 @@ enum Step {
 
 /// The world, and what callers were told.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Seen {
+struct RefundState {
     world: World,
     /// The refunds that were executed without an approval.
     executed: Vec<(Timestamp, u32, Option<&'static str>)>,
     /// The first promise that was broken.
-    broken: Option<&'static str>,
+    violation: Option<&'static str>,
 }
 
-fn steps() -> Vec<Step> {
+fn steps() -> Vec<RefundStep> {
     let first = Consumes::Only(Uuid::from_u128(1));
     let ways = [
         (None, Consumes::Any),
@@ -48,16 +48,20 @@ fn steps() -> Vec<Step> {
     ];
     let asks = [1, 2]
         .into_iter()
-        .flat_map(|tenths| ways.map(|(key, consumes)| Step::Ask { tenths, key, consumes }));
-    let decisions = Decision::ALL.iter().copied().map(Step::Decide);
-    asks.chain(decisions).chain([Step::Tick, Step::StopOrResume]).collect()
+        .flat_map(|tenths| ways.map(|(key, consumes)| RefundStep::Ask { tenths, key, consumes }));
+    let decisions = Decision::ALL.iter().copied().map(RefundStep::Decide);
+    asks.chain(decisions).chain([RefundStep::Tick, RefundStep::StopOrResume]).collect()
 }
 
 fn refund(tenths: u32, key: Option<&str>, consumes: Consumes) -> Require {
     let amount = |tenths| Amount::of(f64::from(tenths) / 10.0).unwrap();
     let mut call = call(1, REQUESTER, key);
-    let budget =
-        Budget { name: "small".into(), up_to: Some(amount(TENTHS)), calls: CALLS, within: WINDOW };
+    let budget = Budget {
+        name: "small".into(),
+        up_to: Some(amount(MAX_TENTHS)),
+        calls: MAX_CALLS,
+        within: WINDOW,
+    };
     call.terms.charges = vec![Charge { budget, amount: amount(tenths) }];
     let Operation { workspace_id, action, requested_by, .. } = call.operation;
     let context = Context::from_canonical(&format!(r#"{{"amount":0.{tenths}}}"#));
@@ -65,16 +69,16 @@ fn refund(tenths: u32, key: Option<&str>, consumes: Consumes) -> Require {
     Require { operation, consumes, ..call }
 }
 
-impl Seen {
+impl RefundState {
     fn new() -> Self {
-        Self { world: World::new(), executed: Vec::new(), broken: None }
+        Self { world: World::new(), executed: Vec::new(), violation: None }
     }
 
-    fn after(mut self, step: Step) -> Self {
+    fn after(mut self, step: RefundStep) -> Self {
         match (step, self.world.approvals.len()) {
-            (Step::Ask { tenths, key, consumes }, _) => self.ask(tenths, key, consumes),
-            (Step::Decide(_), 0) => {}
-            (Step::Decide(decision), count) => {
+            (RefundStep::Ask { tenths, key, consumes }, _) => self.ask(tenths, key, consumes),
+            (RefundStep::Decide(_), 0) => {}
+            (RefundStep::Decide(decision), count) => {
                 let verdict = Command::Decide {
                     approver: Actor { principal: example_principal("alice"), alias: None },
                     decision,
@@ -86,8 +90,8 @@ impl Seen {
                 };
                 self.world.apply(count - 1, &verdict);
             }
-            (Step::Tick, _) => self.world.now += TICK,
-            (Step::StopOrResume, _) => match &mut self.world.stop {
+            (RefundStep::Tick, _) => self.world.now += TICK,
+            (RefundStep::StopOrResume, _) => match &mut self.world.stop {
                 Some(stop) => stop.is_lifted = true,
                 None => self.world.stop = Some(stop_of_everything(self.world.now)),
             },
@@ -99,7 +103,7 @@ impl Seen {
         let (call, now) = (refund(tenths, key, consumes), self.world.now);
         let recent = || self.executed.iter().filter(|(time, ..)| now < *time + WINDOW);
         let sum: u32 = recent().map(|(_, tenths, _)| tenths).sum();
-        let has_room = sum + tenths <= TENTHS && recent().count() < CALLS as usize;
+        let has_room = sum + tenths <= MAX_TENTHS && recent().count() < MAX_CALLS as usize;
         let earlier =
             self.executed.iter().find(|(.., used)| key.is_some() && *used == key).copied();
         let Outcome { answer, events } = self.world.require(&call);
@@ -111,7 +115,7 @@ impl Seen {
         // The model in `interactions` checks how long this matters.
         let was_refused =
             self.world.blocks.keys().any(|(_, hash)| *hash == call.operation.denial_hash);
-        let promises = match answer {
+        let invariants = match answer {
             Ok(Permission::Allowed(Allowance::Replayed)) => vec![
                 (
                     "only the same attempt is replayed, for a while",
@@ -140,34 +144,35 @@ impl Seen {
                 !has_room || was_refused || !events.iter().any(|event| event.is_request()),
             )],
         };
-        self.broken =
-            self.broken.or(promises.iter().find(|(_, holds)| !holds).map(|(promise, _)| *promise));
+        self.violation = self
+            .violation
+            .or(invariants.iter().find(|(_, holds)| !holds).map(|(invariant, _)| *invariant));
     }
 }
 
 struct Refunds;
 
 impl Model for Refunds {
-    type State = Seen;
-    type Action = Step;
+    type State = RefundState;
+    type Action = RefundStep;
 
-    fn init_states(&self) -> Vec<Seen> {
-        vec![Seen::new()]
+    fn init_states(&self) -> Vec<RefundState> {
+        vec![RefundState::new()]
     }
 
-    fn actions(&self, _: &Seen, all: &mut Vec<Step>) {
+    fn actions(&self, _: &RefundState, all: &mut Vec<RefundStep>) {
         all.extend(steps());
     }
 
-    fn next_state(&self, before: &Seen, step: Step) -> Option<Seen> {
+    fn next_state(&self, before: &RefundState, step: RefundStep) -> Option<RefundState> {
         Some(before.clone().after(step)).filter(|after| after != before)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::<Self>::always("no promise is broken", |_, seen| seen.broken.is_none()),
+            Property::<Self>::always("no promise is broken", |_, seen| seen.violation.is_none()),
             Property::<Self>::sometimes("the window frees the budget", |_, seen| {
-                seen.executed.len() > CALLS as usize
+                seen.executed.len() > MAX_CALLS as usize
             }),
             Property::<Self>::sometimes("a refund beyond it is approved and used", |_, seen| {
                 seen.world.approvals.iter().any(|approval| approval.state() == State::Consumed)
@@ -179,7 +184,7 @@ impl Model for Refunds {
 #[test]
 fn no_path_allows_more_than_the_budget() {
     let checker = Refunds.checker().finish_when(HasDiscoveries::AnyFailures);
-    let explored = checker.target_max_depth(STEPS - 1).spawn_bfs().join();
+    let explored = checker.target_max_depth(MAX_STEPS - 1).spawn_bfs().join();
     println!("{} states", explored.unique_state_count());
     explored.assert_properties();
 }
@@ -187,6 +192,6 @@ fn no_path_allows_more_than_the_budget() {
 proptest! {
     #[test]
     fn no_long_order_of_calls_allows_more_than_the_budget(order in vec(select(steps()), 0..150)) {
-        prop_assert_eq!(order.into_iter().fold(Seen::new(), Seen::after).broken, None);
+        prop_assert_eq!(order.into_iter().fold(RefundState::new(), RefundState::after).violation, None);
     }
 }

@@ -16,7 +16,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::{
     examples::{StepsLeft, call, stop_of_everything},
-    observer::{Circumstances, Observer},
+    observer::{BatchContext, Observer},
 };
 use crate::{
     approval::{
@@ -37,7 +37,7 @@ pub(super) const BUDGET_WINDOW: SignedDuration = TICK;
 pub(super) const COOLDOWN: SignedDuration = TICK;
 
 /// How many commands follow each starting point.
-const DEPTH: usize = 4;
+const MAX_DEPTH: usize = 4;
 
 static VERSIONS: LazyLock<[Operation; 2]> = LazyLock::new(|| {
     [0, 1].map(|version| {
@@ -85,7 +85,7 @@ enum Call {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Step {
+enum BatchStep {
     /// Adds a command to the next batch.
     Queue(Call),
     /// Adds a command, and commits the batch.
@@ -94,7 +94,7 @@ enum Step {
     StopOrResume,
 }
 
-use self::{Call::*, Caller::*, Step::*};
+use self::{BatchStep::*, Call::*, Caller::*};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct System {
@@ -108,16 +108,16 @@ struct System {
 }
 
 impl System {
-    fn new(quorum: u32, steps: &[Step]) -> Self {
+    fn new(quorum: u32, steps: &[BatchStep]) -> Self {
         let (world, observer) = (World::new(), Observer::default());
-        let (queue, views, left) = (Vec::new(), Vec::new(), StepsLeft(DEPTH));
+        let (queue, views, left) = (Vec::new(), Vec::new(), StepsLeft(MAX_DEPTH));
         steps
             .iter()
             .copied()
             .fold(Self { quorum, world, queue, views, observer, left }, Self::after)
     }
 
-    fn after(mut self, step: Step) -> Self {
+    fn after(mut self, step: BatchStep) -> Self {
         match (step, &mut self.world.stop) {
             (Queue(call), _) => self.queue.push(call),
             (Commit(call), _) => {
@@ -228,7 +228,7 @@ impl System {
         };
         let (quorum, stop) = (self.quorum as usize, self.world.stop.as_ref());
         let mut observer = self.observer.clone();
-        observer.observe(&entries, &Circumstances { quorum, stop, runs_seen: &runs_seen });
+        observer.observe(&entries, &BatchContext { quorum, stop, runs_seen: &runs_seen });
         if observer.runs.len() > self.observer.runs.len() {
             let last_run = self.world.series.values().find_map(|series| series.last_run.as_ref());
             self.views.extend(last_run.map(|run| (observer.runs.len(), run.time)));
@@ -268,13 +268,13 @@ struct Search {
 
 impl Model for Search {
     type State = System;
-    type Action = Step;
+    type Action = BatchStep;
 
     fn init_states(&self) -> Vec<System> {
         vec![self.start.clone()]
     }
 
-    fn actions(&self, system: &System, steps: &mut Vec<Step>) {
+    fn actions(&self, system: &System, steps: &mut Vec<BatchStep>) {
         if system.left.0 == 0 {
             return;
         }
@@ -286,7 +286,7 @@ impl Model for Search {
         }
     }
 
-    fn next_state(&self, before: &System, step: Step) -> Option<System> {
+    fn next_state(&self, before: &System, step: BatchStep) -> Option<System> {
         let after = System { left: StepsLeft(before.left.0 - 1), ..before.clone() }.after(step);
         (after != *before).then_some(after)
     }
@@ -301,7 +301,7 @@ impl Model for Search {
     }
 }
 
-fn explore(quorum: u32, steps: &[Step], goal: fn(&System) -> bool) {
+fn explore(quorum: u32, steps: &[BatchStep], goal: fn(&System) -> bool) {
     let search = Search { start: System::new(quorum, steps), goal };
     let explored = search.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{} states", explored.unique_state_count());
@@ -315,7 +315,7 @@ fn explore(quorum: u32, steps: &[Step], goal: fn(&System) -> bool) {
     explored.assert_properties();
 }
 
-fn approve(on: usize, by: &'static str) -> Step {
+fn approve(on: usize, by: &'static str) -> BatchStep {
     Commit(Approve { on, by, missed: 0 })
 }
 
@@ -326,7 +326,7 @@ fn has_rolled_back(system: &System) -> bool {
 }
 
 /// The backend uses up its budget, and then requests version 0.
-const OVER_BUDGET: [Step; 2] = [Commit(Deploy(0, Backend)); 2];
+const OVER_BUDGET: [BatchStep; 2] = [Commit(Deploy(0, Backend)); 2];
 
 #[test]
 fn no_path_hands_a_refused_operation_to_a_budget() {

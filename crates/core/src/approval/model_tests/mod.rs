@@ -1,6 +1,6 @@
 //! Explores every sequence of steps up to a depth: one operation, two attempts to execute it, the
-//! logins of three people (one of them the requester), the keeper, a clock that passes every
-//! deadline, and lost responses. Each state is checked against the core.
+//! logins of three people (one of them the requester), the background jobs, a clock that passes
+//! every deadline, and lost responses. Each state is checked against the core.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ mod world;
 use examples::{StepsLeft, call, group, stop_of_everything};
 
 /// The depth. One more step takes three times as long.
-const STEPS: usize = 9;
+const MAX_STEPS: usize = 9;
 
 const TICK: SignedDuration = SignedDuration::from_mins(5);
 const PENDING_TTL: SignedDuration = SignedDuration::from_mins(15);
@@ -46,7 +46,6 @@ const TEN_MINUTES: SignedDuration = SignedDuration::from_mins(10);
 const REQUESTER: &str = "backend";
 const ATTEMPTS: &[&str] = &["attempt-1", "attempt-2"];
 
-/// The model.
 struct Approvals {
     required: u32,
     /// The principals that try to approve.
@@ -62,15 +61,14 @@ struct Approvals {
     checked: AtomicUsize,
 }
 
-/// A state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Moment {
+struct ModelState {
     world: World,
     /// The progress of each attempt.
     attempts: [Attempt; 2],
     /// The attempts that the gate has permitted, with their approvals, whether or not the response
     /// arrived.
-    let_through: BTreeSet<(usize, Uuid)>,
+    permitted: BTreeSet<(usize, Uuid)>,
     /// The people who approved each approval.
     approvers: BTreeSet<(Uuid, &'static str)>,
     /// The state before everything was stopped.
@@ -80,7 +78,7 @@ struct Moment {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct BeforeStop {
-    let_through: BTreeSet<(usize, Uuid)>,
+    permitted: BTreeSet<(usize, Uuid)>,
     approvals: Vec<Uuid>,
 }
 
@@ -95,13 +93,13 @@ enum Attempt {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Step {
+enum ApprovalStep {
     Ask { attempt: usize, lost: bool },
     Report { attempt: usize, lost: bool },
     Decide { on: usize, approver: &'static str, decision: Decision },
     Withdraw { on: usize },
     Revoke { on: usize },
-    Keep { on: usize },
+    ApplyDeadlines { on: usize },
     Tick,
     Stop,
     Resume,
@@ -130,17 +128,17 @@ impl Approvals {
         }
     }
 
-    fn ask(&self, moment: &mut Moment, attempt: usize) -> Result<Permission, Error> {
-        moment.world.require(&self.calls[attempt]).answer
+    fn ask(&self, current: &mut ModelState, attempt: usize) -> Result<Permission, Error> {
+        current.world.require(&self.calls[attempt]).answer
     }
 
     /// The answer that an attempt would get now.
-    fn would_be_told(&self, moment: &Moment, attempt: usize) -> Result<Permission, Error> {
-        self.ask(&mut moment.clone(), attempt)
+    fn peek_answer(&self, current: &ModelState, attempt: usize) -> Result<Permission, Error> {
+        self.ask(&mut current.clone(), attempt)
     }
 }
 
-impl Moment {
+impl ModelState {
     fn any(&self, state: State) -> bool {
         self.world.approvals.iter().any(|approval| approval.state() == state)
     }
@@ -155,7 +153,7 @@ impl Moment {
     }
 
     /// Whether the attempt that used an approval can still read its response.
-    fn may_read_again(&self, id: Uuid) -> bool {
+    fn can_replay(&self, id: Uuid) -> bool {
         self.world.approvals.iter().filter(|approval| approval.id() == id).any(|approval| {
             let used = approval.status.consumption.as_ref().unwrap().time;
             self.world.now < used + TEN_MINUTES && approval.status.result.is_none()
@@ -164,68 +162,72 @@ impl Moment {
 }
 
 impl Model for Approvals {
-    type State = Moment;
-    type Action = Step;
+    type State = ModelState;
+    type Action = ApprovalStep;
 
-    fn init_states(&self) -> Vec<Moment> {
-        vec![Moment {
+    fn init_states(&self) -> Vec<ModelState> {
+        vec![ModelState {
             world: World::new(),
             attempts: [Attempt::Asks; 2],
-            let_through: BTreeSet::new(),
+            permitted: BTreeSet::new(),
             approvers: BTreeSet::new(),
             before_stop: None,
-            left: StepsLeft(if self.stops { STEPS - 1 } else { STEPS }),
+            left: StepsLeft(if self.stops { MAX_STEPS - 1 } else { MAX_STEPS }),
         }]
     }
 
-    fn actions(&self, moment: &Moment, steps: &mut Vec<Step>) {
-        if moment.left.0 == 0 {
+    fn actions(&self, current: &ModelState, steps: &mut Vec<ApprovalStep>) {
+        if current.left.0 == 0 {
             return;
         }
-        for (attempt, stands) in moment.attempts.iter().enumerate() {
+        for (attempt, progress) in current.attempts.iter().enumerate() {
             for lost in [false, true] {
-                match stands {
-                    Attempt::Asks => steps.push(Step::Ask { attempt, lost }),
-                    Attempt::Runs { .. } => steps.push(Step::Report { attempt, lost }),
+                match progress {
+                    Attempt::Asks => steps.push(ApprovalStep::Ask { attempt, lost }),
+                    Attempt::Runs { .. } => steps.push(ApprovalStep::Report { attempt, lost }),
                     Attempt::Ended => {}
                 }
             }
         }
-        for on in 0..moment.world.approvals.len() {
+        for on in 0..current.world.approvals.len() {
             for &approver in self.approvers {
                 for &decision in Decision::ALL {
-                    steps.push(Step::Decide { on, approver, decision });
+                    steps.push(ApprovalStep::Decide { on, approver, decision });
                 }
             }
-            steps.extend([Step::Withdraw { on }, Step::Revoke { on }, Step::Keep { on }]);
+            steps.extend([
+                ApprovalStep::Withdraw { on },
+                ApprovalStep::Revoke { on },
+                ApprovalStep::ApplyDeadlines { on },
+            ]);
         }
-        steps.push(Step::Tick);
-        match &moment.world.stop {
-            None if self.stops => steps.push(Step::Stop),
-            Some(stop) if !stop.is_lifted => steps.push(Step::Resume),
+        steps.push(ApprovalStep::Tick);
+        match &current.world.stop {
+            None if self.stops => steps.push(ApprovalStep::Stop),
+            Some(stop) if !stop.is_lifted => steps.push(ApprovalStep::Resume),
             Some(_) | None => {}
         }
-        if moment.world.stop.is_some() {
-            steps.extend((0..moment.world.approvals.len()).map(|on| Step::Sweep { on }));
+        if current.world.stop.is_some() {
+            steps.extend((0..current.world.approvals.len()).map(|on| ApprovalStep::Sweep { on }));
         }
     }
 
-    fn next_state(&self, before: &Moment, step: Step) -> Option<Moment> {
-        let mut after = Moment { left: StepsLeft(before.left.0 - 1), ..before.clone() };
+    fn next_state(&self, before: &ModelState, step: ApprovalStep) -> Option<ModelState> {
+        let mut after = ModelState { left: StepsLeft(before.left.0 - 1), ..before.clone() };
         let reason = Text::empty();
         match step {
-            Step::Ask { attempt, lost } => {
+            ApprovalStep::Ask { attempt, lost } => {
                 if let Ok(Permission::Approved { approval, replayed }) =
                     self.ask(&mut after, attempt)
                 {
                     let under = approval.id();
-                    after.let_through.insert((attempt, under));
+                    after.permitted.insert((attempt, under));
                     if !lost {
                         after.attempts[attempt] = Attempt::Runs { under, again: replayed };
                     }
                 }
             }
-            Step::Report { attempt, lost } => {
+            ApprovalStep::Report { attempt, lost } => {
                 let Attempt::Runs { under, .. } = before.attempts[attempt] else { return None };
                 let on = before.world.approvals.iter().position(|a| a.id() == under)?;
                 let consumer = example_principal(REQUESTER);
@@ -236,7 +238,7 @@ impl Model for Approvals {
                     after.attempts[attempt] = Attempt::Ended;
                 }
             }
-            Step::Decide { on, approver, decision } => {
+            ApprovalStep::Decide { on, approver, decision } => {
                 let by = Actor { principal: Principal::parse(approver).unwrap(), alias: None };
                 let (request_hash, path) = (None, Vec::new());
                 let groups = if approver.ends_with("alice") { vec![group()] } else { vec![] };
@@ -255,29 +257,29 @@ impl Model for Approvals {
                     after.approvers.insert((approval.id(), person));
                 }
             }
-            Step::Withdraw { on } => {
+            ApprovalStep::Withdraw { on } => {
                 let requester = example_principal(REQUESTER);
                 after.world.apply(on, &Command::Withdraw { requester, reason });
             }
-            Step::Revoke { on } => {
+            ApprovalStep::Revoke { on } => {
                 let approver = example_principal("alice");
                 after.world.apply(on, &Command::Revoke { approver, reason });
             }
-            Step::Keep { on } => {
+            ApprovalStep::ApplyDeadlines { on } => {
                 after.world.commit(&[Input::Deadlines(on)]);
             }
-            Step::Tick => after.world.now += TICK,
-            Step::Stop => {
-                let let_through = before.let_through.clone();
+            ApprovalStep::Tick => after.world.now += TICK,
+            ApprovalStep::Stop => {
+                let permitted = before.permitted.clone();
                 let approvals = before.world.approvals.iter().map(Approval::id).collect();
-                after.before_stop = Some(BeforeStop { let_through, approvals });
+                after.before_stop = Some(BeforeStop { permitted, approvals });
                 after.world.stop = Some(stop_of_everything(before.world.now));
             }
-            Step::Resume => {
+            ApprovalStep::Resume => {
                 after.world.now += TICK;
                 after.world.stop.as_mut()?.is_lifted = true;
             }
-            Step::Sweep { on } => {
+            ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
                 if stop.ends(&before.world.approvals[on]) {
                     after.world.apply(on, &Command::End { by: None, reason: None });
@@ -295,88 +297,88 @@ impl Model for Approvals {
                 model.checked.fetch_add(1, Ordering::Relaxed);
                 true
             }),
-            always("an approval lets one attempt through at most", |_, moment| {
-                let ids: BTreeSet<Uuid> = moment.let_through.iter().map(|(_, id)| *id).collect();
-                ids.len() == moment.let_through.len()
+            always("an approval lets one attempt through at most", |_, current| {
+                let ids: BTreeSet<Uuid> = current.permitted.iter().map(|(_, id)| *id).collect();
+                ids.len() == current.permitted.len()
             }),
-            always("an attempt is let through under one approval", |_, moment| {
-                let attempts: BTreeSet<_> = moment.let_through.iter().map(|(n, _)| n).collect();
-                attempts.len() == moment.let_through.len()
+            always("an attempt is let through under one approval", |_, current| {
+                let attempts: BTreeSet<_> = current.permitted.iter().map(|(n, _)| n).collect();
+                attempts.len() == current.permitted.len()
             }),
-            always("what lets through was approved by enough others", |model, moment| {
-                moment.let_through.iter().all(|(_, under)| {
-                    let others = moment
+            always("what lets through was approved by enough others", |model, current| {
+                current.permitted.iter().all(|(_, under)| {
+                    let others = current
                         .approvers
                         .iter()
                         .filter(|(id, who)| id == under && *who != REQUESTER);
                     others.count() >= model.required as usize
                 })
             }),
-            always("somebody of the group has approved what lets through", |model, moment| {
+            always("somebody of the group has approved what lets through", |model, current| {
                 !model.needs_group
-                    || moment
-                        .let_through
+                    || current
+                        .permitted
                         .iter()
-                        .all(|(_, under)| moment.approvers.contains(&(*under, "alice")))
+                        .all(|(_, under)| current.approvers.contains(&(*under, "alice")))
             }),
-            always("what lets through had not expired, and is used for ever", |_, moment| {
-                moment.let_through.iter().all(|(_, id)| {
-                    moment.world.approvals.iter().filter(|a| a.id() == *id).all(|approval| {
+            always("what lets through had not expired, and is used for ever", |_, current| {
+                current.permitted.iter().all(|(_, id)| {
+                    current.world.approvals.iter().filter(|a| a.id() == *id).all(|approval| {
                         let used = approval.status.consumption.as_ref().unwrap().time;
                         approval.state() == State::Consumed && used < approval.status.expire_time
                     })
                 })
             }),
-            always("a stop holds, and what is older than it is never consumed", |_, moment| {
-                let Some(before) = &moment.before_stop else { return true };
-                let mut since = moment.let_through.difference(&before.let_through);
-                let is_lifted = moment.world.stop.as_ref().unwrap().is_lifted;
+            always("a stop holds, and what is older than it is never consumed", |_, current| {
+                let Some(before) = &current.before_stop else { return true };
+                let mut since = current.permitted.difference(&before.permitted);
+                let is_lifted = current.world.stop.as_ref().unwrap().is_lifted;
                 since.all(|(_, id)| is_lifted && !before.approvals.contains(id))
             }),
-            always("an attempt reads its answer again, for a while", |model, moment| {
-                moment.let_through.iter().all(|(attempt, id)| {
-                    match model.would_be_told(moment, *attempt) {
+            always("an attempt reads its answer again, for a while", |model, current| {
+                current.permitted.iter().all(|(attempt, id)| {
+                    match model.peek_answer(current, *attempt) {
                         Err(Error::StoppedAfterUse { .. }) => {
-                            moment.is_stopped() || moment.was_stopped(*id)
+                            current.is_stopped() || current.was_stopped(*id)
                         }
                         Ok(Permission::Approved { approval, replayed }) => {
                             replayed
                                 && approval.id() == *id
-                                && moment.may_read_again(*id)
-                                && !moment.was_stopped(*id)
+                                && current.can_replay(*id)
+                                && !current.was_stopped(*id)
                         }
-                        told => {
-                            told == Err(Error::IdempotencyKeySpent) && !moment.may_read_again(*id)
+                        answer => {
+                            answer == Err(Error::IdempotencyKeySpent) && !current.can_replay(*id)
                         }
                     }
                 })
             }),
-            always("a denial holds for everybody", |model, moment| {
-                let stands = moment.world.approvals.iter().any(|approval| {
+            always("a denial holds for everybody", |model, current| {
+                let in_cooldown = current.world.approvals.iter().any(|approval| {
                     approval.state() == State::Denied
-                        && moment.world.now < approval.status.decide_time.unwrap() + COOLDOWN
+                        && current.world.now < approval.status.decide_time.unwrap() + COOLDOWN
                 });
                 model.other_calls.iter().all(|call| {
-                    let told = moment.world.clone().require(call).answer;
-                    matches!(told, Err(Error::Stopped { .. }))
-                        || matches!(told, Ok(Permission::Denied { .. })) == stands
+                    let answer = current.world.clone().require(call).answer;
+                    matches!(answer, Err(Error::Stopped { .. }))
+                        || matches!(answer, Ok(Permission::Denied { .. })) == in_cooldown
                 })
             }),
-            always("whoever only asks consumes nothing", |model, moment| {
+            always("whoever only asks consumes nothing", |model, current| {
                 let asking =
                     Require { consumes: Consumes::Nothing, ..model.other_calls[0].clone() };
-                let outcome = moment.world.clone().require(&asking);
+                let outcome = current.world.clone().require(&asking);
                 outcome.events.iter().all(|event| event.kind != EventKind::Consumed)
                     && !matches!(outcome.answer, Ok(Permission::Approved { .. }))
             }),
             always(
                 "an approval that a call names is consumed, or nobody is asked",
-                |model, moment| {
+                |model, current| {
                     // With the key of an attempt, which may have used another.
-                    moment.world.approvals.iter().all(|named| {
+                    current.world.approvals.iter().all(|named| {
                         let consumes = Consumes::Only(named.id());
                         let call = Require { consumes, ..model.calls[0].clone() };
-                        let Outcome { events, answer } = moment.world.clone().require(&call);
+                        let Outcome { events, answer } = current.world.clone().require(&call);
                         events.iter().all(|event| event.approval.id() == named.id())
                             && match answer {
                                 Ok(Permission::Approved { approval, .. }) => {
@@ -387,46 +389,46 @@ impl Model for Approvals {
                     })
                 },
             ),
-            always("one question at a time", |_, moment| {
-                moment.world.approvals.iter().filter(|a| a.state().is_open()).count() <= 1
+            always("one question at a time", |_, current| {
+                current.world.approvals.iter().filter(|a| a.state().is_open()).count() <= 1
             }),
-            always("what is pending has fewer verdicts than it needs", |model, moment| {
-                let mut approvals = moment.world.approvals.iter();
+            always("what is pending has fewer verdicts than it needs", |model, current| {
+                let mut approvals = current.world.approvals.iter();
                 approvals.all(|approval| {
                     approval.state() != State::Pending
                         || model.needs_group
                         || approval.status.verdicts.len() < model.required as usize
                 })
             }),
-            sometimes("an answer is read again", |_, moment| {
-                moment.attempts.iter().any(|a| matches!(a, Attempt::Runs { again: true, .. }))
+            sometimes("an answer is read again", |_, current| {
+                current.attempts.iter().any(|a| matches!(a, Attempt::Runs { again: true, .. }))
             }),
-            sometimes("a lost answer is lost for good", |_, moment| {
-                moment.let_through.iter().any(|(attempt, id)| {
-                    moment.attempts[*attempt] == Attempt::Asks && !moment.may_read_again(*id)
+            sometimes("a lost answer is lost for good", |_, current| {
+                current.permitted.iter().any(|(attempt, id)| {
+                    current.attempts[*attempt] == Attempt::Asks && !current.can_replay(*id)
                 })
             }),
-            sometimes("both attempts run, each under its own", |_, moment| {
-                moment.attempts.iter().all(|a| matches!(a, Attempt::Runs { .. }))
+            sometimes("both attempts run, each under its own", |_, current| {
+                current.attempts.iter().all(|a| matches!(a, Attempt::Runs { .. }))
             }),
-            sometimes("a result is reported", |_, moment| {
-                moment.attempts.contains(&Attempt::Ended)
+            sometimes("a result is reported", |_, current| {
+                current.attempts.contains(&Attempt::Ended)
             }),
-            sometimes("denied", |_, moment| moment.any(State::Denied)),
-            sometimes("withdrawn", |_, moment| moment.any(State::Withdrawn)),
-            sometimes("revoked", |_, moment| moment.any(State::Revoked)),
-            sometimes("expired undecided", |_, moment| {
-                let approvals = moment.world.approvals.iter();
+            sometimes("denied", |_, current| current.any(State::Denied)),
+            sometimes("withdrawn", |_, current| current.any(State::Withdrawn)),
+            sometimes("revoked", |_, current| current.any(State::Revoked)),
+            sometimes("expired undecided", |_, current| {
+                let approvals = current.world.approvals.iter();
                 let mut expired = approvals.filter(|a| a.state() == State::Expired);
                 expired.any(|approval| approval.status.decide_time.is_none())
             }),
-            sometimes("expired unused", |_, moment| {
-                let approvals = moment.world.approvals.iter();
+            sometimes("expired unused", |_, current| {
+                let approvals = current.world.approvals.iter();
                 let mut expired = approvals.filter(|a| a.state() == State::Expired);
                 expired.any(|approval| approval.status.decide_time.is_some())
             }),
-            sometimes("asked anew after a denial", |_, moment| {
-                let approvals = &moment.world.approvals;
+            sometimes("asked anew after a denial", |_, current| {
+                let approvals = &current.world.approvals;
                 approvals.len() > 1 && approvals[0].state() == State::Denied
             }),
         ]
@@ -443,24 +445,24 @@ fn explore(model: Approvals) {
 }
 
 #[test]
-fn no_path_lets_through_what_one_approval_does_not_allow() {
+fn invariants_hold_with_a_quorum_of_one() {
     // The requester has another login.
     explore(Approvals::new(1, &["tokens:alice", "tokens:bob", "corp:backend"], false));
 }
 
 #[test]
-fn no_path_lets_through_what_two_have_not_approved() {
+fn invariants_hold_with_a_quorum_of_two() {
     // One approver has two logins.
     explore(Approvals::new(2, &["tokens:alice", "corp:alice", "tokens:bob"], false));
 }
 
 #[test]
-fn no_path_lets_through_what_the_group_has_not_approved() {
+fn invariants_hold_with_a_required_group() {
     explore(Approvals::new(1, &["tokens:alice", "tokens:bob"], true));
 }
 
 #[test]
-fn no_path_lets_through_what_was_stopped() {
+fn invariants_hold_with_a_stop() {
     let model = Approvals { stops: true, ..Approvals::new(1, &["tokens:alice"], false) };
     explore(model);
 }

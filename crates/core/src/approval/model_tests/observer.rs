@@ -48,7 +48,7 @@ pub(super) struct Observer {
 }
 
 /// What the observer must know about a batch besides its log.
-pub(super) struct Circumstances<'a> {
+pub(super) struct BatchContext<'a> {
     pub(super) quorum: usize,
     pub(super) stop: Option<&'a Stop>,
     /// How many runs the approver of a verdict had seen.
@@ -56,7 +56,7 @@ pub(super) struct Circumstances<'a> {
 }
 
 impl Observer {
-    pub(super) fn observe(&mut self, entries: &[Entry], batch: &Circumstances<'_>) {
+    pub(super) fn observe(&mut self, entries: &[Entry], batch: &BatchContext<'_>) {
         for entry in entries {
             match entry {
                 Entry::Approval(event) => self.observe_event(event, batch),
@@ -117,7 +117,7 @@ impl Observer {
         }
     }
 
-    fn observe_use(&mut self, event: &AllowedEvent, batch: &Circumstances<'_>) {
+    fn observe_use(&mut self, event: &AllowedEvent, batch: &BatchContext<'_>) {
         let (version, principal) = (version_of(&event.used.request_hash), event.actor.to_string());
         self.violation = self.violation.or(self.budget_obstacle(version, &principal, event.time));
         let other_run = self.first_other_run(version, self.runs_before(version, event.time));
@@ -126,7 +126,7 @@ impl Observer {
         self.run(ObservedRun { version, time: event.time, budget_of: Some(principal), key }, batch);
     }
 
-    fn run(&mut self, run: ObservedRun, batch: &Circumstances<'_>) {
+    fn run(&mut self, run: ObservedRun, batch: &BatchContext<'_>) {
         self.check("nothing runs during a stop", batch.stop.is_none_or(|stop| stop.is_lifted));
         self.check(
             "nothing runs during a cooldown",
@@ -175,7 +175,7 @@ impl Observer {
         });
     }
 
-    fn observe_event(&mut self, event: &Event, batch: &Circumstances<'_>) {
+    fn observe_event(&mut self, event: &Event, batch: &BatchContext<'_>) {
         if event.is_request() {
             return self.observe_request(event);
         }
@@ -230,7 +230,7 @@ impl Observer {
         &mut self,
         event: &Event,
         request: &ObservedRequest,
-        batch: &Circumstances<'_>,
+        batch: &BatchContext<'_>,
     ) {
         let (version, approval) = (request.version, &event.approval);
         let made_stale = self.first_other_run(version, request.runs_before);

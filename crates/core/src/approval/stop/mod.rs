@@ -4,7 +4,7 @@ use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use self::target::{Named, target};
+use self::target::{Target, significant_name};
 use super::{
     Approval,
     people::{Actor, People},
@@ -19,12 +19,9 @@ const EVERYWHERE: &str = "*";
 /// issuer may have this name.
 pub const OWNER_AUTHENTICATOR: &str = "database";
 
-/// A stop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
-    /// The id.
     pub id: Uuid,
-    /// The organisation.
     pub namespace: Namespace,
     /// The workspace, with all below it; or `*`.
     pub workspace_id: WorkspaceId,
@@ -32,20 +29,16 @@ pub struct Stop {
     pub requester: Option<OnBehalfOf>,
     /// The principals that have used this name as an alias. Their tokens can leave it out.
     pub users: Vec<Principal>,
-    /// The reason.
     pub reason: Text,
-    /// The approver.
     pub stopped_by: Principal,
-    /// When.
     pub stop_time: Timestamp,
     /// Whether it was lifted. Approvals that are older than it still end.
     pub is_lifted: bool,
 }
 
-/// Somebody has stopped operations, or lets them go on.
+/// Somebody has stopped operations, or resumed them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StopEvent {
-    /// The stop.
     pub stop_id: Uuid,
     /// As in [`Stop::workspace_id`].
     pub workspace_id: WorkspaceId,
@@ -53,11 +46,10 @@ pub struct StopEvent {
     pub requester: Option<OnBehalfOf>,
     /// The reason of this event.
     pub reason: Text,
-    /// Whether operations go on.
+    /// Whether the event lifts the stop.
     pub resumes: bool,
     /// The principal that did it.
     pub actor: Principal,
-    /// The time.
     pub time: Timestamp,
 }
 
@@ -91,7 +83,7 @@ impl Stop {
     }
 
     /// Whether it is about one requester in all workspaces.
-    pub fn is_about_somebody_everywhere(&self) -> bool {
+    pub fn targets_requester_everywhere(&self) -> bool {
         self.is_everywhere() && self.requester.is_some()
     }
 
@@ -104,7 +96,7 @@ impl Stop {
     ) -> bool {
         self.requester.as_ref().is_none_or(|name| {
             self.users.contains(&requester.principal)
-                || Named::new(name, people).reaches(requester, on_behalf_of)
+                || Target::new(name, people).reaches(requester, on_behalf_of)
         })
     }
 
@@ -119,7 +111,7 @@ impl Stop {
     /// Whether it names an actor, as far as anybody can know. It may say so of too many.
     pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
         self.requester.as_ref().is_some_and(|name| {
-            people.may_mean(&target(name), actor) || self.concerns(actor, None, people)
+            people.may_mean(&significant_name(name), actor) || self.concerns(actor, None, people)
         })
     }
 
@@ -139,14 +131,14 @@ impl StopEvent {
     const STOPPED: &str = "STOPPED";
     const RESUMED: &str = "RESUMED";
 
-    /// The word for its kind in the database and in its leaf.
-    pub fn word(&self) -> &'static str {
+    /// The name of its type in the database and in its leaf.
+    pub fn type_name(&self) -> &'static str {
         if self.resumes { Self::RESUMED } else { Self::STOPPED }
     }
 
     /// Whether an event of a kind lifts a stop. None: it is not about a stop.
-    pub fn lifts(word: &str) -> Option<bool> {
-        match word {
+    pub fn lifts(type_name: &str) -> Option<bool> {
+        match type_name {
             Self::STOPPED => Some(false),
             Self::RESUMED => Some(true),
             _ => None,

@@ -1,4 +1,4 @@
-//! Whom a stop reaches: those whom its name means.
+//! The target of a stop: the requesters that its name matches.
 //!
 //! This is narrower than [`People::mentions`]. A stop of `sam` must not end the work of
 //! `sam.jones`. But if `sam.jones` approves a request for `sam`, they could be one person.
@@ -13,9 +13,9 @@ use crate::approval::{
 /// Join the parts of one name, as in `sam.jones`.
 const JOINERS: [char; 3] = ['.', '-', '_'];
 
-/// Whom the name of a stop means.
+/// The principals and names that a stop's `requester` matches.
 #[derive(Debug, Default)]
-pub struct Named {
+pub struct Target {
     /// Principals, folded. A subject with a colon looks like one, so each can also be a complete
     /// subject, such as `system:serviceaccount:prod:agent-7`.
     principals: Vec<String>,
@@ -37,51 +37,51 @@ struct Name {
     domain: Option<String>,
 }
 
-impl Named {
+impl Target {
     /// Whom a name means: a principal, or a name as it stands in `on_behalf_of`. If it is a name of
     /// somebody whom the policy lists, it means their other names, too.
     pub fn new(name: &OnBehalfOf, people: &People) -> Self {
-        let text = plain(name.as_str());
-        let mut named = Self::default();
+        let text = normalize(name.as_str());
+        let mut target = Self::default();
         for form in [Some(&*text), significant_part(&text)].into_iter().flatten() {
             match Principal::parse(form) {
                 Ok(_) => {
-                    named.principals.push(form.to_owned());
-                    named.subjects.push(Name::of(form));
+                    target.principals.push(form.to_owned());
+                    target.subjects.push(Name::of(form));
                 }
-                Err(_) => named.names.push(Name::of(form)),
+                Err(_) => target.names.push(Name::of(form)),
             }
         }
-        let listed: Vec<&Person> = people.listed.iter().filter(|one| named.means(one)).collect();
+        let listed: Vec<&Person> = people.listed.iter().filter(|one| target.means(one)).collect();
         for person in listed {
             let names = person.aliases.iter().chain([&person.name]);
-            named.others.extend(names.map(|name| Name::of(&plain(name.as_str()))));
+            target.others.extend(names.map(|name| Name::of(&normalize(name.as_str()))));
             for principal in &person.principals {
-                named.principals.push(plain(principal.as_str()));
-                named.subjects.push(Name::of(&plain(principal.subject())));
+                target.principals.push(normalize(principal.as_str()));
+                target.subjects.push(Name::of(&normalize(principal.subject())));
             }
         }
-        named
+        target
     }
 
     fn means(&self, person: &Person) -> bool {
         let principals = person.principals.iter().map(Principal::as_str);
-        let mut names = person.names().map(|name| Name::of(&plain(name)));
-        principals.chain(person.names()).any(|one| self.principals.contains(&plain(one)))
+        let mut names = person.names().map(|name| Name::of(&normalize(name)));
+        principals.chain(person.names()).any(|one| self.principals.contains(&normalize(one)))
             || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
     }
 
     /// Whether it means a requester: the calling principal, or the person in `on_behalf_of`.
     pub fn reaches(&self, requester: &Actor, on_behalf_of: Option<&OnBehalfOf>) -> bool {
-        let subject = plain(requester.principal.subject());
+        let subject = normalize(requester.principal.subject());
         // `auth0|sam`, `CORP\sam` and `spiffe://corp.example/people/sam`.
         let last = subject.rsplit(['|', '\\', '/']).next().unwrap_or(&subject);
         let own = [Name::of(&subject), Name::of(last)];
-        self.principals.contains(&plain(requester.principal.as_str()))
+        self.principals.contains(&normalize(requester.principal.as_str()))
             || self.principals.contains(&subject)
             || self.names.iter().any(|name| own.iter().any(|own| own.is_same_as(name)))
-            || requester.aliases().any(|alias| self.has(&plain(alias)))
-            || on_behalf_of.is_some_and(|text| self.stands_in(&plain(text.as_str())))
+            || requester.aliases().any(|alias| self.has(&normalize(alias)))
+            || on_behalf_of.is_some_and(|text| self.occurs_in(&normalize(text.as_str())))
     }
 
     /// All names, of whatever source.
@@ -94,12 +94,12 @@ impl Named {
         self.all().any(|own| own.is_same_as(&name))
     }
 
-    fn stands_in(&self, text: &str) -> bool {
-        let is_around = |c: char| c.is_whitespace() || "<>()[]\"',;".contains(c);
-        let mut words = text.split(is_around).chain([text]);
+    fn occurs_in(&self, text: &str) -> bool {
+        let is_delimiter = |c: char| c.is_whitespace() || "<>()[]\"',;".contains(c);
+        let mut words = text.split(is_delimiter).chain([text]);
         self.has(text)
             || words.any(|word| self.principals.iter().any(|principal| principal == word))
-            || self.names.iter().chain(&self.others).any(|name| name.stands_in(text))
+            || self.names.iter().chain(&self.others).any(|name| name.occurs_in(text))
     }
 
     /// The keys by which the subjects are found that have used an alias of this name. Two names are
@@ -114,8 +114,8 @@ impl Named {
 }
 
 /// The part of a stop's name that decides whom the stop reaches, folded.
-pub(in crate::approval) fn target(name: &OnBehalfOf) -> String {
-    let text = plain(name.as_str());
+pub(in crate::approval) fn significant_name(name: &OnBehalfOf) -> String {
+    let text = normalize(name.as_str());
     significant_part(&text).unwrap_or(&text).to_owned()
 }
 
@@ -128,7 +128,7 @@ fn significant_part(text: &str) -> Option<&str> {
 
 /// The keys of the aliases that somebody uses: the address, and the same with any domain.
 pub fn alias_keys(actor: &Actor) -> Vec<String> {
-    let names = actor.aliases().map(|alias| Name::of(&plain(alias)));
+    let names = actor.aliases().map(|alias| Name::of(&normalize(alias)));
     let keys = names.flat_map(|Name { mailbox, domain }| match domain {
         Some(domain) => vec![format!("{mailbox}@{domain}"), format!("{mailbox}@")],
         None => vec![mailbox],
@@ -137,12 +137,12 @@ pub fn alias_keys(actor: &Actor) -> Vec<String> {
 }
 
 impl Name {
-    fn of(plain: &str) -> Self {
-        let (mailbox, domain) = match plain.rsplit_once('@') {
-            Some((mailbox, domain)) if !mailbox.is_empty() && !plain.contains(['<', ' ']) => {
+    fn of(normalized: &str) -> Self {
+        let (mailbox, domain) = match normalized.rsplit_once('@') {
+            Some((mailbox, domain)) if !mailbox.is_empty() && !normalized.contains(['<', ' ']) => {
                 (mailbox.split('+').next().unwrap_or(mailbox), Some(domain.to_owned()))
             }
-            Some(_) | None => (plain.trim_start_matches('@'), None),
+            Some(_) | None => (normalized.trim_start_matches('@'), None),
         };
         Self { mailbox: mailbox.to_owned(), domain }
     }
@@ -156,7 +156,7 @@ impl Name {
     }
 
     /// Whether it stands in a text as a whole word, with or without its domain.
-    fn stands_in(&self, text: &str) -> bool {
+    fn occurs_in(&self, text: &str) -> bool {
         !self.mailbox.is_empty()
             && text.match_indices(&self.mailbox).any(|(start, found)| {
                 let (before, after) = (&text[..start], &text[start + found.len()..]);
@@ -170,7 +170,7 @@ impl Name {
     }
 }
 
-/// Whether a name goes on beyond one of its ends. `beyond` are the characters there, the nearest
+/// Whether a name continues beyond one of its ends. `beyond` are the characters there, the nearest
 /// first.
 fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin: bool) -> bool {
     let next = beyond.next();
@@ -188,7 +188,7 @@ fn domain(text: &str) -> Option<&str> {
 }
 
 /// A text, folded, with one space between its words.
-fn plain(text: &str) -> String {
+fn normalize(text: &str) -> String {
     fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -204,12 +204,12 @@ mod tests {
         let principal = Principal::parse(principal).unwrap();
         let requester = Actor { principal, alias: Alias::parse(alias).ok() };
         let on_behalf_of = OnBehalfOf::parse(on_behalf_of).ok();
-        Named::new(&OnBehalfOf::parse(stopped).unwrap(), people)
+        Target::new(&OnBehalfOf::parse(stopped).unwrap(), people)
             .reaches(&requester, on_behalf_of.as_ref())
     }
 
     #[test]
-    fn a_stop_reaches_whom_it_names_and_nobody_else() {
+    fn stop_matches_only_its_target() {
         let prod = "corp:spiffe://x.example/ns/prod/sa/default";
         // A stop, those whom it reaches, and those whom it does not.
         let table: [(&str, &[&str], &[&str]); 9] = [
@@ -302,8 +302,8 @@ mod tests {
             {
                 let is_principal = who.contains(':') && !who.starts_with("for ");
                 let (requester, text) = if is_principal { (*who, "") } else { ("x:y", *who) };
-                let told = reaches(&People::default(), stopped, requester, text);
-                assert_eq!(told, expected, "{stopped}: {who}");
+                let is_reached = reaches(&People::default(), stopped, requester, text);
+                assert_eq!(is_reached, expected, "{stopped}: {who}");
             }
         }
     }
@@ -329,8 +329,8 @@ mod tests {
                 ("tokens:backend", "samantha", false),
                 ("tokens:samantha", "kim", false),
             ] {
-                let told = reaches(&people, stopped, requester, on_behalf_of);
-                assert_eq!(told, expected, "{stopped}: {requester} {on_behalf_of}");
+                let is_reached = reaches(&people, stopped, requester, on_behalf_of);
+                assert_eq!(is_reached, expected, "{stopped}: {requester} {on_behalf_of}");
             }
         }
         assert!(!reaches(&people, "sj", "tokens:backend", "agent 00u1 of kim"));
@@ -349,12 +349,12 @@ mod tests {
             ("corp:7", "7"),
             ("spiffe://x.example/sa/agent", "spiffe://x.example/sa/agent"),
         ] {
-            let named = Named::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
+            let target = Target::new(&OnBehalfOf::parse(stopped).unwrap(), &People::default());
             let principal = Principal::parse("corp:9").unwrap();
             let actor = Actor { principal, alias: Alias::parse(alias).ok() };
-            let keys = named.keys();
+            let keys = target.keys();
             let is_found = alias_keys(&actor).iter().any(|key| keys.contains(key));
-            assert_eq!(is_found, named.reaches(&actor, None), "{stopped}: {alias}");
+            assert_eq!(is_found, target.reaches(&actor, None), "{stopped}: {alias}");
         }
     }
 }

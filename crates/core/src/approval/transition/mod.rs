@@ -19,58 +19,36 @@ use crate::error::Error;
 pub enum Command {
     /// An approver's verdict.
     Decide {
-        /// The approver.
         approver: Actor,
-        /// The decision.
         decision: Decision,
-        /// The reason.
         reason: Text,
         /// The hash of the request that the approver was shown. If given, it must be the
         /// approval's.
         request_hash: Option<RequestHash>,
-        /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed to
-        /// approve a stale request.
+        /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed
+        /// to approve a stale request.
         last_run: Option<Timestamp>,
         /// Why the approver can decide, as in [`Verdict::path`].
         path: Vec<WorkspaceId>,
-        /// The approver's groups.
         groups: Vec<Principal>,
     },
     /// The requester withdraws a pending request.
-    Withdraw {
-        /// The requester.
-        requester: Principal,
-        /// The reason.
-        reason: Text,
-    },
+    Withdraw { requester: Principal, reason: Text },
     /// An approver revokes an unused approval.
-    Revoke {
-        /// The approver.
-        approver: Principal,
-        /// The reason.
-        reason: Text,
-    },
+    Revoke { approver: Principal, reason: Text },
     /// An approver ends the cooldown of a denial, so that the same can be requested again.
-    LiftDenial {
-        /// The approver.
-        approver: Actor,
-        /// The reason.
-        reason: Text,
-    },
+    LiftDenial { approver: Actor, reason: Text },
     /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
     Report {
         /// The consumer, or an approver of the action.
         reporter: Principal,
-        /// The result.
         result: OperationResult,
-        /// Details.
         detail: Text,
     },
     /// Ends an open approval.
     End {
         /// The approver who stopped it. `None`: the database was restored.
         by: Option<Principal>,
-        /// The reason.
         reason: Option<Text>,
     },
     /// Counts the verdicts again, because the policy has changed.
@@ -250,7 +228,7 @@ fn repeats(approval: &Approval, new: &Verdict, people: &People) -> bool {
     };
     let earlier = approval.status.verdicts.iter().filter(|verdict| {
         verdict.decision == new.decision
-            && people.are_one(&verdict.actor(), &new.actor())
+            && people.are_same_person(&verdict.actor(), &new.actor())
             && counts(verdict)
     });
     let earlier: Vec<&Verdict> = earlier.collect();
@@ -303,7 +281,7 @@ fn lift_denial(
     people: &People,
     now: Timestamp,
 ) -> Result<Option<Event>, Error> {
-    quorum::is_not_the_requester(&approval.request, approver, people)?;
+    quorum::check_not_requester(&approval.request, approver, people)?;
     match (approval.state(), approval.status.cooldown_end) {
         (State::Denied, Some(end)) if now < end => {
             let by = Some(&approver.principal);
@@ -378,7 +356,7 @@ pub(super) fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp)
 }
 
 fn recount(approval: &Approval, people: &People, now: Timestamp) -> Option<Event> {
-    let is_short = approval.state() == State::Approved && !approval.is_approved_by_enough(people);
+    let is_short = approval.state() == State::Approved && !approval.has_quorum(people);
     is_short.then(|| revoke_uncounted(approval, now))
 }
 
@@ -387,7 +365,6 @@ pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
     revoke_by(approval, None, None, now)
 }
 
-/// Expires an approval.
 pub(super) fn expire(approval: &Approval, now: Timestamp) -> Event {
     close(approval, EventKind::Expired, State::Expired, None, None, now)
 }
@@ -419,7 +396,7 @@ fn close(
     Event { note: reason.cloned(), ..event }
 }
 
-/// Changes an approval: one version on, with the event that tells of it.
+/// Changes an approval: increments its version and returns the event.
 pub(super) fn change(
     approval: &Approval,
     kind: EventKind,

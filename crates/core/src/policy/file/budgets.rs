@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::{FileErrors, Written, YEAR};
+use super::{FileErrors, HumanDuration, MAX_DURATION};
 use crate::{
     approval::budget::{Amount, Budget},
     policy::{
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Most calls within a window. They are added up while all others of the organisation wait.
-const CALLS: u32 = 10_000;
+const MAX_CALLS: u32 = 10_000;
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,20 +26,20 @@ pub(super) struct BudgetTable {
     sum: Option<String>,
     up_to: Option<f64>,
     calls: Option<u32>,
-    within: Written,
+    within: HumanDuration,
 }
 
 impl BudgetTable {
     pub(super) fn budget(
         &self,
         members: &Members,
-        place: &Range<usize>,
-        faults: &mut FileErrors,
+        span: &Range<usize>,
+        errors: &mut FileErrors,
     ) -> CaseBudget {
-        let Self { name, sum, up_to: written, calls, within: Written(within) } = self.clone();
+        let Self { name, sum, up_to: written, calls, within: HumanDuration(within) } = self.clone();
         let up_to = written.and_then(Amount::of);
         let is_number = |name| members.get(name) == Some(&MemberKind::Number);
-        for (is_right, message) in [
+        for (is_valid, message) in [
             (
                 (1..=64).contains(&name.chars().count()) && !name.contains(char::is_control),
                 "a budget's name must have 1 to 64 characters",
@@ -54,24 +54,27 @@ impl BudgetTable {
                 "up_to must be between 0 and 2^53 - 1, with at most 18 decimals",
             ),
             (
-                calls.is_none_or(|calls| (1..=CALLS).contains(&calls)),
+                calls.is_none_or(|calls| (1..=MAX_CALLS).contains(&calls)),
                 "a budget's calls must be between 1 and 10000",
             ),
             (
-                (SignedDuration::from_secs(1)..=YEAR).contains(&within),
+                (SignedDuration::from_secs(1)..=MAX_DURATION).contains(&within),
                 "within must be between 1s and a year",
             ),
         ] {
-            if !is_right {
-                faults.add(place, message);
+            if !is_valid {
+                errors.add(span, message);
             }
         }
-        CaseBudget { budget: Budget { name, up_to, calls: calls.unwrap_or(CALLS), within }, sum }
+        CaseBudget {
+            budget: Budget { name, up_to, calls: calls.unwrap_or(MAX_CALLS), within },
+            sum,
+        }
     }
 }
 
 /// Cases that share a total must agree about its limits.
-pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, faults: &mut FileErrors) {
+pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, errors: &mut FileErrors) {
     let mut first = BTreeMap::new();
     for (action, rule) in actions {
         for CaseBudget { budget, .. } in rule.cases.iter().filter_map(|case| case.budget.as_ref()) {
@@ -80,7 +83,7 @@ pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, faults: &m
                     "each budget {:?} must have the same up_to, calls and within",
                     budget.name
                 );
-                faults.add(&action.span(), message);
+                errors.add(&action.span(), message);
             }
         }
     }

@@ -34,18 +34,18 @@ pub(super) fn cases(
     tables: &[CaseTable],
     members: &Members,
     (strictest, groups, severest): (u32, &[Principal], Severity),
-    faults: &mut FileErrors,
+    errors: &mut FileErrors,
 ) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for table in tables {
         let CaseTable { when, allow, others, approvals_required, approvers_from, severity, budget } =
             table;
-        let place = when.span();
+        let span = when.span();
         let sets_terms =
             approvals_required.is_some() || approvers_from.is_some() || severity.is_some();
         if *allow == sets_terms {
-            faults.add(
-                &place,
+            errors.add(
+                &span,
                 "a case sets either allow = true, or approvals_required, approvers_from or severity",
             );
         }
@@ -56,34 +56,34 @@ pub(super) fn cases(
             || from.iter().any(|one| !groups.contains(one))
             || severity > severest
         {
-            faults.add(
-                &place,
+            errors.add(
+                &span,
                 "a case must not be stricter than its action, whose terms apply without it",
             );
         }
-        check_groups(&from, required, &place, faults);
+        check_groups(&from, required, &span, errors);
         let mut when = match Condition::parse(when.get_ref(), members) {
             Ok(when) => when,
             Err(why) => {
-                faults.add(&place, format!("the condition {why}"));
+                errors.add(&span, format!("the condition {why}"));
                 continue;
             }
         };
         if budget.is_some() && !*allow {
-            faults.add(&place, "budget is for a case with allow");
+            errors.add(&span, "budget is for a case with allow");
         }
         let budget =
-            budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), faults));
+            budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), errors));
         // A sum limits nothing if the context can have another amount beside it.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
         if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
             let message = "a case with allow must not read path, or follow one that does: an admin can move a workspace";
-            faults.add(&place, message);
+            errors.add(&span, message);
         }
         if !others.is_empty() && (!*allow || when.reads.is_empty()) {
             let message = "others is for a case with allow whose condition reads the context: any other case fits \
                            whatever else the context has";
-            faults.add(&place, message);
+            errors.add(&span, message);
         }
         let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
         cases.push(Case { when, others: others.clone(), terms, budget, severity });
@@ -95,13 +95,13 @@ pub(super) fn cases(
 pub(super) fn check_groups(
     groups: &[Principal],
     required: u32,
-    place: &Range<usize>,
-    faults: &mut FileErrors,
+    span: &Range<usize>,
+    errors: &mut FileErrors,
 ) {
     if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
-        faults.add(place, "approvers_from names a group twice");
+        errors.add(span, "approvers_from names a group twice");
     }
     if groups.len() > required as usize {
-        faults.add(place, "approvers_from must not have more groups than approvals_required");
+        errors.add(span, "approvers_from must not have more groups than approvals_required");
     }
 }

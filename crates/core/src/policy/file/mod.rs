@@ -18,7 +18,7 @@ use crate::{
     },
     parse::{
         document::{self, FileError, FileErrors},
-        duration::Written,
+        duration::HumanDuration,
     },
 };
 
@@ -34,15 +34,15 @@ pub use self::warnings::warnings;
 pub const BUILT_IN: &str = include_str!("built_in.toml");
 
 /// Longest duration in a rule.
-const YEAR: SignedDuration = SignedDuration::from_hours(24 * 366);
+const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 366);
 
 /// Most steps of an escalation.
-const STEPS: usize = 16;
+const MAX_ESCALATION_STEPS: usize = 16;
 
-/// The place of a fault of the whole file.
-const WHOLE: Range<usize> = 0..0;
+/// The span of an error that concerns the whole file.
+const WHOLE_FILE: Range<usize> = 0..0;
 
-type Actions = BTreeMap<Spanned<Action>, RuleTable>;
+type ActionTables = BTreeMap<Spanned<Action>, RuleTable>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -50,7 +50,7 @@ struct PolicyFile {
     unlisted_actions: Option<UnlistedActions>,
     #[serde(default)]
     defaults: RuleTable,
-    actions: Option<Actions>,
+    actions: Option<ActionTables>,
     #[serde(default)]
     bindings: Vec<Spanned<BindingTable>>,
     #[serde(default)]
@@ -77,10 +77,10 @@ struct RuleTable {
     approvers_from: Option<Spanned<Vec<Principal>>>,
     members: Members,
     cases: Vec<cases::CaseTable>,
-    pending_ttl: Option<Spanned<Written>>,
-    approved_ttl: Option<Spanned<Written>>,
-    deny_cooldown: Option<Spanned<Written>>,
-    escalate_after: Option<Spanned<Vec<Written>>>,
+    pending_ttl: Option<Spanned<HumanDuration>>,
+    approved_ttl: Option<Spanned<HumanDuration>>,
+    deny_cooldown: Option<Spanned<HumanDuration>>,
+    escalate_after: Option<Spanned<Vec<HumanDuration>>>,
     max_pending: Option<Spanned<i64>>,
     required_context: Option<Vec<String>>,
     replaces: Option<Vec<String>>,
@@ -104,42 +104,42 @@ struct BindingTable {
     actions: Option<Selector<Action>>,
 }
 
-/// Reads a policy. The error has the first typo, or all faults of meaning.
+/// Reads a policy. Fails with the first syntax error, or with all semantic errors.
 pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     let file: PolicyFile = document::read(text)?;
     let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
-    let mut faults = FileErrors::of(text);
+    let mut errors = FileErrors::of(text);
 
-    let people = People::new(listed(file.people, &mut faults), file.distrusted);
+    let people = People::new(listed(file.people, &mut errors), file.distrusted);
     let bindings: Vec<Binding> =
-        file.bindings.into_iter().map(|table| binding(table, &mut faults)).collect();
-    let approvers_are_known = faults.is_empty();
-    let defaults = file.defaults.rule(&Rule::default(), &mut faults);
+        file.bindings.into_iter().map(|table| binding(table, &mut errors)).collect();
+    let approvers_are_known = errors.is_empty();
+    let defaults = file.defaults.rule(&Rule::default(), &mut errors);
     if !defaults.members.is_empty() || !defaults.cases.is_empty() {
-        faults.add(&WHOLE, "members and cases belong to one action, not to [defaults]");
+        errors.add(&WHOLE_FILE, "members and cases belong to one action, not to [defaults]");
     }
     if defaults.replaces.is_some() || defaults.series.is_some() {
-        faults.add(&WHOLE, "replaces and series belong to one action, not to [defaults]");
+        errors.add(&WHOLE_FILE, "replaces and series belong to one action, not to [defaults]");
     }
-    let actions = rules(file.actions, &built_in, &defaults, &mut faults);
-    budgets::check_shared(&actions, &mut faults);
-    series::check_shared(&actions, &mut faults);
+    let actions = rules(file.actions, &built_in, &defaults, &mut errors);
+    budgets::check_shared(&actions, &mut errors);
+    series::check_shared(&actions, &mut errors);
     // A file that was cut off before this key must not allow everything.
     let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
 
     if people.listed.is_empty()
         && actions.values().chain([&defaults]).any(|rule| rule.require_known_person)
     {
-        faults.add(&WHOLE, "require_known_person is set, but there are no [[people]]");
+        errors.add(&WHOLE_FILE, "require_known_person is set, but there are no [[people]]");
     }
-    let forgotten = built_in.keys().filter(|name| !actions.contains_key(name));
-    for name in forgotten.filter(|_| unlisted == UnlistedActions::Allow) {
+    let omitted = built_in.keys().filter(|name| !actions.contains_key(name));
+    for name in omitted.filter(|_| unlisted == UnlistedActions::Allow) {
         let message = format!(
             "{} is built in and would not be gated: list it, or set unlisted_actions to \"gate\" \
              or \"refuse\"",
             name.get_ref()
         );
-        faults.add(&WHOLE, message);
+        errors.add(&WHOLE_FILE, message);
     }
     let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
     let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
@@ -156,19 +156,19 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
                     "{action}: approvals_required is {required}, but the number of named approvers \
                      is {named}"
                 );
-                faults.add(&name.map_or(WHOLE, Spanned::span), message);
+                errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
             }
             Some(_) | None => {}
         }
     }
-    let known = routes::Actions {
+    let known = routes::ActionRules {
         listed: actions.iter().map(|(name, rule)| (name.get_ref(), rule)).collect(),
         defaults: &defaults,
         unlisted,
     };
-    let routes = routes::routes(file.routes, file.tools, &file.ignore, &known, &mut faults);
-    let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut faults)).collect();
-    faults.finish()?;
+    let routes = routes::routes(file.routes, file.tools, &file.ignore, &known, &mut errors);
+    let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
+    errors.finish()?;
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
     Policy::new(actions, defaults, unlisted, bindings, people, routes, link_hosts)
         .map_err(|message| vec![FileError { line: 1, message }])
@@ -176,14 +176,14 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
 
 /// The built-in actions that a policy does not list. It refuses them, or gates them as all unlisted
 /// actions.
-pub fn forgotten(policy: &Policy) -> Vec<Action> {
+pub fn unlisted_built_ins(policy: &Policy) -> Vec<Action> {
     let built_in = document::read::<PolicyFile>(BUILT_IN).ok().and_then(|file| file.actions);
     let names = built_in.into_iter().flatten().map(|(name, _)| name.into_inner());
     names.filter(|name| !policy.actions().contains_key(name)).collect()
 }
 
 /// The listed people. Two of them must not share a principal or a name.
-fn listed(entries: Vec<Spanned<Person>>, faults: &mut FileErrors) -> Vec<Person> {
+fn listed(entries: Vec<Spanned<Person>>, errors: &mut FileErrors) -> Vec<Person> {
     let mut owners = BTreeMap::new();
     for (index, entry) in entries.iter().enumerate() {
         let person = entry.get_ref();
@@ -194,7 +194,7 @@ fn listed(entries: Vec<Spanned<Person>>, faults: &mut FileErrors) -> Vec<Person>
             let (owner, name) = *owners.entry((kind, text)).or_insert((index, &person.name));
             if owner != index {
                 let message = format!("{name} and {} have the same {kind}", person.name);
-                faults.add(&entry.span(), message);
+                errors.add(&entry.span(), message);
             }
         }
     }
@@ -204,24 +204,24 @@ fn listed(entries: Vec<Spanned<Person>>, faults: &mut FileErrors) -> Vec<Person>
 /// The rules of the listed actions, or of the built-in ones if the file lists none. A built-in
 /// action keeps its words and its quorum if the file leaves them out.
 fn rules(
-    listed: Option<Actions>,
-    built_in: &Actions,
+    listed: Option<ActionTables>,
+    built_in: &ActionTables,
     defaults: &Rule,
-    faults: &mut FileErrors,
+    errors: &mut FileErrors,
 ) -> BTreeMap<Spanned<Action>, Rule> {
     let listed = listed.unwrap_or_else(|| {
-        let names = built_in.keys().map(|name| Spanned::new(WHOLE, name.get_ref().clone()));
+        let names = built_in.keys().map(|name| Spanned::new(WHOLE_FILE, name.get_ref().clone()));
         names.map(|name| (name, RuleTable::default())).collect()
     });
     let rules = listed.into_iter().map(|(name, table)| {
         let mut base = Rule { title: None, description: String::new(), ..defaults.clone() };
         if let Some(built_in) = built_in.get(&name) {
-            let own = built_in.rule(&base, faults);
+            let own = built_in.rule(&base, errors);
             base.approvals_required = base.approvals_required.max(own.approvals_required);
             base.title = own.title;
             base.description = own.description;
         }
-        let rule = table.rule(&base, faults);
+        let rule = table.rule(&base, errors);
         (name, rule)
     });
     rules.collect()
@@ -229,13 +229,13 @@ fn rules(
 
 impl RuleTable {
     /// The rule. Unset keys are taken from `base`.
-    fn rule(&self, base: &Rule, faults: &mut FileErrors) -> Rule {
+    fn rule(&self, base: &Rule, errors: &mut FileErrors) -> Rule {
         let mut count = |key, written: &Option<Spanned<i64>>, base| {
             let Some(written) = written else { return base };
             match u32::try_from(*written.get_ref()) {
                 Ok(count @ 1..=10_000) => count,
                 _ => {
-                    faults.add(&written.span(), format!("{key} must be between 1 and 10000"));
+                    errors.add(&written.span(), format!("{key} must be between 1 and 10000"));
                     base
                 }
             }
@@ -247,19 +247,20 @@ impl RuleTable {
             Some(groups) => groups.get_ref().clone(),
             None => base.approvers_from.clone(),
         };
-        let place = self.approvers_from.as_ref().map(Spanned::span);
-        let place = place.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE);
-        cases::check_groups(&approvers_from, approvals_required, &place, faults);
+        let span = self.approvers_from.as_ref().map(Spanned::span);
+        let span =
+            span.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE_FILE);
+        cases::check_groups(&approvers_from, approvals_required, &span, errors);
         let severity = self.severity.unwrap_or(base.severity);
         let strictest = (approvals_required, &*approvers_from, severity);
-        let cases = cases::cases(&self.cases, &self.members, strictest, faults);
-        let mut duration = |key, written: &Option<Spanned<Written>>, seconds, base| {
+        let cases = cases::cases(&self.cases, &self.members, strictest, errors);
+        let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
             let Some(written) = written else { return base };
-            let (Written(duration), least) =
+            let (HumanDuration(duration), min) =
                 (*written.get_ref(), SignedDuration::from_secs(seconds));
-            if duration < least || duration > YEAR {
-                let message = format!("{key} must be between {least:#} and a year");
-                faults.add(&written.span(), message);
+            if duration < min || duration > MAX_DURATION {
+                let message = format!("{key} must be between {min:#} and a year");
+                errors.add(&written.span(), message);
             }
             duration
         };
@@ -274,7 +275,7 @@ impl RuleTable {
                 title.get_ref().members().find(|name| !self.members.contains_key(*name))
         {
             let message = format!("the title names {{{member}}}, which is not in members");
-            faults.add(&title.span(), message);
+            errors.add(&title.span(), message);
         }
         Rule {
             title: self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref()).cloned(),
@@ -287,7 +288,7 @@ impl RuleTable {
             pending_ttl,
             approved_ttl,
             deny_cooldown,
-            escalate_after: self.steps(faults).unwrap_or_else(|| base.escalate_after.clone()),
+            escalate_after: self.steps(errors).unwrap_or_else(|| base.escalate_after.clone()),
             max_pending,
             required_context: required_context.iter().chain(in_series).cloned().collect(),
             replaces: self.replaces.clone(),
@@ -299,41 +300,46 @@ impl RuleTable {
         }
     }
 
-    fn steps(&self, faults: &mut FileErrors) -> Option<Vec<SignedDuration>> {
+    fn steps(&self, errors: &mut FileErrors) -> Option<Vec<SignedDuration>> {
         let written = self.escalate_after.as_ref()?;
         let steps: Vec<SignedDuration> =
-            written.get_ref().iter().map(|Written(step)| *step).collect();
+            written.get_ref().iter().map(|HumanDuration(step)| *step).collect();
         let rising = steps.windows(2).all(|pair| pair[0] < pair[1]);
-        if !rising || steps.iter().any(|step| !step.is_positive()) || steps.len() > STEPS {
-            let message = format!("escalate_after must be at most {STEPS} rising, positive times");
-            faults.add(&written.span(), message);
+        if !rising
+            || steps.iter().any(|step| !step.is_positive())
+            || steps.len() > MAX_ESCALATION_STEPS
+        {
+            let message = format!(
+                "escalate_after must be at most {MAX_ESCALATION_STEPS} rising, positive times"
+            );
+            errors.add(&written.span(), message);
         }
         Some(steps)
     }
 }
 
 /// The name of a host, without a port.
-fn link_host(host: Spanned<String>, faults: &mut FileErrors) -> String {
+fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
     let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
     if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {
-        faults.add(&host.span(), "link_hosts has names of hosts, such as \"git.example.com\"");
+        errors.add(&host.span(), "link_hosts has names of hosts, such as \"git.example.com\"");
     }
     host.into_inner()
 }
 
-fn binding(table: Spanned<BindingTable>, faults: &mut FileErrors) -> Binding {
-    let place = table.span();
+fn binding(table: Spanned<BindingTable>, errors: &mut FileErrors) -> Binding {
+    let span = table.span();
     let BindingTable { role, principals, groups, namespaces, workspaces, actions } =
         table.into_inner();
     if principals.is_empty() && groups.is_empty() {
-        faults.add(&place, "a binding needs principals or groups");
+        errors.add(&span, "a binding needs principals or groups");
     }
     match (role, &actions) {
         (Role::Approver, None) => {
-            faults.add(&place, "an approver's binding needs actions; [\"*\"] stands for all");
+            errors.add(&span, "an approver's binding needs actions; [\"*\"] stands for all");
         }
         (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
-            faults.add(&place, "only an approver's binding can have actions");
+            errors.add(&span, "only an approver's binding can have actions");
         }
         _ => {}
     }

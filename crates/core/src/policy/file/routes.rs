@@ -11,7 +11,7 @@ use crate::{
     policy::{
         Rule, UnlistedActions,
         condition::MemberKind,
-        routes::{GateRule, REQUEST, Route, Routes, Source, Template, Tool, fits},
+        routes::{GateRule, REQUEST_FIELD, Route, Routes, Source, Template, Tool, glob_matches},
     },
 };
 
@@ -41,7 +41,7 @@ pub(super) struct GateTable {
 }
 
 /// The rules of the policy that a route's action needs.
-pub(super) struct Actions<'a> {
+pub(super) struct ActionRules<'a> {
     pub(super) listed: BTreeMap<&'a Action, &'a Rule>,
     pub(super) defaults: &'a Rule,
     pub(super) unlisted: UnlistedActions,
@@ -51,46 +51,46 @@ pub(super) fn routes(
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
     ignored: &[Source],
-    actions: &Actions<'_>,
-    faults: &mut FileErrors<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
 ) -> Routes {
     let mut read = Routes::default();
     if !ignored.iter().all(Source::is_header) {
-        faults.add(&super::WHOLE, "ignore at the top of the file can name headers only");
+        errors.add(&super::WHOLE_FILE, "ignore at the top of the file can name headers only");
     }
     for table in routes {
-        let place = table.span();
+        let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(ignored);
         let (Some(request), None) = (table.request.take(), table.tool.take()) else {
-            faults.add(&place, "a route has the key request, and no tool");
+            errors.add(&span, "a route has the key request, and no tool");
             continue;
         };
         if read.routes.iter().any(|earlier| earlier.request.covers(&request)) {
             let message =
                 "no request reaches this route: an earlier one fits them all, so move this one up";
-            faults.add(&place, message);
+            errors.add(&span, message);
         }
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
-        let gate = table.rule(Some(&request), actions, &place, faults);
+        let gate = table.rule(Some(&request), actions, &span, errors);
         read.routes.push(Route { request, gate });
     }
     for table in tools {
-        let place = table.span();
+        let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(ignored);
         let (Some(tool), None) = (table.tool.take(), table.request.take()) else {
-            faults.add(&place, "a tool has the key tool, and no request");
+            errors.add(&span, "a tool has the key tool, and no request");
             continue;
         };
-        if read.tools.iter().any(|earlier| fits(&earlier.tool, &tool)) {
+        if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
             let message =
                 "no call reaches this tool: an earlier one fits them all, so move this one up";
-            faults.add(&place, message);
+            errors.add(&span, message);
         }
-        let gate = table.rule(None, actions, &place, faults);
+        let gate = table.rule(None, actions, &span, errors);
         read.tools.push(Tool { tool, gate });
     }
     read
@@ -101,9 +101,9 @@ impl GateTable {
     fn rule(
         self,
         template: Option<&Template>,
-        actions: &Actions<'_>,
-        place: &Range<usize>,
-        faults: &mut FileErrors<'_>,
+        actions: &ActionRules<'_>,
+        span: &Range<usize>,
+        errors: &mut FileErrors<'_>,
     ) -> Option<GateRule> {
         let Self {
             action,
@@ -121,7 +121,7 @@ impl GateTable {
             (Some(action), false) => action,
             (None, true) => return None,
             (Some(_), true) | (None, false) => {
-                faults.add(place, "set either an action or allow = true");
+                errors.add(span, "set either an action or allow = true");
                 return None;
             }
         };
@@ -129,7 +129,7 @@ impl GateTable {
             (Some(rule), _) => rule,
             (None, UnlistedActions::Gate) => actions.defaults,
             (None, UnlistedActions::Allow | UnlistedActions::Refuse) => {
-                faults.add(place, format!("{action} is not in [actions]"));
+                errors.add(span, format!("{action} is not in [actions]"));
                 actions.defaults
             }
         };
@@ -137,8 +137,8 @@ impl GateTable {
             let is_text = context.get(name).is_some_and(Source::is_text);
             if is_text && *kind != MemberKind::Text {
                 let kind = kind.as_str();
-                faults.add(
-                    place,
+                errors.add(
+                    span,
                     format!("{action} requires a {kind} in context.{name}: only a body has some"),
                 );
             }
@@ -146,20 +146,20 @@ impl GateTable {
         for member in rule.required_context.iter().chain(rule.members.keys()) {
             // Of a path, such as `plan.summary`, the route sets the first member.
             let first = member.split('.').next().unwrap_or_default();
-            if member != REQUEST
+            if member != REQUEST_FIELD
                 && ![member.as_str(), first].iter().any(|name| context.contains_key(*name))
             {
-                faults.add(place, format!("{action} requires context.{member}"));
+                errors.add(span, format!("{action} requires context.{member}"));
             }
         }
-        if rule.cases.iter().any(|case| case.others.iter().any(|name| name == REQUEST)) {
-            faults.add(place, format!("a case of {action} names {REQUEST} in others, which stands for all that this route does not name"));
+        if rule.cases.iter().any(|case| case.others.iter().any(|name| name == REQUEST_FIELD)) {
+            errors.add(span, format!("a case of {action} names {REQUEST_FIELD} in others, which stands for all that this route does not name"));
         }
         if rule.require_reason && reason.is_none() {
-            faults.add(place, format!("{action} requires a reason: set where the request has it"));
+            errors.add(span, format!("{action} requires a reason: set where the request has it"));
         }
-        if context.contains_key(REQUEST) {
-            faults.add(place, format!("context.{REQUEST} is reserved for the request itself"));
+        if context.contains_key(REQUEST_FIELD) {
+            errors.add(span, format!("context.{REQUEST_FIELD} is reserved for the request itself"));
         }
         let named = context.iter().map(|(name, source)| (format!("context.{name}"), source));
         let read: Vec<_> = workspace_id
@@ -178,11 +178,11 @@ impl GateTable {
         let read = read.iter().map(|(key, source)| (key.clone(), source.check(template)));
         for (key, checked) in read.chain(unread) {
             if let Err(why) = checked {
-                faults.add(place, format!("{key} {why}"));
+                errors.add(span, format!("{key} {why}"));
             }
         }
         let Some(workspace_id) = workspace_id else {
-            faults.add(place, "set workspace_id, or name a field {workspace_id} in the request");
+            errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
             return None;
         };
         Some(GateRule {

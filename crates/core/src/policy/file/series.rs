@@ -9,10 +9,10 @@ use super::FileErrors;
 use crate::policy::Rule;
 
 /// Actions with different `replaces` would never be in the same series, whatever its name.
-pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, faults: &mut FileErrors) {
+pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, errors: &mut FileErrors) {
     let mut first = BTreeMap::new();
-    for (place, rule) in actions {
-        let action = place.get_ref();
+    for (name, rule) in actions {
+        let action = name.get_ref();
         let series = rule.series_name(action);
         let replaces = rule.replaces.as_ref().map(BTreeSet::from_iter);
         let (other, expected) = first.entry(series).or_insert((action, replaces.clone()));
@@ -20,12 +20,12 @@ pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, faults: &m
             let message = format!(
                 "{other} and {action} are in the series \"{series}\", so they need the same replaces"
             );
-            faults.add(&place.span(), message);
+            errors.add(&name.span(), message);
         } else if rule.series.is_some() && replaces.is_none() {
             let message = format!(
                 "{action} has a series, so it needs replaces; with [], the workspace alone decides"
             );
-            faults.add(&place.span(), message);
+            errors.add(&name.span(), message);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Remarks about a valid policy, with their lines.
+//! Warnings about a valid policy, with their lines.
 
 use approval_api::names::Principal;
 use toml::Spanned;
 
-use super::{PolicyFile, RuleTable, WHOLE};
+use super::{PolicyFile, RuleTable, WHOLE_FILE};
 use crate::{
     parse::document::{self, FileError, FileErrors},
     policy::{Policy, lint},
@@ -22,9 +22,9 @@ pub fn warnings(
     for (name, table) in &actions {
         let name = name.get_ref();
         let found = policy.actions().get(name).map(lint::warnings).unwrap_or_default();
-        for (place, remark) in found {
-            let line = table.cases.get(place).map_or(WHOLE, |case| case.when.span());
-            warnings.add(&line, format!("{name}, case {}: {remark}", place + 1));
+        for (index, warning) in found {
+            let line = table.cases.get(index).map_or(WHOLE_FILE, |case| case.when.span());
+            warnings.add(&line, format!("{name}, case {}: {warning}", index + 1));
         }
     }
     let written = |table: &RuleTable| table.approvers_from.clone();

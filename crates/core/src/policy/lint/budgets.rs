@@ -2,12 +2,12 @@
 //! operations.
 
 use super::{
-    Tried,
+    Linter,
     trial::{Trial, Variable},
 };
 use crate::policy::CaseTerms;
 
-impl Tried<'_> {
+impl Linter<'_> {
     /// A later `allow` case without a budget lets the same operations through uncounted.
     pub(super) fn bypassed_budget(&self, index: usize) -> Option<String> {
         let cases = &self.rule.cases;

@@ -4,8 +4,8 @@ use crate::policy::file;
 const MEMBERS: &str = "[actions.act]\napprovals_required = 3\n\
                        members = { amount = \"number\", env = \"text\", file = \"text\", test = \"boolean\" }\n";
 
-/// The remarks about cases. A case is a condition, and the approvals that it needs.
-fn told(cases: &[(&str, u32)]) -> Vec<(usize, String)> {
+/// The warnings about cases. A case is a condition, and the approvals that it needs.
+fn lint_cases(cases: &[(&str, u32)]) -> Vec<(usize, String)> {
     let written = cases.iter().map(|(when, required)| match required {
         0 => {
             let others = "others = [\"amount\", \"env\", \"file\", \"test\"]";
@@ -15,13 +15,13 @@ fn told(cases: &[(&str, u32)]) -> Vec<(usize, String)> {
         _ => format!("[[actions.act.cases]]\nwhen = \"{when}\"\napprovals_required = {required}\n"),
     });
     let text = format!("{MEMBERS}{}", written.collect::<String>());
-    let policy = file::parse(&text).unwrap_or_else(|faults| panic!("{text}{faults:?}"));
+    let policy = file::parse(&text).unwrap_or_else(|errors| panic!("{text}{errors:?}"));
     policy.actions().values().flat_map(warnings).collect()
 }
 
 /// Sixteen cases as people write them, and an operation that they did not think of.
 #[test]
-fn a_case_that_says_something_else_than_it_means_is_found() {
+fn misleading_case_gets_a_warning() {
     for (cases, words) in [
         (
             &[("context.amount <= 50", 0)][..],
@@ -52,15 +52,15 @@ fn a_case_that_says_something_else_than_it_means_is_found() {
         (&[("!('prod' in path)", 1)], "deletes the workspace prod,"),
         (&[("path.all(one, !one.startsWith('prod'))", 1)], "deletes the workspace prod"),
     ] {
-        let told = told(cases);
-        assert_eq!(told.len(), 1, "{cases:?}: {told:?}");
-        assert_eq!(told[0].0, cases.len() - 1, "{told:?}");
-        assert!(told[0].1.contains(words), "{cases:?}: {told:?}");
+        let found = lint_cases(cases);
+        assert_eq!(found.len(), 1, "{cases:?}: {found:?}");
+        assert_eq!(found[0].0, cases.len() - 1, "{found:?}");
+        assert!(found[0].1.contains(words), "{cases:?}: {found:?}");
     }
 }
 
 #[test]
-fn a_case_that_says_what_it_means_gets_no_remark() {
+fn correct_case_gets_no_warning() {
     let small = "context.env == 'EUR' && context.amount > 0 && context.amount <= 20";
     for cases in [
         &[(small, 0), ("context.amount > 0 && context.amount <= 1000 && 'test' in path", 1)][..],
@@ -85,7 +85,7 @@ fn a_case_that_says_what_it_means_gets_no_remark() {
         &[("context.test", 0), ("!context.test && context.env == 'dev'", 0)],
         &[("context.amount * 2.0 > 1.0 && context.amount * 2.0 < 40.0", 0)],
     ] {
-        assert_eq!(told(cases), [], "{cases:?}");
+        assert_eq!(lint_cases(cases), [], "{cases:?}");
     }
 }
 
@@ -93,6 +93,6 @@ fn a_case_that_says_what_it_means_gets_no_remark() {
 fn a_case_that_can_allow_nothing_is_found() {
     let text = format!("{MEMBERS}[[actions.act.cases]]\nwhen = \"context.test\"\nallow = true\n");
     let policy = file::parse(&text).unwrap();
-    let told: Vec<_> = policy.actions().values().flat_map(warnings).collect();
-    assert!(told[0].1.contains("add: others = [\"amount\", \"env\", \"file\"]"), "{told:?}");
+    let found: Vec<_> = policy.actions().values().flat_map(warnings).collect();
+    assert!(found[0].1.contains("add: others = [\"amount\", \"env\", \"file\"]"), "{found:?}");
 }

@@ -11,18 +11,18 @@ use serde_json::{Map, Value, json};
 
 use crate::policy::{
     Case, Rule,
-    condition::{Facts, MemberKind, Members},
+    condition::{ConditionInputs, MemberKind, Members},
 };
 
 /// The most operations to try for an action.
-const MOST: u64 = 2_000;
+const MAX_TRIALS: u64 = 2_000;
 
 /// Spreads the operations evenly over all combinations, if there are more: 2^64 divided by the
 /// golden ratio.
-const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
+const SAMPLING_STRIDE: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// How much further than the largest constant the furthest numbers are.
-const FAR: f64 = 100.0;
+const EXTREME_VALUE_FACTOR: f64 = 100.0;
 
 /// A value that a condition can read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ pub(super) struct Constants {
 /// The variables that conditions read.
 pub(super) type Variables = BTreeMap<Variable, Constants>;
 
-/// An operation.
+/// A sample operation: one value for each variable.
 #[derive(Clone, Debug)]
 pub(super) struct Trial(BTreeMap<Variable, Value>);
 
@@ -103,8 +103,8 @@ fn parts(expression: &IdedExpr, names: &mut Vec<Variable>, constants: &mut Const
     }
 }
 
-/// Texts that an author may not have thought of.
-pub(super) fn surprises(variable: &Variable, constants: &Constants) -> Vec<String> {
+/// Strings that an author may not have thought of.
+pub(super) fn near_misses(variable: &Variable, constants: &Constants) -> Vec<String> {
     let near = constants.texts.iter().flat_map(|text| {
         let after = match text.chars().last() {
             None => Some("anything"),
@@ -143,7 +143,8 @@ fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<
         Variable::Member(name) if members.get(name) == Some(&MemberKind::Number) => {
             let mut numbers = [&constants.numbers[..], &[0.0, 1.0]].concat();
             numbers.sort_by(f64::total_cmp);
-            let far = FAR * numbers.iter().fold(0.0_f64, |most, number| most.max(number.abs()));
+            let far = EXTREME_VALUE_FACTOR
+                * numbers.iter().fold(0.0_f64, |most, number| most.max(number.abs()));
             let between = numbers.windows(2).map(|pair| f64::midpoint(pair[0], pair[1]));
             let mut numbers = [between.collect(), numbers.clone(), vec![-far, far]].concat();
             numbers.sort_by(f64::total_cmp);
@@ -151,7 +152,7 @@ fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<
             numbers.into_iter().map(Value::from).collect()
         }
         Variable::Workspace | Variable::Member(_) => {
-            let near = surprises(variable, constants).into_iter().map(Value::from);
+            let near = near_misses(variable, constants).into_iter().map(Value::from);
             texts().chain(near).chain(["any".into(), "other".into()]).collect()
         }
     }
@@ -170,15 +171,16 @@ pub(super) fn trials(rule: &Rule, mut read: Variables) -> Vec<Trial> {
     let count =
         values.iter().fold(1_u64, |count, (_, some)| count.saturating_mul(some.len() as u64));
     let trial = |index: u64| {
-        let mut rest = if count <= MOST { index } else { index.wrapping_mul(SPREAD) % count };
+        let mut rest =
+            if count <= MAX_TRIALS { index } else { index.wrapping_mul(SAMPLING_STRIDE) % count };
         let pick = values.iter().map(|(variable, some)| {
-            let place = rest % some.len() as u64;
+            let choice = rest % some.len() as u64;
             rest /= some.len() as u64;
-            ((*variable).clone(), some[place as usize].clone())
+            ((*variable).clone(), some[choice as usize].clone())
         });
         Trial(pick.collect())
     };
-    (0..count.min(MOST)).map(trial).collect()
+    (0..count.min(MAX_TRIALS)).map(trial).collect()
 }
 
 impl Trial {
@@ -194,7 +196,6 @@ impl Trial {
         self.0.iter().any(|(other, value)| other != variable && value == text)
     }
 
-    /// The value of a variable.
     pub(super) fn value(&self, variable: &Variable) -> &Value {
         self.0.get(variable).unwrap_or(&Value::Null)
     }
@@ -206,12 +207,13 @@ impl Trial {
     }
 
     /// Whether the condition of a case is true.
-    pub(super) fn fits(&self, rule: &Rule, case: &Case) -> bool {
+    pub(super) fn matches(&self, rule: &Rule, case: &Case) -> bool {
         let workspace = self.value(&Variable::Workspace).as_str().unwrap_or_default();
         let path = [workspace].into_iter().chain(self.above()).map(WorkspaceId::parse);
         let Ok(path) = path.collect::<Result<Vec<_>, _>>() else { return false };
-        let facts = Facts { workspace: &path[0], path: Some(&path), context: &self.context() };
-        case.when.holds(&facts, &rule.members) == Some(true)
+        let inputs =
+            ConditionInputs { workspace: &path[0], path: Some(&path), context: &self.context() };
+        case.when.holds(&inputs, &rule.members) == Some(true)
     }
 
     fn context(&self) -> Map<String, Value> {

@@ -10,8 +10,7 @@ use super::{
 
 /// The kind of a body, by its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// There is none.
+pub(super) enum BodyKind {
     Empty,
     Json,
     /// `application/x-www-form-urlencoded`, or no type: some backends then read a form.
@@ -23,64 +22,69 @@ pub(super) enum Kind {
     Mixed,
 }
 
-/// The body of a request.
 #[derive(Debug)]
 pub(super) struct Body<'a> {
-    pub(super) kind: Kind,
+    pub(super) kind: BodyKind,
     pub(super) bytes: &'a [u8],
     /// The body, if it is JSON, whatever its type says.
     pub(super) json: Option<&'a RawValue>,
     /// The fields of a form.
     pub(super) form: Vec<Field>,
     /// Whether we have all of it.
-    is_whole: bool,
-    /// Why backends may find different fields in it.
-    pub(super) fault: Option<&'static str>,
+    is_complete: bool,
+    /// Set if the body is ambiguous: why backends may find different fields in it.
+    pub(super) error: Option<&'static str>,
 }
 
 impl<'a> Body<'a> {
-    /// `longest`: the most bytes of a body that the proxy sends.
-    pub(super) fn read(request: &HttpRequest<'a>, longest: usize) -> Self {
+    /// `max_bytes`: the most bytes of a body that the proxy sends.
+    pub(super) fn read(request: &HttpRequest<'a>, max_bytes: usize) -> Self {
         let (bytes, is_partial) = (request.body, request.says_partial());
         let has_length = !is_partial && request.has_length();
         let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
         let is_grpc_json = |text: &str| text.contains("application/grpc") && text.contains("json");
         let (kind, is_usual) = match request.header("content-type").map(str::to_ascii_lowercase) {
-            _ if bytes.is_empty() && has_length => (Kind::Empty, true),
+            _ if bytes.is_empty() && has_length => (BodyKind::Empty, true),
             // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
-            None if bytes.is_empty() && reads => (Kind::Empty, true),
+            None if bytes.is_empty() && reads => (BodyKind::Empty, true),
             // A message of gRPC begins with 0 or 1. Some backends read any `+json` as JSON.
-            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => (Kind::Mixed, false),
+            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => {
+                (BodyKind::Mixed, false)
+            }
             text => kind(&text.unwrap_or_default()),
         };
         let encoding = request.header("content-encoding").unwrap_or("identity");
         let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
         let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
-        let read = (kind == Kind::Json || has_brackets).then(|| json::written(bytes));
+        let read = (kind == BodyKind::Json || has_brackets).then(|| json::written(bytes));
         let form = match kind {
-            Kind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
-            Kind::Multipart => parts(&String::from_utf8_lossy(bytes)),
-            Kind::Empty | Kind::Json | Kind::Other | Kind::Mixed => Some(Vec::new()),
+            BodyKind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
+            BodyKind::Multipart => parts(&String::from_utf8_lossy(bytes)),
+            BodyKind::Empty | BodyKind::Json | BodyKind::Other | BodyKind::Mixed => {
+                Some(Vec::new())
+            }
         };
-        let fault = match (kind, &read) {
-            (Kind::Empty | Kind::Other, _) => None,
-            (Kind::Mixed, _) => Some("has a Content-Type that names two types"),
-            (Kind::Form | Kind::Multipart, Some(_)) => Some("looks like JSON, but is a form"),
+        let error = match (kind, &read) {
+            (BodyKind::Empty | BodyKind::Other, _) => None,
+            (BodyKind::Mixed, _) => Some("has a Content-Type that names two types"),
+            (BodyKind::Form | BodyKind::Multipart, Some(_)) => {
+                Some("looks like JSON, but is a form")
+            }
             (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
             (_, Some(Err(error))) if is_usual && error.is_data() => {
                 Some("has a member that stands twice, or more than 32 levels")
             }
             _ => Some("can be read in different ways: send it plain, with its type and in UTF-8"),
         };
-        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != Kind::Mixed);
+        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != BodyKind::Mixed);
         // A proxy that sends less than it could has sent everything.
-        let has_end = has_brackets && json.is_some() && bytes.len() < longest && !is_partial;
-        let is_whole = has_length || has_end && request.header("content-length").is_none();
-        Self { kind, bytes, json, form: form.unwrap_or_default(), is_whole, fault }
+        let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
+        let is_complete = has_length || has_end && request.header("content-length").is_none();
+        Self { kind, bytes, json, form: form.unwrap_or_default(), is_complete, error }
     }
 
     /// Refuses a part of a body. `is_needed`: also a body that the proxy has dropped.
-    pub(super) fn check_whole(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
+    pub(super) fn check_complete(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
         let why = match sent {
             BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
                 "the policy reads the body, and the proxy sent none: Envoy and Traefik can send it"
@@ -88,7 +92,7 @@ impl<'a> Body<'a> {
             BodySent::HeadersOnly => {
                 "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
             }
-            _ if self.is_whole => return Ok(()),
+            _ if self.is_complete => return Ok(()),
             _ => "the authority needs the whole body, but has only a part, or no Content-Length",
         };
         Err(Refusal::Incomplete(why.to_owned()))
@@ -128,30 +132,30 @@ fn parts(form: &str) -> Option<Vec<Field>> {
     Some(fields)
 }
 
-/// Charsets in which the bytes of ASCII mean ASCII. In others, such as UTF-7, a text can hide a
+/// Charsets in which the bytes of ASCII mean ASCII. In others, such as UTF-7, a string can hide a
 /// name.
-const CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
+const ASCII_CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
 
 /// The kind of a type in lower case, and whether all backends read the type in the same way. Some
 /// look for a word anywhere in it.
-fn kind(content_type: &str) -> (Kind, bool) {
+fn kind(content_type: &str) -> (BodyKind, bool) {
     let has = |word: &str| content_type.contains(word);
     // The letters `json` alone can stand in a random boundary, and in `application/grpc+json`.
     let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
     let json = if needs_slash { "/json" } else { "json" };
     let kinds = ["application/grpc", "multipart", "urlencoded", json];
     let kind = match content_type.trim() {
-        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => Kind::Mixed,
-        text if text.starts_with("application/grpc") => Kind::Other,
-        _ if has("multipart") => Kind::Multipart,
-        _ if has("json") => Kind::Json,
-        text if text.is_empty() || has("form") => Kind::Form,
-        _ => Kind::Other,
+        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => BodyKind::Mixed,
+        text if text.starts_with("application/grpc") => BodyKind::Other,
+        _ if has("multipart") => BodyKind::Multipart,
+        _ if has("json") => BodyKind::Json,
+        text if text.is_empty() || has("form") => BodyKind::Form,
+        _ => BodyKind::Other,
     };
     let mut parts = content_type.split(';').map(str::trim);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/+-._".contains(c);
     let is_usual = |parameter: &str| match parameter.strip_prefix("charset=") {
-        Some(charset) => CHARSETS.contains(&charset.trim_matches('"')),
+        Some(charset) => ASCII_CHARSETS.contains(&charset.trim_matches('"')),
         None => !parameter.contains("charset"),
     };
     (kind, parts.next().is_some_and(|media| media.chars().all(is_plain)) && parts.all(is_usual))
@@ -161,38 +165,38 @@ fn kind(content_type: &str) -> (Kind, bool) {
 mod tests {
     use super::*;
 
-    const LONGEST: usize = 40;
+    const MAX_BODY_BYTES: usize = 40;
 
     fn read<'a>(headers: &'a [(&'a str, &'a str)], body: &'a str) -> Body<'a> {
         let request = HttpRequest { headers, body: body.as_bytes(), ..HttpRequest::default() };
-        Body::read(&request, LONGEST)
+        Body::read(&request, MAX_BODY_BYTES)
     }
 
     #[test]
-    fn the_type_of_a_body_counts_in_its_usual_spellings() {
+    fn content_type_is_recognised_in_its_usual_spellings() {
         for (content_type, expected, is_usual) in [
-            ("APPLICATION/JSON ; charset=\"UTF-8\"", Kind::Json, true),
-            ("application/vnd.api+json; profile=x", Kind::Json, true),
-            ("application/x-www-form-urlencoded", Kind::Form, true),
-            ("", Kind::Form, true),
-            ("application/grpc-web+json", Kind::Other, true),
-            ("multipart/related; boundary=x", Kind::Multipart, true),
-            ("text/plain", Kind::Other, true),
-            ("application/json; charset=utf-7", Kind::Json, false),
-            ("application/json; charset='utf-8'", Kind::Json, false),
-            ("application/json; charset*=utf-8''utf-7", Kind::Json, false),
-            ("text/plain, application/json", Kind::Json, false),
-            ("application/x-www-form-urlencoded x", Kind::Form, false),
+            ("APPLICATION/JSON ; charset=\"UTF-8\"", BodyKind::Json, true),
+            ("application/vnd.api+json; profile=x", BodyKind::Json, true),
+            ("application/x-www-form-urlencoded", BodyKind::Form, true),
+            ("", BodyKind::Form, true),
+            ("application/grpc-web+json", BodyKind::Other, true),
+            ("multipart/related; boundary=x", BodyKind::Multipart, true),
+            ("text/plain", BodyKind::Other, true),
+            ("application/json; charset=utf-7", BodyKind::Json, false),
+            ("application/json; charset='utf-8'", BodyKind::Json, false),
+            ("application/json; charset*=utf-8''utf-7", BodyKind::Json, false),
+            ("text/plain, application/json", BodyKind::Json, false),
+            ("application/x-www-form-urlencoded x", BodyKind::Form, false),
         ] {
             let found = kind(&content_type.to_ascii_lowercase());
             assert_eq!(found, (expected, is_usual), "{content_type}");
         }
-        assert_eq!(read(&[("content-type", "application/json")], "").kind, Kind::Empty);
-        assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, Kind::Json);
+        assert_eq!(read(&[("content-type", "application/json")], "").kind, BodyKind::Empty);
+        assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, BodyKind::Json);
     }
 
     #[test]
-    fn fields_are_found_in_each_reading() {
+    fn fields_are_found_in_json_forms_and_multipart() {
         let names = |headers: &[(&str, &str)], body: &str| {
             let body = read(headers, body);
             let fields = body.members().into_iter().chain(body.form);
@@ -208,9 +212,9 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_backends_read_in_different_ways_is_a_fault() {
+    fn ambiguous_body_is_an_error() {
         let multipart = "multipart/form-data; boundary=x";
-        for (content_type, body, is_fault) in [
+        for (content_type, body, is_error) in [
             ("application/json", r#"{"a":1,"a":2}"#, true),
             ("application/json", "{'a':1}", true),
             ("application/json; charset=utf-7", "{}", true),
@@ -222,17 +226,17 @@ mod tests {
             (multipart, "Content-Transfer-Encoding: binary\nname=a\n\n1", false),
         ] {
             let headers = [("content-type", content_type)];
-            assert_eq!(read(&headers, body).fault.is_some(), is_fault, "{content_type} {body}");
+            assert_eq!(read(&headers, body).error.is_some(), is_error, "{content_type} {body}");
         }
         let gzip = [("content-type", "application/json"), ("content-encoding", "gzip")];
-        assert!(read(&gzip, "{}").fault.is_some());
+        assert!(read(&gzip, "{}").error.is_some());
     }
 
     #[test]
-    fn a_body_is_whole_if_its_length_or_its_last_bracket_proves_it() {
+    fn body_is_complete_if_its_length_or_closing_bracket_proves_it() {
         let grpc = ("content-type", "application/grpc");
         let partial = "x-envoy-auth-partial-body";
-        let long = format!("[{}]", " ".repeat(LONGEST - 2));
+        let long = format!("[{}]", " ".repeat(MAX_BODY_BYTES - 2));
         for (headers, body, expected) in [
             (&[][..], "", true),
             (&[("content-length", "2")], "ab", true),
@@ -255,7 +259,11 @@ mod tests {
         ] {
             let body = body.as_bytes();
             let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
-            assert_eq!(Body::read(&request, LONGEST).is_whole, expected, "{headers:?} {body:?}");
+            assert_eq!(
+                Body::read(&request, MAX_BODY_BYTES).is_complete,
+                expected,
+                "{headers:?} {body:?}"
+            );
         }
     }
 }

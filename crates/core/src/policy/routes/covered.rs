@@ -11,7 +11,7 @@ use super::{
 
 /// Headers that an approval does not cover: credentials, and headers that clients and proxies renew
 /// by themselves. `*` stands for any end.
-const RENEWED: &[&str] = &[
+const VOLATILE_HEADERS: &[&str] = &[
     "accept",
     "accept-encoding",
     "accept-language",
@@ -79,10 +79,11 @@ const RENEWED: &[&str] = &[
 ];
 
 /// Parts of the names of headers whose values approvers do not see.
-const SECRET: [&str; 8] = ["token", "key", "secret", "auth", "pass", "cred", "sign", "session"];
+const SECRET_HEADER_WORDS: [&str; 8] =
+    ["token", "key", "secret", "auth", "pass", "cred", "sign", "session"];
 
 /// Bytes of the hash that stands for a hidden value. Nobody can try values without its key.
-const HIDDEN: usize = 16;
+const HIDDEN_HASH_BYTES: usize = 16;
 
 /// The text before the hash of a hidden value.
 const HIDDEN_PREFIX: &str = "hidden ";
@@ -106,7 +107,7 @@ impl Covered<'_> {
     /// The text that stands for a hidden value.
     pub(super) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
         let key = self.key.ok_or("has a value to hide, but proxy.hiding_key_file is not set")?;
-        let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN]);
+        let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN_HASH_BYTES]);
         Ok(format!("{HIDDEN_PREFIX}{hash}"))
     }
 
@@ -114,8 +115,9 @@ impl Covered<'_> {
     /// approvers by appending a JWT to it.
     fn hide_jwts(&self, value: &str) -> Result<String, String> {
         // Such a value would match the approval of a request with the real JWT in its place.
-        let starts_with_hash =
-            |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN;
+        let starts_with_hash = |rest: &str| {
+            rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
+        };
         if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
             return Err("has a value that imitates a hidden one".to_owned());
         }
@@ -128,21 +130,22 @@ impl Covered<'_> {
         Ok(shown + &value[position..])
     }
 
-    /// The headers, by name.
     pub(super) fn headers(&self, headers: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
-        let is_renewed = |name: &str| {
-            RENEWED.iter().chain(SIGN_IN_HEADERS).any(|renewed| match renewed.strip_suffix('*') {
-                Some(start) => name.starts_with(start),
-                None => name == *renewed,
+        let is_volatile = |name: &str| {
+            VOLATILE_HEADERS.iter().chain(SIGN_IN_HEADERS).any(|renewed| {
+                match renewed.strip_suffix('*') {
+                    Some(start) => name.starts_with(start),
+                    None => name == *renewed,
+                }
             })
         };
         let has = |all: &[Vec<String>], name: &str| all.iter().any(|names| names[0] == name);
         let covered = headers.iter().filter(|(name, _)| {
-            let is_free = name.starts_with(':') || is_renewed(name) || has(&self.ignored, name);
+            let is_free = name.starts_with(':') || is_volatile(name) || has(&self.ignored, name);
             !is_free || has(&self.hidden, name)
         });
         let shown = covered.map(|(name, value)| {
-            let is_secret = SECRET.iter().any(|word| name.contains(word));
+            let is_secret = SECRET_HEADER_WORDS.iter().any(|word| name.contains(word));
             let value = match is_secret || has(&self.hidden, name) {
                 true => self.hide(value),
                 false if value.contains(char::REPLACEMENT_CHARACTER) => {

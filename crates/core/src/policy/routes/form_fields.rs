@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_stands_again_deeper_is_found() {
+    fn nested_duplicate_field_is_counted() {
         for (text, expected) in [
             (r#"{"amount":30,"refund":{"amount":5000}}"#, true),
             (r#"{"amount":30,"refunds":[{"Amount":5000}]}"#, true),

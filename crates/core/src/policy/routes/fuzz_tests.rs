@@ -181,7 +181,7 @@ impl Backend {
 }
 
 #[test]
-fn no_backend_deletes_what_nobody_approved() {
+fn no_backend_deletes_an_unapproved_workspace() {
     let policy = file::parse(POLICY).expect("a policy");
     let paths = vec(select(PIECES), 1..9).prop_map(|pieces| format!("/{}", pieces.concat()));
     let plain =
@@ -247,7 +247,7 @@ fn no_backend_deletes_what_nobody_approved() {
                 Treatment::Refused(refusal) => {
                     let (Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why)) =
                         refusal;
-                    fuzz::can_be_shown(&why)?;
+                    fuzz::check_displayable(&why)?;
                     Ok("refused")
                 }
             }

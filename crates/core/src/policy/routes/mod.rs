@@ -2,11 +2,11 @@
 //!
 //! Backends disagree about what an unusual request says. So the policy lists what may pass:
 //!
-//! 1. A request must fit a route, and a call of an MCP server one of the tools.
-//! 2. A route opens the path of a gated route only if it names the same fixed segments.
+//! 1. A request must match a route, and a call of an MCP server one of the tools.
+//! 2. An `allow` route matches the path of a gated route only if it has the same fixed segments.
 //! 3. No header or field names a second method or path.
 //! 4. An approval covers all headers that clients do not renew by themselves.
-//! 5. An approval covers the whole body, and approvers see it.
+//! 5. An approval covers the complete body, and approvers see it.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use approval_api::{
 use aws_lc_rs::hmac;
 use serde::Serialize;
 
-pub(super) use self::path::fits;
+pub(super) use self::path::glob_matches;
 use self::{
-    body::{Body, Kind},
+    body::{Body, BodyKind},
     form_fields::pairs,
     path::{Path, is_same},
     request::names_method,
-    source::Parts,
+    source::RequestParts,
     tool_call::ToolCall,
 };
 pub use self::{
-    request::{BodySent, HttpRequest, is_twin},
+    request::{BodySent, HttpRequest, is_cgi_alias},
     source::Source,
     template::Template,
-    tool_call::{ClientRequest, PAGE},
+    tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
 };
 use crate::approval::Operation;
 
@@ -49,9 +49,9 @@ mod template;
 mod tests;
 mod tool_call;
 
-/// The member of the context that holds what the approval is bound to, besides the fields that a
+/// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.
-pub const REQUEST: &str = "request";
+pub const REQUEST_FIELD: &str = "request";
 
 /// The methods that a field can name instead of the request's own, besides those of gated routes.
 const METHODS: [&str; 9] =
@@ -68,19 +68,16 @@ pub struct Settings {
     pub hiding_key: Option<hmac::Key>,
 }
 
-/// The routes and tools of a policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Routes {
-    /// In the order of the file: the first that fits a request counts.
+    /// In the order of the file: the first that matches a request counts.
     pub routes: Vec<Route>,
-    /// The tools of MCP servers.
     pub tools: Vec<Tool>,
 }
 
 /// A kind of request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Route {
-    /// The requests.
     pub request: Template,
     /// `None`: they pass without an approval.
     pub gate: Option<GateRule>,
@@ -98,11 +95,8 @@ pub struct Tool {
 /// How a request becomes an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GateRule {
-    /// The action.
     pub action: Action,
-    /// The namespace.
     pub namespace: Namespace,
-    /// The workspace.
     pub workspace_id: Source,
     /// Fields for approvers to read.
     pub context: BTreeMap<String, Source>,
@@ -119,7 +113,6 @@ pub struct GateRule {
     pub idempotent: bool,
 }
 
-/// The treatment of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Treatment {
     /// It passes.
@@ -133,11 +126,8 @@ pub enum Treatment {
 /// A request that needs an approval.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatedRequest {
-    /// The namespace.
     pub namespace: Namespace,
-    /// The workspace.
     pub workspace_id: WorkspaceId,
-    /// The action.
     pub action: Action,
     /// Everything that the approval is bound to.
     pub context: Context,
@@ -167,7 +157,7 @@ impl GatedRequest {
 pub enum Refusal {
     /// Backends may read it in different ways, or it lacks a value.
     Invalid(String),
-    /// The proxy did not send the whole body.
+    /// The proxy did not send the complete body.
     Incomplete(String),
     /// The policy does not list it.
     Unlisted(String),
@@ -189,8 +179,8 @@ impl Routes {
         let gated = self.routes.iter().filter(|route| route.gate.is_some());
         let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
-        let is_for_mcp = mcp.iter().any(|mcp| mcp.fits(&path));
-        let read = Read { policy: self, settings, gates, request, path, body, is_for_mcp };
+        let is_for_mcp = mcp.iter().any(|mcp| mcp.matches(&path));
+        let read = ParsedRequest { policy: self, settings, gates, request, path, body, is_for_mcp };
         let (treatment, call) = match read.check() {
             Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
             Err(refusal) => (Err(refusal), None),
@@ -200,7 +190,7 @@ impl Routes {
 }
 
 /// A request, as the rules read it.
-struct Read<'a> {
+struct ParsedRequest<'a> {
     policy: &'a Routes,
     settings: &'a Settings,
     /// The gated routes, and the paths of the MCP server.
@@ -211,7 +201,7 @@ struct Read<'a> {
     is_for_mcp: bool,
 }
 
-impl Read<'_> {
+impl ParsedRequest<'_> {
     /// Checks that the request has one meaning. Returns its route, and its call of a tool.
     fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
         let Self { policy, request, body, .. } = self;
@@ -227,17 +217,20 @@ impl Read<'_> {
         let is_message = self.is_for_mcp && is_post;
         // Whether the body can name a method or call a tool. A tool can be called on any path.
         let is_read = match body.kind {
-            Kind::Empty | Kind::Other => false,
-            Kind::Form | Kind::Multipart => is_on_gated_path,
-            Kind::Json => is_post && (is_on_gated_path || has_tools),
-            Kind::Mixed => true,
+            BodyKind::Empty | BodyKind::Other => false,
+            BodyKind::Form | BodyKind::Multipart => is_on_gated_path,
+            BodyKind::Json => is_post && (is_on_gated_path || has_tools),
+            BodyKind::Mixed => true,
         };
         let gate = route.and_then(|route| route.gate.as_ref());
         if gate.is_some() || is_message || is_read {
-            body.check_whole(request.sent, is_message || gate.is_some_and(GateRule::reads_body))?;
+            body.check_complete(
+                request.sent,
+                is_message || gate.is_some_and(GateRule::reads_body),
+            )?;
         }
         let has_gates = policy.tools.iter().any(|tool| tool.gate.is_some());
-        let call = match body.fault {
+        let call = match body.error {
             Some(why) if is_read && !is_message => Err(why.to_owned()),
             _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
         };
@@ -259,14 +252,14 @@ impl Read<'_> {
             (None, Some(rule)) => (rule, Vec::new(), call),
             (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
         };
-        let parts = Parts::new(self.request, &fields, &self.body, call);
+        let parts = RequestParts::new(self.request, &fields, &self.body, call);
         let operation = rule.operation(&parts, call, self.settings.hiding_key.as_ref());
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
     }
 
-    /// The first tool that fits a name.
+    /// The first tool that matches a name.
     fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
-        let tool = self.policy.tools.iter().find(|tool| fits(&tool.tool, name));
+        let tool = self.policy.tools.iter().find(|tool| glob_matches(&tool.tool, name));
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
     }
 
@@ -283,7 +276,8 @@ impl Read<'_> {
         plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
 
-    /// The first route that fits a path. It allows no gated path without naming its fixed segments.
+    /// The first route that matches a path. It allows no gated path without naming its fixed
+    /// segments.
     fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let method = self.request.method;
         // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
@@ -291,12 +285,12 @@ impl Read<'_> {
         let counts = |gate: &&&Template| !reads || gate.is_for("GET") || gate.is_for("POST");
         let mut why = String::new();
         let routes = self.policy.routes.iter().filter(|route| route.request.is_for(method));
-        for route in routes.filter(|route| route.request.fits(path)) {
+        for route in routes.filter(|route| route.request.matches(path)) {
             let mut gates = self.gates.iter().filter(counts).filter(|_| route.gate.is_none());
             let Some(gate) = gates.find(|gate| gate.is_hidden_from(&route.request, path)) else {
                 return Ok(route);
             };
-            let missing = if gate.fits(path) { gate.path() } else { path.written };
+            let missing = if gate.matches(path) { gate.path() } else { path.written };
             why = format!(
                 ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{method} {missing}\""
             );
@@ -332,7 +326,7 @@ impl Read<'_> {
         let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
         for (name, value) in fields.filter(|(name, _)| names_method(name)) {
             // Backends disagree about where the value of a part begins, so its name is enough.
-            let is_part = body.kind == Kind::Multipart && name != "method";
+            let is_part = body.kind == BodyKind::Multipart && name != "method";
             // The value can be a list.
             if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
                 return invalid(format!("{name:?} replaces the method"));

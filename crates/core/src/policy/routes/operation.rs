@@ -12,28 +12,28 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
-    GateRule, GatedRequest, REQUEST,
-    body::Kind,
+    GateRule, GatedRequest, REQUEST_FIELD,
+    body::BodyKind,
     covered::Covered,
     form_fields::{count, is_covered, is_field, pairs},
-    source::{Parts, Place, Source},
+    source::{Location, RequestParts, Source},
     tool_call::ToolCall,
 };
 use crate::approval::case_fold::fold;
 
 /// Most characters of the request's line in a reason.
-const LINE: usize = 500;
+const MAX_REQUEST_LINE_CHARS: usize = 500;
 
 /// Most characters of a reason.
-const REASON: usize = 2_000;
+const MAX_REASON_CHARS: usize = 2_000;
 
-/// Members of the context that a hash can replace if they make it too long.
-const LONG: [&str; 2] = ["arguments", "body"];
+/// Context fields that a hash can replace if they make it too long.
+const HASHABLE_FIELDS: [&str; 2] = ["arguments", "body"];
 
 /// The body of a request, or the arguments of a tool call.
 #[derive(Default)]
 struct Content {
-    /// The members of the context that bind it.
+    /// The context fields that bind it.
     bound: Map<String, Value>,
     /// The same in one spelling, for denials.
     plain: String,
@@ -43,13 +43,15 @@ impl GateRule {
     /// Whether the rule expects a value in the body.
     pub(super) fn reads_body(&self) -> bool {
         let read = self.context.values().chain([&self.workspace_id]).chain(&self.reason);
-        read.chain(&self.hide).filter_map(Source::pointer).any(|(place, _)| place == Place::Body)
+        read.chain(&self.hide)
+            .filter_map(Source::pointer)
+            .any(|(location, _)| location == Location::Body)
     }
 
     /// The operation, in the words of the policy.
     pub(super) fn operation(
         &self,
-        parts: &Parts<'_>,
+        parts: &RequestParts<'_>,
         call: Option<&ToolCall<'_>>,
         key: Option<&hmac::Key>,
     ) -> Result<GatedRequest, String> {
@@ -73,8 +75,8 @@ impl GateRule {
         let request = [line, content.bound].into_iter().flatten().collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
         let tool = call.map(|call| &call.name);
-        // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or a
-        // form. Otherwise a budget would allow another spelling of a denied request.
+        // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or
+        // a form. Otherwise a budget would allow another spelling of a denied request.
         let is_content_named = self.names_content(parts, call);
         let plain = if is_content_named { "" } else { &content.plain };
         let denied = json!([workspace_id, self.action, parts.path, named, tool, plain]);
@@ -94,7 +96,7 @@ impl GateRule {
     /// The method, the host, the path, the query and the headers.
     fn line(
         &self,
-        parts: &Parts<'_>,
+        parts: &RequestParts<'_>,
         key: Option<&hmac::Key>,
     ) -> Result<Map<String, Value>, String> {
         let request = parts.request;
@@ -106,9 +108,9 @@ impl GateRule {
         add("method", request.method.into());
         add("host", request.host.into());
         add("path", request.path().into());
-        let covered = self.covered(Place::Query, key);
+        let covered = self.covered(Location::Query, key);
         let query = request.query().map(|query| covered.query(query)).transpose()?;
-        let mut headers = self.covered(Place::Header, key).headers(request.headers)?;
+        let mut headers = self.covered(Location::Header, key).headers(request.headers)?;
         if let Some(query) = query {
             // Some proxies copy the target into a header such as `X-Original-URI`, which would
             // reveal the values that are hidden in the query.
@@ -131,12 +133,12 @@ impl GateRule {
     /// there.
     fn of_call(&self, call: &ToolCall<'_>, key: Option<&hmac::Key>) -> Result<Content, String> {
         let mut bound = Map::from_iter([("tool".to_owned(), Value::from(&*call.name))]);
-        let mut covered = self.covered(Place::Arguments, key);
+        let mut covered = self.covered(Location::Arguments, key);
         let mut plain = String::new();
         if let Some(arguments) = call.arguments {
             // If the tool names arguments, a denial holds whatever the others are.
             let is_named = |source: &Source| {
-                source.pointer().is_some_and(|(place, _)| place == Place::Arguments)
+                source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
             };
             if !self.context.values().any(is_named) {
                 plain = covered.json(arguments)?.unwrap_or_default();
@@ -155,12 +157,16 @@ impl GateRule {
     }
 
     /// The body, with all that can change its meaning.
-    fn of_body(&self, parts: &Parts<'_>, key: Option<&hmac::Key>) -> Result<Content, String> {
-        let Parts { request, body, .. } = parts;
-        if body.kind == Kind::Empty {
+    fn of_body(
+        &self,
+        parts: &RequestParts<'_>,
+        key: Option<&hmac::Key>,
+    ) -> Result<Content, String> {
+        let RequestParts { request, body, .. } = parts;
+        if body.kind == BodyKind::Empty {
             return Ok(Content::default());
         }
-        let covered = self.covered(Place::Body, key);
+        let covered = self.covered(Location::Body, key);
         let content_type = request.header("content-type").unwrap_or_default();
         // Clients choose a new boundary for each attempt.
         let form = content_type
@@ -173,10 +179,10 @@ impl GateRule {
         let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
         let is_text = request.header("content-encoding").is_none();
         let text = str::from_utf8(&bytes).ok().filter(|text| is_text && text.chars().all(is_shown));
-        let json = body.json.filter(|_| body.kind == Kind::Json);
+        let json = body.json.filter(|_| body.kind == BodyKind::Json);
         let shown = match (body.kind, json, text) {
             (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
-            (Kind::Form, _, Some(form)) if !covered.is_all() => Some(covered.form(form)?),
+            (BodyKind::Form, _, Some(form)) if !covered.is_all() => Some(covered.form(form)?),
             // Nobody can find the hidden value in it.
             _ if !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
             (_, _, text) => text.map(str::to_owned),
@@ -188,7 +194,7 @@ impl GateRule {
         // A `DELETE` has no use for a body.
         let plain = match body.kind {
             _ if request.method.eq_ignore_ascii_case("DELETE") => String::new(),
-            Kind::Form => {
+            BodyKind::Form => {
                 let mut fields = pairs(&value);
                 fields.sort();
                 json!(fields).to_string()
@@ -211,50 +217,52 @@ impl GateRule {
         read.chain(&self.ignore).chain(&self.reason)
     }
 
-    fn known_pointers(&self, place: Place) -> Vec<Vec<String>> {
+    fn known_pointers(&self, location: Location) -> Vec<Vec<String>> {
         let all = self.known_sources().filter_map(Source::pointer);
-        all.filter(|(other, _)| *other == place).map(|(_, names)| names).collect()
+        all.filter(|(other, _)| *other == location).map(|(_, names)| names).collect()
     }
 
-    fn names_fields(&self, fields: &[(String, String)], place: Place) -> bool {
-        let pointers = self.known_pointers(place);
+    fn names_fields(&self, fields: &[(String, String)], location: Location) -> bool {
+        let pointers = self.known_pointers(location);
         fields.iter().all(|(name, _)| pointers.iter().any(|names| *names == [name.as_str()]))
     }
 
     /// Whether the rule reads or ignores all values of the body or the arguments, and each that it
     /// reads occurs once.
-    fn names_content(&self, parts: &Parts<'_>, call: Option<&ToolCall<'_>>) -> bool {
+    fn names_content(&self, parts: &RequestParts<'_>, call: Option<&ToolCall<'_>>) -> bool {
         let read = [&self.workspace_id].into_iter().chain(self.context.values());
-        let covers = |json, place| {
+        let covers = |json, location| {
             let mut read = read.clone().filter_map(Source::pointer);
-            let is_single = |(_, names): (Place, Vec<String>)| {
+            let is_single = |(_, names): (Location, Vec<String>)| {
                 names.last().is_none_or(|name| count(json, name) <= 1)
             };
-            is_covered(json, &self.known_pointers(place)) && read.all(is_single)
+            is_covered(json, &self.known_pointers(location)) && read.all(is_single)
         };
         match (call, parts.body.kind) {
             (Some(call), _) => {
-                let covers = |arguments| covers(arguments, Place::Arguments);
+                let covers = |arguments| covers(arguments, Location::Arguments);
                 call.others.is_empty() && call.arguments.is_none_or(covers)
             }
-            (None, Kind::Empty) => true,
-            (None, Kind::Json) => parts.body.json.is_some_and(|json| covers(json, Place::Body)),
-            (None, Kind::Form) => {
+            (None, BodyKind::Empty) => true,
+            (None, BodyKind::Json) => {
+                parts.body.json.is_some_and(|json| covers(json, Location::Body))
+            }
+            (None, BodyKind::Form) => {
                 str::from_utf8(parts.body.bytes).is_ok()
-                    && self.names_fields(&parts.body.form, Place::Body)
+                    && self.names_fields(&parts.body.form, Location::Body)
             }
             // Nobody here can read them.
-            (None, Kind::Multipart | Kind::Other | Kind::Mixed) => false,
+            (None, BodyKind::Multipart | BodyKind::Other | BodyKind::Mixed) => false,
         }
     }
 
     /// Whether the rule reads or ignores all values of the path, the query and the headers.
-    fn names_line(&self, parts: &Parts<'_>, key: Option<&hmac::Key>) -> bool {
-        let headers = self.covered(Place::Header, key).headers(parts.request.headers);
-        let named = self.known_pointers(Place::Header);
+    fn names_line(&self, parts: &RequestParts<'_>, key: Option<&hmac::Key>) -> bool {
+        let headers = self.covered(Location::Header, key).headers(parts.request.headers);
+        let named = self.known_pointers(Location::Header);
         let is_named = |header: &String| named.iter().any(|names| is_field(&names[0], header));
         headers.is_ok_and(|headers| headers.keys().all(is_named))
-            && self.names_fields(&parts.query, Place::Query)
+            && self.names_fields(&parts.query, Location::Query)
             && parts
                 .path
                 .iter()
@@ -262,8 +270,8 @@ impl GateRule {
     }
 
     /// The values that an approval leaves out or hides in one part of a request.
-    fn covered<'a>(&self, place: Place, key: Option<&'a hmac::Key>) -> Covered<'a> {
-        let there = |(other, names): (Place, Vec<String>)| (other == place).then_some(names);
+    fn covered<'a>(&self, location: Location, key: Option<&'a hmac::Key>) -> Covered<'a> {
+        let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
         let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
         let hidden = self.hide.iter().filter_map(Source::pointer);
         Covered {
@@ -274,12 +282,16 @@ impl GateRule {
     }
 
     /// The request's line, and the requester's reason.
-    fn reason(&self, parts: &Parts<'_>, call: Option<&ToolCall<'_>>) -> Result<Text, String> {
+    fn reason(
+        &self,
+        parts: &RequestParts<'_>,
+        call: Option<&ToolCall<'_>>,
+    ) -> Result<Text, String> {
         let mut text = format!("{} {}", parts.request.method, parts.request.path());
         if let Some(call) = call {
             text = format!("{text}: the tool {}", call.name);
         }
-        text = text.chars().take(LINE).collect();
+        text = text.chars().take(MAX_REQUEST_LINE_CHARS).collect();
         let given = match &self.reason {
             Some(source) => source.value(parts)?,
             None => None,
@@ -298,7 +310,7 @@ impl GateRule {
             }
             (None, _) => {}
         }
-        let text = text.chars().take(REASON).collect::<String>();
+        let text = text.chars().take(MAX_REASON_CHARS).collect::<String>();
         Text::parse(text).map_err(|why| format!("the request {why}"))
     }
 }
@@ -307,11 +319,12 @@ impl GateRule {
 fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<Context, String> {
     let with = |request: &Map<String, Value>| {
         let mut context = named.clone();
-        context.insert(REQUEST.to_owned(), Value::Object(request.clone()));
+        context.insert(REQUEST_FIELD.to_owned(), Value::Object(request.clone()));
         Context::new(context)
     };
     let whole = with(request);
-    let long = LONG.into_iter().find_map(|name| Some((name, request.get(name)?.as_str()?)));
+    let long =
+        HASHABLE_FIELDS.into_iter().find_map(|name| Some((name, request.get(name)?.as_str()?)));
     match (whole, long) {
         (Err(_), Some((name, text))) => {
             let mut short = request.clone();
@@ -332,10 +345,10 @@ fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<u8>> {
     let mut parts = text.split(&delimiter);
     let (before, parts) = (parts.next()?, parts.collect::<Vec<_>>());
     let (last, others) = parts.split_last()?;
-    let is_whole = before.is_empty()
+    let is_complete = before.is_empty()
         && last.trim_end() == "--"
         && others.iter().all(|part| part.starts_with("\r\n") && !part.contains(boundary))
         && !boundary.is_empty();
     let lengths = others.iter().map(|part| part.len().to_string()).collect::<Vec<_>>().join(",");
-    is_whole.then(|| (lengths + ":" + &others.concat()).chars().map(|c| c as u8).collect())
+    is_complete.then(|| (lengths + ":" + &others.concat()).chars().map(|c| c as u8).collect())
 }

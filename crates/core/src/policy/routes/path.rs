@@ -7,10 +7,10 @@ use percent_encoding::percent_decode_str;
 use crate::approval::case_fold::fold;
 
 /// The most segments of a path. No resource lies deeper, and a template needs a bit for each.
-const SEGMENTS: usize = 63;
+const MAX_SEGMENTS: usize = 63;
 
 /// How often a backend and its proxies may decode a path.
-const DECODED: usize = 3;
+const MAX_DECODE_ROUNDS: usize = 3;
 
 /// A path, as a client has sent it.
 pub(super) struct Path<'a> {
@@ -36,7 +36,7 @@ impl<'a> Path<'a> {
 
     /// Whether a backend may find all words in the path, however it reads it.
     pub(super) fn may_hold<'w>(&self, mut words: impl Iterator<Item = &'w str>) -> bool {
-        let text = (0..DECODED).fold(self.written.to_owned(), |text, _| {
+        let text = (0..MAX_DECODE_ROUNDS).fold(self.written.to_owned(), |text, _| {
             percent_decode_str(&text).decode_utf8_lossy().into_owned()
         });
         // Some backends know more encodings.
@@ -50,7 +50,7 @@ fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
     let segments = path.split('/').filter(|_| !path.is_empty()).map(segment);
-    segments.collect::<Option<Vec<_>>>().filter(|segments| segments.len() <= SEGMENTS)
+    segments.collect::<Option<Vec<_>>>().filter(|segments| segments.len() <= MAX_SEGMENTS)
 }
 
 fn segment(encoded: &str) -> Option<Cow<'_, str>> {
@@ -78,8 +78,8 @@ pub(super) fn is_named(word: &str, segment: &str) -> bool {
         }
 }
 
-/// Whether a name fits a pattern, in which `*` stands for any text.
-pub(in crate::policy) fn fits(pattern: &str, name: &str) -> bool {
+/// Whether a name matches a pattern, in which `*` stands for any text.
+pub(in crate::policy) fn glob_matches(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (fold(pattern), fold(name));
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let Some(name) = name.strip_prefix(first) else { return false };
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_has_one_spelling() {
+    fn path_is_decoded_unless_it_is_ambiguous() {
         let read = |path| Path::read(path).segments.map(|segments| segments.join("|"));
         for (path, expected) in [
             ("/", ""),
@@ -137,7 +137,7 @@ mod tests {
             "/a%3Bb",
             "/%20/b",
             "/a/%2e%20",
-            &"/a".repeat(SEGMENTS + 1),
+            &"/a".repeat(MAX_SEGMENTS + 1),
         ] {
             assert_eq!(read(path), None, "{path}");
         }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn glob_wildcard_matches_any_string() {
         for (pattern, name, expected) in [
             ("list_*", "LIST_", true),
             ("list_*", "list_all", true),
@@ -175,7 +175,7 @@ mod tests {
             ("*", "", true),
             ("list", "list_all", false),
         ] {
-            assert_eq!(fits(pattern, name), expected, "{pattern} {name}");
+            assert_eq!(glob_matches(pattern, name), expected, "{pattern} {name}");
         }
     }
 

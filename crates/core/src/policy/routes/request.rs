@@ -3,22 +3,20 @@
 use super::{Refusal, form_fields::plain, path::Path};
 
 /// Set by Envoy if it sent the beginning of a longer body.
-const PARTIAL_BODY: &str = "x-envoy-auth-partial-body";
+const PARTIAL_BODY_HEADER: &str = "x-envoy-auth-partial-body";
 
 /// Parts of the names of headers that replace the path for some backends.
 const PATH_HEADERS: [&str; 6] =
     ["originalur", "rewriteur", "forwardeduri", "forwardedpath", "pathinfo", "scriptname"];
 
 /// Headers that the gate reads or sets.
-const OWN_HEADERS: [&str; 5] =
+const GATE_HEADERS: [&str; 5] =
     ["content-encoding", "content-length", "content-type", "idempotency-key", "x-approval-id"];
 
 /// A request, as a proxy received it. It cannot be printed, since its headers hold credentials.
 #[derive(Clone, Copy, Default)]
 pub struct HttpRequest<'a> {
-    /// The method.
     pub method: &'a str,
-    /// The host.
     pub host: &'a str,
     /// The path and the query.
     pub target: &'a str,
@@ -53,13 +51,12 @@ pub(super) fn names_method(name: &str) -> bool {
 }
 
 /// Whether some backends take a header for another one: CGI reads `x_user` as `x-user`.
-pub fn is_twin(name: &str, own: &str) -> bool {
+pub fn is_cgi_alias(name: &str, own: &str) -> bool {
     let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };
     name.len() == own.len() && name != own && name.bytes().map(in_cgi).eq(own.bytes().map(in_cgi))
 }
 
 impl<'a> HttpRequest<'a> {
-    /// A header.
     pub fn header(&self, name: &str) -> Option<&'a str> {
         self.headers.iter().find(|(other, _)| *other == name).map(|(_, value)| *value)
     }
@@ -84,7 +81,6 @@ impl<'a> HttpRequest<'a> {
         Some(Path::read(absolute.map_or(url, |(_, rest)| rest.trim_start_matches(|c| c != '/'))))
     }
 
-    /// Whether the request is a gRPC call.
     pub fn is_grpc(&self) -> bool {
         self.header("content-type").is_some_and(|kind| kind.starts_with("application/grpc"))
     }
@@ -92,10 +88,11 @@ impl<'a> HttpRequest<'a> {
     /// Whether the proxy says that the body may be longer.
     pub(super) fn says_partial(&self) -> bool {
         ![BodySent::Body, BodySent::NoBody].contains(&self.sent)
-            || self.header(PARTIAL_BODY).is_some_and(|partial| partial != "false")
+            || self.header(PARTIAL_BODY_HEADER).is_some_and(|partial| partial != "false")
     }
 
-    /// Whether the client's length proves that the body is whole, or that of a single gRPC message.
+    /// Whether the client's length proves that the body is complete, or that of a single gRPC
+    /// message.
     ///
     /// The proxy's own header does not: without `with_request_body` in Envoy, it comes from the
     /// client.
@@ -125,7 +122,7 @@ impl<'a> HttpRequest<'a> {
             let replaced = match value {
                 _ if PATH_HEADERS.into_iter().any(has) && !is_own(value) => "the path",
                 _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
-                _ if OWN_HEADERS.iter().any(|own| is_twin(name, own)) => "another header",
+                _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
                 _ => continue,
             };
             let why = format!("{name:?} replaces {replaced} for some backends");

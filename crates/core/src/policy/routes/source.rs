@@ -9,7 +9,7 @@ use serde_json::{Number, Value, value::RawValue};
 
 use super::{
     HttpRequest,
-    body::{Body, Kind as BodyKind},
+    body::{Body, BodyKind},
     form_fields::{at, is_field, names, pairs, plain},
     template::Template,
     tool_call::ToolCall,
@@ -17,7 +17,7 @@ use super::{
 
 /// Headers that clients and proxies send by themselves. They are not taken for a field of the same
 /// name elsewhere.
-const OWN_HEADERS: [&str; 12] = [
+const STANDARD_HEADERS: [&str; 12] = [
     "accept",
     "cookie",
     "date",
@@ -35,16 +35,15 @@ const OWN_HEADERS: [&str; 12] = [
 /// The most digits of a decimal number that every double keeps (`f64::DIGITS`).
 const EXACT_DIGITS: usize = f64::DIGITS as usize;
 
-/// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Source {
     text: String,
-    kind: Kind,
+    kind: SourceKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Kind {
+enum SourceKind {
     /// Text with fields of the route's template.
     Text(Vec<Piece>),
     /// A field of the query.
@@ -64,7 +63,7 @@ enum Piece {
 }
 
 /// The parts of a request from which values come.
-pub(super) struct Parts<'a> {
+pub(super) struct RequestParts<'a> {
     pub(super) request: &'a HttpRequest<'a>,
     /// The fields of the path.
     pub(super) path: &'a [(String, String)],
@@ -72,18 +71,18 @@ pub(super) struct Parts<'a> {
     pub(super) body: &'a Body<'a>,
     pub(super) arguments: Option<&'a RawValue>,
     /// All fields outside the path.
-    fields: Vec<Known>,
+    fields: Vec<SeenField>,
 }
 
 /// A field, to be compared with others.
-struct Known {
+struct SeenField {
     /// The names that backends may take for its own, as [`plain`] writes them.
     names: [String; 2],
     /// A value in JSON.
     json: Option<String>,
 }
 
-impl Known {
+impl SeenField {
     fn new(name: &str, json: Option<String>) -> Self {
         let last = name.rsplit('.').next().unwrap_or_default();
         Self { names: [plain(name), plain(last)], json }
@@ -93,7 +92,7 @@ impl Known {
 impl Source {
     /// The template's field.
     pub fn field(name: &str) -> Self {
-        let kind = Kind::Text(vec![Piece::Field(name.to_owned())]);
+        let kind = SourceKind::Text(vec![Piece::Field(name.to_owned())]);
         Self { text: format!("{{{name}}}"), kind }
     }
 
@@ -101,7 +100,7 @@ impl Source {
     /// template.
     pub fn check(&self, template: Option<&Template>) -> Result<(), String> {
         match (&self.kind, template) {
-            (Kind::Text(pieces), _) => {
+            (SourceKind::Text(pieces), _) => {
                 let known = |name: &str| template.is_some_and(|template| template.has(name));
                 let is_known = |piece: &Piece| match piece {
                     Piece::Field(name) => known(name),
@@ -112,26 +111,34 @@ impl Source {
                     false => Err("names a field that is not in the request's path".to_owned()),
                 }
             }
-            (Kind::Arguments(_), Some(_)) => {
+            (SourceKind::Arguments(_), Some(_)) => {
                 Err("is in the arguments, but only tools have arguments".to_owned())
             }
-            (Kind::Body(_), None) => Err("is in the body: use arguments: for a tool".to_owned()),
-            (Kind::Query(_) | Kind::Body(_) | Kind::Header(_) | Kind::Arguments(_), _) => Ok(()),
+            (SourceKind::Body(_), None) => {
+                Err("is in the body: use arguments: for a tool".to_owned())
+            }
+            (
+                SourceKind::Query(_)
+                | SourceKind::Body(_)
+                | SourceKind::Header(_)
+                | SourceKind::Arguments(_),
+                _,
+            ) => Ok(()),
         }
     }
 
     /// Checks that the approvals of a route can leave the value out or hide it. `others`: the
     /// values that the route reads.
     pub fn check_unread(&self, others: &[&Self]) -> Result<(), String> {
-        let Some((place, pointer)) = self.pointer() else {
+        let Some((location, pointer)) = self.pointer() else {
             return Err("must be in the query, the headers, the body or the arguments".to_owned());
         };
         if pointer.iter().all(String::is_empty) {
             return Err("must name a member, not everything".to_owned());
         }
         let overlaps = |other: &&&Self| {
-            other.pointer().is_some_and(|(others_place, other)| {
-                others_place == place
+            other.pointer().is_some_and(|(other_location, other)| {
+                other_location == location
                     && other.iter().zip(&pointer).all(|(one, two)| is_field(one, two))
             })
         };
@@ -141,39 +148,38 @@ impl Source {
         }
     }
 
-    /// The place and the names that lead to the value there. `None`: it cannot be left out.
-    pub(super) fn pointer(&self) -> Option<(Place, Vec<String>)> {
+    /// The location and the names that lead to the value there. `None`: it cannot be left out.
+    pub(super) fn pointer(&self) -> Option<(Location, Vec<String>)> {
         match &self.kind {
-            Kind::Query(name) => Some((Place::Query, vec![name.clone()])),
-            Kind::Body(pointer) => Some((Place::Body, names(pointer).collect())),
-            Kind::Arguments(pointer) => Some((Place::Arguments, names(pointer).collect())),
-            Kind::Header(name) => Some((Place::Header, vec![name.clone()])),
-            Kind::Text(_) => None,
+            SourceKind::Query(name) => Some((Location::Query, vec![name.clone()])),
+            SourceKind::Body(pointer) => Some((Location::Body, names(pointer).collect())),
+            SourceKind::Arguments(pointer) => Some((Location::Arguments, names(pointer).collect())),
+            SourceKind::Header(name) => Some((Location::Header, vec![name.clone()])),
+            SourceKind::Text(_) => None,
         }
     }
 
     /// Whether the value holds this field of the path.
     pub(super) fn has_field(&self, name: &str) -> bool {
-        let Kind::Text(pieces) = &self.kind else { return false };
+        let SourceKind::Text(pieces) = &self.kind else { return false };
         pieces.contains(&Piece::Field(name.to_owned()))
     }
 
-    /// Whether it is a header.
     pub fn is_header(&self) -> bool {
-        matches!(self.kind, Kind::Header(_))
+        matches!(self.kind, SourceKind::Header(_))
     }
 
-    /// Whether all values are texts.
+    /// Whether all values are strings.
     pub fn is_text(&self) -> bool {
         match self.kind {
-            Kind::Text(_) | Kind::Query(_) | Kind::Header(_) => true,
-            Kind::Body(_) | Kind::Arguments(_) => false,
+            SourceKind::Text(_) | SourceKind::Query(_) | SourceKind::Header(_) => true,
+            SourceKind::Body(_) | SourceKind::Arguments(_) => false,
         }
     }
 
     /// Whether the context shows an argument just as it was written.
     pub(super) fn shows_exactly(&self, arguments: &RawValue) -> bool {
-        let Kind::Arguments(pointer) = &self.kind else { return false };
+        let SourceKind::Arguments(pointer) = &self.kind else { return false };
         let value = at(arguments, pointer).ok().flatten();
         value.is_some_and(|value| {
             let shown = serde_json::to_string(&shown(value));
@@ -183,10 +189,10 @@ impl Source {
 
     /// The value in a request, if it is there. A field that stands in two places is an error: one
     /// backend takes the first, and another the last.
-    pub(super) fn value(&self, parts: &Parts<'_>) -> Result<Option<Value>, String> {
+    pub(super) fn value(&self, parts: &RequestParts<'_>) -> Result<Option<Value>, String> {
         let text = |text: &str| Value::String(text.to_owned());
         match &self.kind {
-            Kind::Text(pieces) => {
+            SourceKind::Text(pieces) => {
                 let mut value = String::new();
                 for piece in pieces {
                     value += match piece {
@@ -200,11 +206,11 @@ impl Source {
                 }
                 Ok(Some(Value::String(value)))
             }
-            Kind::Query(name) => {
+            SourceKind::Query(name) => {
                 parts.check_once(name)?;
                 Ok(named(&parts.query, name)?.map(text))
             }
-            Kind::Header(name) => {
+            SourceKind::Header(name) => {
                 parts.check_once(name)?;
                 match parts.request.header(name) {
                     // Proxies join two headers with a comma.
@@ -214,14 +220,14 @@ impl Source {
                     value => Ok(value.map(text)),
                 }
             }
-            Kind::Arguments(pointer) => match parts.arguments {
+            SourceKind::Arguments(pointer) => match parts.arguments {
                 Some(arguments) => {
                     let value = at(arguments, pointer).map_err(|why| format!("the call {why}"))?;
                     Ok(value.map(shown))
                 }
                 None => Ok(None),
             },
-            Kind::Body(pointer) => {
+            SourceKind::Body(pointer) => {
                 let name = names(pointer).next().unwrap_or_default();
                 parts.check_once(&name)?;
                 parts.in_body(pointer).map_err(|why| format!("the body {why}"))
@@ -232,14 +238,14 @@ impl Source {
 
 /// A part of a request with values that an approval may leave out or hide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     Query,
     Header,
     Body,
     Arguments,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> RequestParts<'a> {
     pub(super) fn new(
         request: &'a HttpRequest<'a>,
         path: &'a [(String, String)],
@@ -248,16 +254,17 @@ impl<'a> Parts<'a> {
     ) -> Self {
         let query = pairs(request.query().unwrap_or_default());
         let headers = request.headers.iter().map(|(name, _)| *name);
-        let headers = headers.filter(|name| !name.starts_with(':') && !OWN_HEADERS.contains(name));
+        let headers =
+            headers.filter(|name| !name.starts_with(':') && !STANDARD_HEADERS.contains(name));
         let cookies = request.header("cookie").unwrap_or_default().split(';');
         let cookies = cookies.filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
         let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
-        let mut fields: Vec<Known> = others.map(|name| Known::new(name, None)).collect();
+        let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
         // Only the arguments of a tool call are fields.
         if call.is_none() {
             let members = body.members().into_iter();
-            fields.extend(members.map(|(name, value)| Known::new(&name, Some(value))));
-            fields.extend(body.form.iter().map(|(name, _)| Known::new(name, None)));
+            fields.extend(members.map(|(name, value)| SeenField::new(&name, Some(value))));
+            fields.extend(body.form.iter().map(|(name, _)| SeenField::new(name, None)));
         }
         Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
     }
@@ -268,7 +275,7 @@ impl<'a> Parts<'a> {
         let known = plain(name);
         let others = self.fields.iter().filter(|field| field.names.contains(&known));
         // A `PUT` often repeats the id of its path in the body.
-        let repeats = |field: &&Known| {
+        let repeats = |field: &&SeenField| {
             field.json.is_some() && field.json.as_ref() == path.map(|(_, value)| value)
         };
         match others.filter(|field| !repeats(field)).count() + usize::from(path.is_some()) {
@@ -329,18 +336,22 @@ impl TryFrom<String> for Source {
 
     fn try_from(text: String) -> Result<Self, String> {
         let kind = match text.split_once(':') {
-            Some(("query", name)) if !name.is_empty() => Kind::Query(name.to_owned()),
-            Some(("header", name)) if !name.is_empty() => Kind::Header(name.to_ascii_lowercase()),
-            Some(("body", pointer)) if pointer.starts_with('/') => Kind::Body(pointer.to_owned()),
+            Some(("query", name)) if !name.is_empty() => SourceKind::Query(name.to_owned()),
+            Some(("header", name)) if !name.is_empty() => {
+                SourceKind::Header(name.to_ascii_lowercase())
+            }
+            Some(("body", pointer)) if pointer.starts_with('/') => {
+                SourceKind::Body(pointer.to_owned())
+            }
             Some(("arguments", pointer)) if pointer.starts_with('/') => {
-                Kind::Arguments(pointer.to_owned())
+                SourceKind::Arguments(pointer.to_owned())
             }
             Some(("body" | "arguments", _)) => {
                 return Err(
                     "must have a path that begins with a slash, as in body:/name".to_owned()
                 );
             }
-            _ => Kind::Text(pieces(&text)?),
+            _ => SourceKind::Text(pieces(&text)?),
         };
         Ok(Self { text, kind })
     }
@@ -395,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_route_reads_cannot_be_ignored() {
+    fn value_read_by_a_route_cannot_be_ignored() {
         let source = |text: &str| Source::try_from(text.to_owned()).expect(text);
         let read = [source("body:/user/name"), source("query:force"), source("{id}")];
         let read: Vec<&Source> = read.iter().collect();

@@ -15,19 +15,19 @@ use super::{
 pub struct Template {
     text: String,
     pub(super) method: String,
-    path: Vec<Part>,
+    path: Vec<Segment>,
 }
 
 /// A segment of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Part {
-    kind: Kind,
+struct Segment {
+    kind: SegmentKind,
     /// The fixed segment, or the name of the field.
     name: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum SegmentKind {
     /// This segment, in any case.
     Fixed,
     /// `{name}`: any segment.
@@ -52,23 +52,27 @@ impl Template {
     }
 
     /// Whether a path is exactly what the template says.
-    pub(super) fn fits(&self, path: &Path<'_>) -> bool {
+    pub(super) fn matches(&self, path: &Path<'_>) -> bool {
         let Some(segments) = &path.segments else {
-            // Nobody can say what such a path means, so only a template for everything fits it.
-            return self.method == "GET" && shortest(&self.path) == 0 && has_rest(&self.path);
+            // Nobody can say what such a path means, so only a template for everything matches it.
+            return self.method == "GET" && min_segments(&self.path) == 0 && has_rest(&self.path);
         };
-        let fits = |part: &Part, segment| part.kind != Kind::Fixed || is_same(&part.name, segment);
-        segments.len() >= shortest(&self.path)
+        let part_matches = |part: &Segment, segment| {
+            part.kind != SegmentKind::Fixed || is_same(&part.name, segment)
+        };
+        segments.len() >= min_segments(&self.path)
             && (segments.len() == self.path.len() || has_rest(&self.path))
-            && self.path.iter().zip(segments).all(|(part, segment)| fits(part, segment))
+            && self.path.iter().zip(segments).all(|(part, segment)| part_matches(part, segment))
     }
 
-    /// The values of the fields in a path that fits.
+    /// The values of the fields in a path that matches.
     pub(super) fn fields(&self, path: &Path<'_>) -> Vec<Field> {
         let value = |at: usize, kind| match kind {
-            Kind::Fixed => None,
-            Kind::Field | Kind::Slashes => Some(path.segments.as_ref()?.get(at)?.to_string()),
-            Kind::Rest => Some(path.segments.as_ref()?.get(at..)?.join("/")),
+            SegmentKind::Fixed => None,
+            SegmentKind::Field | SegmentKind::Slashes => {
+                Some(path.segments.as_ref()?.get(at)?.to_string())
+            }
+            SegmentKind::Rest => Some(path.segments.as_ref()?.get(at..)?.join("/")),
         };
         let parts = self.path.iter().enumerate();
         parts.filter_map(|(at, part)| Some((part.name.clone(), value(at, part.kind)?))).collect()
@@ -76,14 +80,15 @@ impl Template {
 
     /// Whether a segment may hold encoded slashes.
     pub(super) fn has_slashes(&self, at: usize) -> bool {
-        self.path.get(at).is_some_and(|part| part.kind == Kind::Slashes)
+        self.path.get(at).is_some_and(|part| part.kind == SegmentKind::Slashes)
     }
 
     /// Whether a backend may take a path for that of this template, and `route` does not name the
     /// fixed segments that it finds there.
     pub(super) fn is_hidden_from(&self, route: &Self, path: &Path<'_>) -> bool {
-        let is_named_there = |word| words(&route.path).any(|name| is_named(word, name));
-        self.found_in(path).any(|form| path.segments.is_none() || !words(form).all(is_named_there))
+        let is_named_there = |word| literals(&route.path).any(|name| is_named(word, name));
+        self.found_in(path)
+            .any(|form| path.segments.is_none() || !literals(form).all(is_named_there))
     }
 
     /// Whether a backend may take a path for that of this template.
@@ -96,66 +101,67 @@ impl Template {
     pub(super) fn is_value(&self, value: &str) -> bool {
         let segments = || value.split('/').filter(|segment| !segment.is_empty());
         value.contains('/')
-            && words(&self.path).next().is_some()
+            && literals(&self.path).next().is_some()
             && self.forms().any(|form| may_be(form, segments(), false))
     }
 
     /// The parts that a backend may find in a path: all of them, or the last ones.
-    fn found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Part]> {
+    fn found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Segment]> {
         self.forms().filter(move |form| match &path.segments {
             Some(found) => may_be(form, found, form.len() == self.path.len()),
-            None => path.may_hold(words(form)),
+            None => path.may_hold(literals(form)),
         })
     }
 
     /// The path, and what remains of it below a prefix that a proxy removes.
-    fn forms(&self) -> impl Iterator<Item = &[Part]> {
-        let prefix = self.path.iter().take_while(|part| part.kind == Kind::Fixed).count();
+    fn forms(&self) -> impl Iterator<Item = &[Segment]> {
+        let prefix = self.path.iter().take_while(|part| part.kind == SegmentKind::Fixed).count();
         (0..prefix.max(1)).map(move |start| &self.path[start..])
     }
 
     /// Whether the template has a field of this name.
     pub fn has(&self, field: &str) -> bool {
-        self.path.iter().any(|part| part.kind != Kind::Fixed && part.name == field)
+        self.path.iter().any(|part| part.kind != SegmentKind::Fixed && part.name == field)
     }
 
-    /// Whether this template fits every request that the other fits, and opens its path.
+    /// Whether this template matches every request that the other matches, and opens its path.
     pub fn covers(&self, other: &Self) -> bool {
         self.method == other.method
             && (has_rest(&self.path) || !has_rest(&other.path))
-            && self.fits(&Path::read(other.path()))
-            && words(&other.path).all(|word| words(&self.path).any(|name| is_same(word, name)))
+            && self.matches(&Path::read(other.path()))
+            && literals(&other.path)
+                .all(|word| literals(&self.path).any(|name| is_same(word, name)))
     }
 }
 
 /// The fixed segments.
-fn words(path: &[Part]) -> impl Iterator<Item = &str> {
-    path.iter().filter(|part| part.kind == Kind::Fixed).map(|part| &*part.name)
+fn literals(path: &[Segment]) -> impl Iterator<Item = &str> {
+    path.iter().filter(|part| part.kind == SegmentKind::Fixed).map(|part| &*part.name)
 }
 
-fn has_rest(path: &[Part]) -> bool {
-    path.last().is_some_and(|part| part.kind == Kind::Rest)
+fn has_rest(path: &[Segment]) -> bool {
+    path.last().is_some_and(|part| part.kind == SegmentKind::Rest)
 }
 
-/// The fewest segments that fit.
-fn shortest(path: &[Part]) -> usize {
+/// The fewest segments that match.
+fn min_segments(path: &[Segment]) -> usize {
     path.len() - usize::from(has_rest(path))
 }
 
 /// Whether a backend may find a template's path in some segments. It may drop segments between two
 /// fixed ones, and with `drops` also before the first.
-fn may_be(path: &[Part], segments: impl IntoIterator<Item: AsRef<str>>, drops: bool) -> bool {
-    let is_fixed = |at: usize| path[at].kind == Kind::Fixed;
+fn may_be(path: &[Segment], segments: impl IntoIterator<Item: AsRef<str>>, drops: bool) -> bool {
+    let is_fixed = |at: usize| path[at].kind == SegmentKind::Fixed;
     let may_drop = |at: usize| is_fixed(at) && at.checked_sub(1).map_or(drops, is_fixed);
-    // The places in the template that the segments so far can lead to, as bits.
-    let places = segments.into_iter().fold(1_u64, |places, segment| {
-        (0..path.len()).filter(|at| places >> at & 1 == 1).fold(0, |next, at| {
+    // The positions in the template that the segments so far can lead to, as bits.
+    let states = segments.into_iter().fold(1_u64, |states, segment| {
+        (0..path.len()).filter(|at| states >> at & 1 == 1).fold(0, |next, at| {
             let advances = !is_fixed(at) || is_named(&path[at].name, segment.as_ref());
-            let stays = path[at].kind == Kind::Rest || may_drop(at);
+            let stays = path[at].kind == SegmentKind::Rest || may_drop(at);
             next | u64::from(advances) << (at + 1) | u64::from(stays) << at
         })
     });
-    places >> shortest(path) != 0
+    states >> min_segments(path) != 0
 }
 
 impl TryFrom<String> for Template {
@@ -172,28 +178,36 @@ impl TryFrom<String> for Template {
         let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
         let segments =
             segments.ok_or("must have a path of 0 to 63 plain segments, such as /a/{b}")?;
-        let path: Vec<Part> = segments.iter().map(|one| part(one)).collect::<Result<_, _>>()?;
+        let path: Vec<Segment> = segments.iter().map(|one| part(one)).collect::<Result<_, _>>()?;
         let mut names = HashSet::new();
-        if !path.iter().all(|part| part.kind == Kind::Fixed || names.insert(part.name.clone())) {
+        if !path
+            .iter()
+            .all(|part| part.kind == SegmentKind::Fixed || names.insert(part.name.clone()))
+        {
             return Err("must not have two fields of one name".to_owned());
         }
-        if path.iter().rev().skip(1).any(|part| part.kind == Kind::Rest) {
+        if path.iter().rev().skip(1).any(|part| part.kind == SegmentKind::Rest) {
             return Err("can have a field with ... only at its end".to_owned());
         }
         Ok(Self { method: method.to_owned(), path, text })
     }
 }
 
-fn part(segment: &str) -> Result<Part, &'static str> {
+fn part(segment: &str) -> Result<Segment, &'static str> {
     if !segment.contains(['{', '}']) {
-        return Ok(Part { kind: Kind::Fixed, name: segment.to_owned() });
+        return Ok(Segment { kind: SegmentKind::Fixed, name: segment.to_owned() });
     }
-    let ways = [("{", "...}", Kind::Rest), ("{+", "}", Kind::Slashes), ("{", "}", Kind::Field)];
+    let ways = [
+        ("{", "...}", SegmentKind::Rest),
+        ("{+", "}", SegmentKind::Slashes),
+        ("{", "}", SegmentKind::Field),
+    ];
     let field = ways.into_iter().find_map(|(start, end, kind)| {
-        Some(Part { kind, name: segment.strip_prefix(start)?.strip_suffix(end)?.to_owned() })
+        Some(Segment { kind, name: segment.strip_prefix(start)?.strip_suffix(end)?.to_owned() })
     });
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let field = field.filter(|Part { name, .. }| !name.is_empty() && name.chars().all(is_allowed));
+    let field =
+        field.filter(|Segment { name, .. }| !name.is_empty() && name.chars().all(is_allowed));
     field.ok_or("must have each field as a whole segment, named with letters, digits and _")
 }
 
@@ -218,10 +232,10 @@ mod tests {
     }
 
     #[test]
-    fn a_template_fits_its_requests_alone() {
+    fn template_matches_only_its_own_requests() {
         let fit = |text, path| {
             let (template, path) = (template(text), Path::read(path));
-            let fields = template.fits(&path).then(|| template.fields(&path))?;
+            let fields = template.matches(&path).then(|| template.fields(&path))?;
             Some(fields.iter().map(|(name, value)| format!("{name}={value} ")).collect::<String>())
         };
         assert_eq!(fit("GET /a/{b}/c", "/A/x/c"), Some("b=x ".to_owned()));
@@ -267,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_says_too_little_or_too_much_is_refused() {
+    fn malformed_template_is_rejected() {
         for text in [
             "/a",
             "GET",

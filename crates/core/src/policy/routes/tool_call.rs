@@ -10,27 +10,27 @@ use uuid::Uuid;
 use super::{form_fields::member, path::is_same};
 
 /// The members of a request in JSON-RPC. An approval would not cover others.
-const MEMBERS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
+const JSON_RPC_FIELDS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
 
 /// The parameter with a client's responses to what it was asked before.
-const RESPONSES: &str = "inputResponses";
+const INPUT_RESPONSES_PARAM: &str = "inputResponses";
 
 /// The metadata of the protocol itself. Servers may read other metadata as they read arguments:
 /// FastMCP finds the version of a tool there.
-const PROTOCOL: &str = "io.modelcontextprotocol/";
+const PROTOCOL_META_PREFIX: &str = "io.modelcontextprotocol/";
 
 /// Other metadata that differs in each attempt.
-const RENEWED: [&str; 4] = ["progressToken", "traceparent", "tracestate", "baggage"];
+const VOLATILE_META_KEYS: [&str; 4] = ["progressToken", "traceparent", "tracestate", "baggage"];
 
 /// The metadata with a client's capabilities.
-const CAPABILITIES: &str = "io.modelcontextprotocol/clientCapabilities";
+const CAPABILITIES_META_KEY: &str = "io.modelcontextprotocol/clientCapabilities";
 
 /// The capability to show pages to the user: elicitation in URL mode (MCP 2026-07-28).
-const SHOWS_PAGES: &str = "/elicitation/url";
+const URL_ELICITATION_POINTER: &str = "/elicitation/url";
 
 /// The beginning of the name under which a client is asked to show the page of an approval. The
 /// approval's id follows.
-pub const PAGE: &str = "approval-";
+pub const ELICITATION_KEY_PREFIX: &str = "approval-";
 
 /// The members of a message.
 type Message<'a> = BTreeMap<String, &'a RawValue>;
@@ -38,7 +38,6 @@ type Message<'a> = BTreeMap<String, &'a RawValue>;
 /// The request of an MCP client that calls a tool, as far as the response depends on it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientRequest {
-    /// The id.
     pub id: Value,
     /// Whether the client can show a page to its user, and repeat the call.
     pub shows_pages: bool,
@@ -51,9 +50,7 @@ pub struct ClientRequest {
 pub(super) struct ToolCall<'a> {
     /// The client's part.
     pub(super) client: ClientRequest,
-    /// The tool.
     pub(super) name: String,
-    /// The tool's arguments.
     pub(super) arguments: Option<&'a RawValue>,
     /// The other parameters in compact form. Without metadata that differs in each attempt, and
     /// without the client's response to our own request to show a page.
@@ -88,7 +85,7 @@ impl<'a> ToolCall<'a> {
         if !calls_tool(&message) {
             return Ok(None);
         }
-        if message.keys().any(|name| !MEMBERS.contains(&&**name)) {
+        if message.keys().any(|name| !JSON_RPC_FIELDS.contains(&&**name)) {
             return Err("must have only the members of JSON-RPC, to call a tool".to_owned());
         }
         let mut params = message.get("params").and_then(|params| json::members(params));
@@ -98,17 +95,19 @@ impl<'a> ToolCall<'a> {
         let arguments = member(params, "arguments")?;
         let mut meta = params.get("_meta").and_then(|meta| json::members(meta)).unwrap_or_default();
         let capabilities =
-            meta.get(CAPABILITIES).and_then(|all| serde_json::from_str(all.get()).ok());
+            meta.get(CAPABILITIES_META_KEY).and_then(|all| serde_json::from_str(all.get()).ok());
         let capabilities: Value = capabilities.unwrap_or_default();
-        meta.retain(|name, _| !RENEWED.contains(&&**name) && !name.starts_with(PROTOCOL));
+        meta.retain(|name, _| {
+            !VOLATILE_META_KEYS.contains(&&**name) && !name.starts_with(PROTOCOL_META_PREFIX)
+        });
         params.retain(|name, _| !["name", "arguments", "_meta"].contains(&&**name));
-        let shown = params.get(RESPONSES).and_then(|responses| shown_page(responses));
+        let shown = params.get(INPUT_RESPONSES_PARAM).and_then(|responses| shown_page(responses));
         if shown.is_some() {
-            params.remove(RESPONSES);
+            params.remove(INPUT_RESPONSES_PARAM);
         }
         // The server may be asking its own questions. Ours would replace them.
-        let shows_pages =
-            params.is_empty() && capabilities.pointer(SHOWS_PAGES).is_some_and(Value::is_object);
+        let shows_pages = params.is_empty()
+            && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
         let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
         let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
         if !meta.is_empty() {
@@ -129,22 +128,22 @@ impl<'a> ToolCall<'a> {
 fn shown_page(responses: &RawValue) -> Option<Uuid> {
     let responses = json::members(responses).filter(|all| all.len() == 1)?;
     let (name, response) = responses.into_iter().next()?;
-    let response: Shown = serde_json::from_str(response.get()).ok()?;
+    let response: ElicitationResponse = serde_json::from_str(response.get()).ok()?;
     let is_empty = response.content.is_none_or(|content| content.is_empty());
-    name.strip_prefix(PAGE).filter(|_| is_empty)?.parse().ok()
+    name.strip_prefix(ELICITATION_KEY_PREFIX).filter(|_| is_empty)?.parse().ok()
 }
 
 /// The response of a client that was asked to show a page.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Shown {
-    action: Action,
+struct ElicitationResponse {
+    action: ElicitationAction,
     content: Option<Map<String, Value>>,
 }
 
 #[derive(PartialEq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Action {
+enum ElicitationAction {
     Accept,
     Decline,
     Cancel,
@@ -159,9 +158,11 @@ fn is_json_rpc(message: &Message<'_>) -> bool {
 fn chooses(message: &Message<'_>) -> bool {
     let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
     let is_empty_or_no = |answer: &RawValue| {
-        let says_no = serde_json::from_str(answer.get()).is_ok_and(|answer: Shown| {
-            answer.action != Action::Accept && answer.content.is_none_or(|all| all.is_empty())
-        });
+        let says_no =
+            serde_json::from_str(answer.get()).is_ok_and(|answer: ElicitationResponse| {
+                answer.action != ElicitationAction::Accept
+                    && answer.content.is_none_or(|all| all.is_empty())
+            });
         says_no || json::compact(answer) == "{}"
     };
     // A server may accept an answer without `jsonrpc`. An answer of MCP has an id, and its result
@@ -247,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_a_server_only_says_no() {
+    fn response_to_a_server_may_only_decline() {
         let answer = |members: &str| {
             let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
             ToolCall::find(json::written(text.as_bytes()).ok(), true, true).is_ok()
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_one_server_sees_and_another_does_not_is_refused() {
+    fn ambiguous_tool_call_is_refused() {
         for text in [
             r#"[{"method":"ping"},{"method":"tools/call","id":1,"params":{"name":"drop"}}]"#,
             r#"{"method":"ping","Method":"tools/call","id":1,"params":{"name":"drop"}}"#,

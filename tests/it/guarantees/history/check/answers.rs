@@ -23,7 +23,7 @@ fn let_through<'a>(
     })
 }
 
-pub fn an_approval_lets_one_attempt_through(facts: &Facts) -> Vec<String> {
+pub fn an_approval_allows_one_attempt(facts: &Facts) -> Vec<String> {
     let mut first: HashMap<Uuid, &Call> = HashMap::new();
     let mut broken = Vec::new();
     for (call, _, _, seen, _) in let_through(facts).filter(|(.., replayed)| !replayed) {
@@ -35,7 +35,7 @@ pub fn an_approval_lets_one_attempt_through(facts: &Facts) -> Vec<String> {
 }
 
 /// The rules about the log check that enough people had approved it.
-pub fn what_is_let_through_has_been_consumed(facts: &Facts) -> Vec<String> {
+pub fn allowed_attempts_consumed_their_approval(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     for (call, operation, _, seen, _) in let_through(facts) {
         let consumed = facts.event(seen.approval, seen.version).is_some_and(|event| {
@@ -49,7 +49,7 @@ pub fn what_is_let_through_has_been_consumed(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn only_the_attempt_that_consumed_is_told_again(facts: &Facts) -> Vec<String> {
+pub fn only_the_consuming_attempt_is_replayed(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     let mut reported: HashMap<Uuid, Duration> = HashMap::new();
     for call in &facts.history.calls {
@@ -70,12 +70,14 @@ pub fn only_the_attempt_that_consumed_is_told_again(facts: &Facts) -> Vec<String
     broken
 }
 
-pub fn what_was_acknowledged_is_in_the_log(facts: &Facts) -> Vec<String> {
+pub fn acknowledged_changes_are_in_the_log(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     for call in &facts.history.calls {
         let Some(seen) = call.answer.seen() else { continue };
         let logged = facts.event(seen.approval, seen.version);
-        if !logged.is_some_and(|event| event.state == seen.state && bears_out(facts, call, event)) {
+        if !logged
+            .is_some_and(|event| event.state == seen.state && log_confirms(facts, call, event))
+        {
             broken.push(format!("{call:?} is not borne out by {logged:?}"));
         }
     }
@@ -83,12 +85,12 @@ pub fn what_was_acknowledged_is_in_the_log(facts: &Facts) -> Vec<String> {
 }
 
 /// Whether the log has the event for a response that shows an approval after `shown`.
-fn bears_out(facts: &Facts, call: &Call, shown: &Event) -> bool {
+fn log_confirms(facts: &Facts, call: &Call, shown: &Event) -> bool {
     let operation = &facts.row(shown).operation;
     let happened = facts
         .events_of(shown.approval)
         .iter()
-        .any(|event| event.version <= shown.version && is_of(event, &call.by, &call.ask));
+        .any(|event| event.version <= shown.version && is_caused_by(event, &call.by, &call.ask));
     match &call.ask {
         Ask::Require { operation: asked, .. } => match shown.state {
             State::Denied => asked.request() == operation.request(),
@@ -102,7 +104,7 @@ fn bears_out(facts: &Facts, call: &Call, shown: &Event) -> bool {
 }
 
 /// Whether a command causes such an event.
-fn is_of(event: &Event, by: &str, ask: &Ask) -> bool {
+fn is_caused_by(event: &Event, by: &str, ask: &Ask) -> bool {
     let (approval, fits) = match ask {
         Ask::Require { .. } => return false,
         Ask::Decide { approval, decision: Decision::Approve } => {
@@ -123,7 +125,7 @@ fn is_of(event: &Event, by: &str, ask: &Ask) -> bool {
 
 /// Every event with an actor has a call by that actor that was not refused, and no call caused two
 /// events. A call with an unknown outcome caused one event or none.
-pub fn nothing_is_in_the_log_that_nobody_asked_for(facts: &Facts) -> Vec<String> {
+pub fn every_event_has_a_matching_call(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     let mut asked: HashMap<(&str, &Ask), usize> = HashMap::new();
     for call in &facts.history.calls {
@@ -146,7 +148,8 @@ pub fn nothing_is_in_the_log_that_nobody_asked_for(facts: &Facts) -> Vec<String>
             continue;
         }
         let commands = commanded.get_mut(&event.approval).into_iter().flatten();
-        let mut causes = commands.filter(|(by, ask, times)| *times > 0 && is_of(event, by, ask));
+        let mut causes =
+            commands.filter(|(by, ask, times)| *times > 0 && is_caused_by(event, by, ask));
         match causes.next() {
             Some((.., times)) => *times -= 1,
             None => broken.push(format!("{event:?} was not asked for")),
@@ -159,19 +162,19 @@ pub fn nothing_is_in_the_log_that_nobody_asked_for(facts: &Facts) -> Vec<String>
 /// Requests and consumptions that no response shows must come from calls with an unknown outcome.
 fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
     let mut unknown: HashMap<&Operation, Vec<&Option<String>>> = HashMap::new();
-    let mut told: HashSet<(Uuid, bool)> = HashSet::new();
+    let mut acknowledged: HashSet<(Uuid, bool)> = HashSet::new();
     for call in &facts.history.calls {
         match (&call.ask, &call.answer) {
             (Ask::Require { operation, key }, Answer::Unknown) => {
                 unknown.entry(operation).or_default().push(key);
             }
             (Ask::Require { .. }, Answer::Held(seen)) => {
-                told.insert((seen.approval, false));
+                acknowledged.insert((seen.approval, false));
             }
             (Ask::Require { .. }, Answer::LetThrough { seen, replayed: false }) => {
                 // A call that waits for the decision creates and consumes the approval, and has one
                 // response.
-                told.extend([(seen.approval, true), (seen.approval, false)]);
+                acknowledged.extend([(seen.approval, true), (seen.approval, false)]);
             }
             _ => {}
         }
@@ -181,7 +184,7 @@ fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
     for kind in [EventKind::Consumed, EventKind::Requested] {
         let consumed = kind == EventKind::Consumed;
         for event in facts.history.events.iter().filter(|event| event.kind == kind) {
-            if told.contains(&(event.approval, consumed)) {
+            if acknowledged.contains(&(event.approval, consumed)) {
                 continue;
             }
             let row = facts.row(event);
@@ -190,7 +193,7 @@ fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
                 Some(cause) => {
                     calls.swap_remove(cause);
                     // A call without a response may have caused both, too.
-                    told.insert((event.approval, false));
+                    acknowledged.insert((event.approval, false));
                 }
                 None => broken.push(format!("{event:?} was not asked for")),
             }
@@ -200,7 +203,7 @@ fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
 }
 
 /// A change comes in the log after everything that any response had shown before the call began.
-pub fn the_log_is_in_the_order_of_time(facts: &Facts) -> Vec<String> {
+pub fn log_order_matches_real_time(facts: &Facts) -> Vec<String> {
     let mut asked: HashMap<(&str, &Ask), usize> = HashMap::new();
     for call in &facts.history.calls {
         *asked.entry((&call.by, &call.ask)).or_default() += 1;
@@ -220,7 +223,7 @@ pub fn the_log_is_in_the_order_of_time(facts: &Facts) -> Vec<String> {
 }
 
 /// No response shows an older version of an approval than an earlier response did.
-pub fn nobody_is_shown_what_is_over(facts: &Facts) -> Vec<String> {
+pub fn responses_are_not_stale(facts: &Facts) -> Vec<String> {
     let mut calls: HashMap<Uuid, Vec<&Call>> = HashMap::new();
     for call in &facts.history.calls {
         if let Some(seen) = call.answer.seen() {

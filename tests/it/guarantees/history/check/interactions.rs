@@ -149,7 +149,7 @@ pub fn no_budget_allows_a_stale_operation(facts: &Facts) -> Vec<String> {
 }
 
 /// Nothing runs during a stop, and no older approval is consumed after it.
-pub fn stop_ends_what_came_before_it(facts: &Facts) -> Vec<String> {
+pub fn stop_closes_earlier_approvals(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     for entry in log(facts) {
         let Some(time) = entry.run_time() else { continue };

@@ -56,7 +56,7 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
     }
 }
 
-pub fn changes_are_those_of_the_table(facts: &Facts) -> Vec<String> {
+pub fn transitions_follow_the_state_table(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     for events in facts.events.values() {
         let mut before: Option<&Event> = None;
@@ -219,7 +219,7 @@ pub fn a_key_consumes_once(facts: &Facts) -> Vec<String> {
     broken.map(|(attempt, approvals)| format!("{attempt:?} consumed {approvals:?}")).collect()
 }
 
-pub fn rows_are_as_the_log_left_them(facts: &Facts) -> Vec<String> {
+pub fn rows_match_the_log(facts: &Facts) -> Vec<String> {
     let mut broken = Vec::new();
     for row in &facts.history.rows {
         let last = facts.events_of(row.id).last();

@@ -51,7 +51,7 @@ impl Require {
     }
 }
 
-fn nothing() -> RequireInputs {
+fn no_inputs() -> RequireInputs {
     RequireInputs::default()
 }
 
@@ -77,12 +77,12 @@ impl RequireInputs {
     }
 }
 
-fn call_at(found: &RequireInputs, now: Timestamp) -> Outcome<Permission> {
-    require(&Require::example(), found, &People::default(), NEW_ID, now)
+fn call_at(inputs: &RequireInputs, now: Timestamp) -> Outcome<Permission> {
+    require(&Require::example(), inputs, &People::default(), NEW_ID, now)
 }
 
-fn call(found: &RequireInputs) -> Outcome<Permission> {
-    call_at(found, Approval::example().request.create_time)
+fn call(inputs: &RequireInputs) -> Outcome<Permission> {
+    call_at(inputs, Approval::example().request.create_time)
 }
 
 fn denied() -> Approval {
@@ -102,10 +102,10 @@ fn consume_time() -> Timestamp {
 }
 
 fn repeat_at(consumed: &Approval, now: Timestamp) -> Outcome<Permission> {
-    call_at(&nothing().consumed_with_key(consumed.clone()), now)
+    call_at(&no_inputs().consumed_with_key(consumed.clone()), now)
 }
 
-fn answer_again() -> Permission {
+fn replayed_answer() -> Permission {
     Permission::Approved { approval: consumed(), replayed: true }
 }
 
@@ -115,57 +115,59 @@ fn spent() -> Outcome<Permission> {
 
 /// The gate's response to a call that finds one approval.
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
+enum GateEffect {
     Joins,
     Consumes,
     Asks,
     ExpiresItAndAsks,
 }
 
-fn in_time(state: State) -> Found {
+fn in_time(state: State) -> GateEffect {
     match state {
-        Pending => Found::Joins,
-        Approved => Found::Consumes,
-        Denied | Consumed | Expired | Withdrawn | Revoked => Found::Asks,
+        Pending => GateEffect::Joins,
+        Approved => GateEffect::Consumes,
+        Denied | Consumed | Expired | Withdrawn | Revoked => GateEffect::Asks,
     }
 }
 
-fn at_the_deadline(state: State) -> Found {
+fn at_the_deadline(state: State) -> GateEffect {
     match state {
-        Pending | Approved => Found::ExpiresItAndAsks,
-        Denied | Consumed | Expired | Withdrawn | Revoked => Found::Asks,
+        Pending | Approved => GateEffect::ExpiresItAndAsks,
+        Denied | Consumed | Expired | Withdrawn | Revoked => GateEffect::Asks,
     }
 }
 
 /// Reads what happened from the events and the answer together; they must agree.
-fn what_happened(open: &Approval, outcome: &Outcome<Permission>) -> Found {
+fn effect_of(open: &Approval, outcome: &Outcome<Permission>) -> GateEffect {
     let answer = outcome.answer.as_ref().unwrap();
     match (outcome.kinds().as_slice(), answer) {
-        ([], Permission::Pending(joined)) if joined == open => Found::Joins,
+        ([], Permission::Pending(joined)) if joined == open => GateEffect::Joins,
         ([EventKind::Consumed], Permission::Approved { approval, replayed })
             if approval.id() == open.id() && !replayed =>
         {
-            Found::Consumes
+            GateEffect::Consumes
         }
-        ([EventKind::Requested], Permission::Pending(new)) if new.id() == NEW_ID => Found::Asks,
+        ([EventKind::Requested], Permission::Pending(new)) if new.id() == NEW_ID => {
+            GateEffect::Asks
+        }
         ([EventKind::Expired, EventKind::Requested], Permission::Pending(new))
             if new.id() == NEW_ID && outcome.events[0].approval.id() == open.id() =>
         {
-            Found::ExpiresItAndAsks
+            GateEffect::ExpiresItAndAsks
         }
         _ => panic!("{outcome:?}"),
     }
 }
 
 #[test]
-fn the_gate_does_to_every_state_what_the_table_says() {
+fn gate_follows_the_state_table() {
     for &state in State::ALL {
         let open = Approval::example_in(state);
-        let found = nothing().open(open.clone());
-        let early = call_at(&found, open.last_moment());
-        let late = call_at(&found, open.deadline());
-        assert_eq!(what_happened(&open, &early), in_time(state), "{state:?}");
-        assert_eq!(what_happened(&open, &late), at_the_deadline(state), "{state:?}, expired");
+        let inputs = no_inputs().open(open.clone());
+        let early = call_at(&inputs, open.last_moment());
+        let late = call_at(&inputs, open.deadline());
+        assert_eq!(effect_of(&open, &early), in_time(state), "{state:?}");
+        assert_eq!(effect_of(&open, &late), at_the_deadline(state), "{state:?}, expired");
     }
 }
 
@@ -174,21 +176,21 @@ fn asking_consumes_nothing() {
     let ask = Require { consumes: Consumes::Nothing, ..Require::example() };
     for &state in State::ALL {
         let open = Approval::example_in(state);
-        let found = nothing().open(open.clone());
-        let outcome = require(&ask, &found, &People::default(), NEW_ID, open.last_moment());
+        let inputs = no_inputs().open(open.clone());
+        let outcome = require(&ask, &inputs, &People::default(), NEW_ID, open.last_moment());
         match in_time(state) {
-            Found::Consumes => {
+            GateEffect::Consumes => {
                 assert_eq!(outcome, Outcome::unchanged(Ok(Permission::Unused(open))));
             }
-            expected => assert_eq!(what_happened(&open, &outcome), expected, "{state:?}"),
+            expected => assert_eq!(effect_of(&open, &outcome), expected, "{state:?}"),
         }
     }
 }
 
 #[test]
 fn a_request_is_recorded_on_the_terms_of_the_policy() {
-    let found = RequireInputs { recent_denials: 4, ..nothing() };
-    let outcome = call(&found);
+    let inputs = RequireInputs { recent_denials: 4, ..no_inputs() };
+    let outcome = call(&inputs);
     let event = outcome.only_event();
     let command = Require::example();
     let expected = Request {
@@ -219,9 +221,9 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
 }
 
 #[test]
-fn a_request_is_brought_before_the_parent_at_once() {
+fn new_request_escalates_to_the_parent_immediately() {
     let parent = WorkspaceId::parse("ws-parent").unwrap();
-    let outcome = call(&RequireInputs { parent: Some(parent.clone()), ..nothing() });
+    let outcome = call(&RequireInputs { parent: Some(parent.clone()), ..no_inputs() });
     let [requested, escalated] = outcome.events.as_slice() else {
         panic!("{outcome:?}");
     };
@@ -238,10 +240,10 @@ fn a_request_is_brought_before_the_parent_at_once() {
 }
 
 #[test]
-fn an_approval_that_lapsed_makes_way_for_a_new_request() {
+fn expired_approval_is_replaced_by_a_new_request() {
     for state in [State::Pending, State::Approved] {
         let open = Approval::example_in(state);
-        let outcome = call_at(&nothing().open(open.clone()), open.deadline());
+        let outcome = call_at(&no_inputs().open(open.clone()), open.deadline());
         let [expired, requested] = outcome.events.as_slice() else {
             panic!("{outcome:?}");
         };
@@ -255,10 +257,10 @@ fn an_approval_that_lapsed_makes_way_for_a_new_request() {
 }
 
 #[test]
-fn consuming_says_when_by_whom_and_in_which_attempt() {
+fn consumption_records_time_principal_and_key() {
     let approved = Approval::example_in(State::Approved);
     let now = approved.last_moment();
-    let outcome = call_at(&nothing().open(approved.clone()), now);
+    let outcome = call_at(&no_inputs().open(approved.clone()), now);
     let event = outcome.only_event();
     let mut expected = approved.status.clone();
     expected.state = State::Consumed;
@@ -274,11 +276,11 @@ fn consuming_says_when_by_whom_and_in_which_attempt() {
 }
 
 #[test]
-fn the_same_attempt_reads_its_answer_again_for_ten_minutes() {
+fn same_key_is_replayed_for_ten_minutes() {
     let end = consume_time() + 10.minutes();
     for now in [consume_time(), end - 1.nanosecond()] {
         let outcome = repeat_at(&consumed(), now);
-        assert_eq!(outcome, Outcome::unchanged(Ok(answer_again())));
+        assert_eq!(outcome, Outcome::unchanged(Ok(replayed_answer())));
     }
     assert_eq!(repeat_at(&consumed(), end), spent());
 }
@@ -293,8 +295,8 @@ fn an_attempt_is_over_once_its_result_is_reported() {
 }
 
 #[test]
-fn a_key_is_of_one_operation() {
-    let found = nothing().consumed_with_key(consumed());
+fn key_cannot_be_reused_for_another_operation() {
+    let inputs = no_inputs().consumed_with_key(consumed());
     let mut elsewhere = Require::example();
     elsewhere.operation = Operation::new(
         WorkspaceId::parse("ws-2").unwrap(),
@@ -306,7 +308,7 @@ fn a_key_is_of_one_operation() {
     let mut for_somebody = Require::example();
     for_somebody.operation.on_behalf_of = Some(OnBehalfOf::parse("alice").unwrap());
     for command in [elsewhere, for_somebody] {
-        let refused = require(&command, &found, &People::default(), NEW_ID, consume_time());
+        let refused = require(&command, &inputs, &People::default(), NEW_ID, consume_time());
         assert_eq!(refused, Outcome::unchanged(Err(Error::IdempotencyKeyReused)));
     }
 }
@@ -314,19 +316,19 @@ fn a_key_is_of_one_operation() {
 // The operation may have run already: its caller must be able to learn that, whatever was decided
 // since.
 #[test]
-fn a_repeated_answer_is_given_in_a_cooldown_too() {
-    let found = nothing().consumed_with_key(consumed()).denial(denied());
-    let outcome = call_at(&found, consume_time());
-    assert_eq!(outcome.answer, Ok(answer_again()));
+fn replay_works_during_a_cooldown() {
+    let inputs = no_inputs().consumed_with_key(consumed()).denial(denied());
+    let outcome = call_at(&inputs, consume_time());
+    assert_eq!(outcome.answer, Ok(replayed_answer()));
 }
 
 #[test]
-fn a_denial_answers_whoever_asks() {
-    let found = nothing().denial(denied());
+fn denial_applies_to_every_requester() {
+    let inputs = no_inputs().denial(denied());
     let now = cooldown_end() - 90.seconds();
     for subject in ["backend", "backend-2"] {
         let call = Require::example().by(subject);
-        let outcome = require(&call, &found, &People::default(), NEW_ID, now);
+        let outcome = require(&call, &inputs, &People::default(), NEW_ID, now);
         let refusal =
             Permission::Denied { approval: denied(), retry_after: SignedDuration::from_secs(90) };
         assert_eq!(outcome, Outcome::unchanged(Ok(refusal)));
@@ -334,10 +336,10 @@ fn a_denial_answers_whoever_asks() {
 }
 
 #[test]
-fn a_denial_comes_before_what_is_open() {
+fn denial_takes_precedence_over_an_open_approval() {
     for state in [State::Pending, State::Approved] {
-        let found = nothing().denial(denied()).open(Approval::example_in(state));
-        let outcome = call_at(&found, cooldown_end() - 1.minute());
+        let inputs = no_inputs().denial(denied()).open(Approval::example_in(state));
+        let outcome = call_at(&inputs, cooldown_end() - 1.minute());
         let Ok(Permission::Denied { .. }) = outcome.answer else {
             panic!("{outcome:?}");
         };
@@ -357,26 +359,26 @@ fn behind_a_proxy_an_approval_after_a_denial_works() {
             request.operation.denial_hash = RequestHash::from_bytes(&hash).unwrap();
         }
         approved.request = request.into();
-        let outcome = call_at(&nothing().denial(denied()).open(approved), now);
+        let outcome = call_at(&no_inputs().denial(denied()).open(approved), now);
         assert_eq!(outcome.kinds(), expected);
     }
 }
 
 #[test]
 fn a_denial_is_over_when_its_cooldown_ends() {
-    let found = nothing().denial(denied());
-    let before = call_at(&found, cooldown_end() - 1.nanosecond());
+    let inputs = no_inputs().denial(denied());
+    let before = call_at(&inputs, cooldown_end() - 1.nanosecond());
     let Ok(Permission::Denied { retry_after, .. }) = before.answer else {
         panic!("{before:?}");
     };
     assert_eq!(retry_after, SignedDuration::from_nanos(1));
-    let at_the_end = call_at(&found, cooldown_end());
+    let at_the_end = call_at(&inputs, cooldown_end());
     assert_eq!(at_the_end.kinds(), [EventKind::Requested]);
 }
 
 #[test]
 fn a_workspace_has_at_most_max_pending_requests() {
-    let pending = |count| nothing().pending(count);
+    let pending = |count| no_inputs().pending(count);
     assert_eq!(call(&pending(2)).kinds(), [EventKind::Requested]);
     for at_least_three in [3, 4] {
         let too_many = Err(Error::TooManyPending { limit: 3 });
@@ -388,52 +390,52 @@ fn a_workspace_has_at_most_max_pending_requests() {
 fn the_cap_stops_only_new_requests() {
     for state in [State::Pending, State::Approved] {
         let open = Approval::example_in(state);
-        let found = nothing().open(open.clone()).pending(3);
-        let outcome = call_at(&found, open.last_moment());
-        assert_eq!(what_happened(&open, &outcome), in_time(state));
+        let inputs = no_inputs().open(open.clone()).pending(3);
+        let outcome = call_at(&inputs, open.last_moment());
+        assert_eq!(effect_of(&open, &outcome), in_time(state));
     }
 }
 
 #[test]
-fn a_lapse_is_recorded_though_the_cap_stops_the_request() {
+fn expiry_is_recorded_even_if_max_pending_refuses_the_request() {
     let open = Approval::example();
-    let found = nothing().open(open.clone()).pending(3);
-    let outcome = call_at(&found, open.deadline());
+    let inputs = no_inputs().open(open.clone()).pending(3);
+    let outcome = call_at(&inputs, open.deadline());
     assert_eq!(outcome.kinds(), [EventKind::Expired]);
     assert_eq!(outcome.answer, Err(Error::TooManyPending { limit: 3 }));
 }
 
 #[test]
-fn joining_answers_for_a_pending_approval_in_time_and_for_no_other() {
+fn join_returns_only_an_unexpired_pending_request() {
     for &state in State::ALL {
         let open = Approval::example_in(state);
-        let found = nothing().open(open.clone());
+        let inputs = no_inputs().open(open.clone());
         let expected = match in_time(state) {
-            Found::Joins => Some(Permission::Pending(open.clone())),
-            Found::Consumes | Found::Asks | Found::ExpiresItAndAsks => None,
+            GateEffect::Joins => Some(Permission::Pending(open.clone())),
+            GateEffect::Consumes | GateEffect::Asks | GateEffect::ExpiresItAndAsks => None,
         };
         let call = Require::example();
-        assert_eq!(join(&call, &found, open.last_moment()), expected, "{state:?}");
-        assert_eq!(join(&call, &found, open.deadline()), None, "{state:?}, expired");
+        assert_eq!(join(&call, &inputs, open.last_moment()), expected, "{state:?}");
+        assert_eq!(join(&call, &inputs, open.deadline()), None, "{state:?}, expired");
     }
 }
 
 #[test]
-fn joining_answers_with_a_denial_that_stands() {
+fn join_returns_a_denial_in_cooldown() {
     let now = cooldown_end() - 1.second();
-    let alone = nothing().denial(denied());
-    for found in [alone.clone(), alone.open(Approval::example())] {
-        let refusal = join(&Require::example(), &found, now);
+    let alone = no_inputs().denial(denied());
+    for inputs in [alone.clone(), alone.open(Approval::example())] {
+        let refusal = join(&Require::example(), &inputs, now);
         assert!(matches!(refusal, Some(Permission::Denied { .. })), "{refusal:?}");
-        assert_eq!(refusal, call_at(&found, now).answer.ok());
+        assert_eq!(refusal, call_at(&inputs, now).answer.ok());
     }
 }
 
 #[test]
 fn joining_leaves_a_known_key_to_the_gate() {
-    let known = nothing().consumed_with_key(consumed());
-    for found in [known.clone(), known.clone().denial(denied()), known.open(Approval::example())] {
-        assert_eq!(join(&Require::example(), &found, consume_time()), None);
+    let known = no_inputs().consumed_with_key(consumed());
+    for inputs in [known.clone(), known.clone().denial(denied()), known.open(Approval::example())] {
+        assert_eq!(join(&Require::example(), &inputs, consume_time()), None);
     }
 }
 
@@ -443,9 +445,9 @@ fn a_pending_request_gets_up_to_five_reasons() {
     let now = open.request.create_time;
     let asked = |open: &Approval, reason: &str| {
         let call = Require { reason: Text::parse(reason).unwrap(), ..Require::example() };
-        let found = nothing().open(open.clone());
-        let outcome = require(&call, &found, &People::default(), NEW_ID, now);
-        assert_eq!(join(&call, &found, now).is_some(), outcome.events.is_empty(), "{reason}");
+        let inputs = no_inputs().open(open.clone());
+        let outcome = require(&call, &inputs, &People::default(), NEW_ID, now);
+        assert_eq!(join(&call, &inputs, now).is_some(), outcome.events.is_empty(), "{reason}");
         outcome
     };
     for further in 1..5 {

@@ -7,23 +7,23 @@ fn a_call_that_names_its_approval_makes_no_request() {
     let open = Approval::example_in(State::Approved);
     let only = |id| Require { consumes: Consumes::Only(id), ..Require::example() };
     let call = only(open.id());
-    let answer = |call: &Require, found: &RequireInputs, now| {
-        let outcome = require(call, found, &People::default(), NEW_ID, now);
+    let answer = |call: &Require, inputs: &RequireInputs, now| {
+        let outcome = require(call, inputs, &People::default(), NEW_ID, now);
         assert!(!outcome.events.iter().any(Event::is_request), "{outcome:?}");
         outcome.answer
     };
-    let found = nothing().open(open.clone());
-    let consumed = answer(&call, &found, open.last_moment());
+    let inputs = no_inputs().open(open.clone());
+    let consumed = answer(&call, &inputs, open.last_moment());
     assert!(matches!(consumed, Ok(Permission::Approved { replayed: false, .. })), "{consumed:?}");
     let expired = Err(Error::NotApproved(State::Expired));
-    assert_eq!(answer(&call, &found, open.deadline()), expired);
+    assert_eq!(answer(&call, &inputs, open.deadline()), expired);
     let now = open.request.create_time;
     let another = only(Uuid::from_u128(7));
-    assert_eq!(answer(&another, &found, now), Err(Error::ApprovalNotFound));
-    assert_eq!(join(&another, &nothing().open(Approval::example()), now), None);
+    assert_eq!(answer(&another, &inputs, now), Err(Error::ApprovalNotFound));
+    assert_eq!(join(&another, &no_inputs().open(Approval::example()), now), None);
     for state in [State::Consumed, State::Expired, State::Withdrawn, State::Revoked] {
         let named = Some(Approval::example_in(state));
-        let ended = RequireInputs { named, ..nothing() };
+        let ended = RequireInputs { named, ..no_inputs() };
         assert_eq!(answer(&call, &ended, now), Err(Error::NotApproved(state)));
         let stranger = call.clone().by("stranger");
         assert_eq!(answer(&stranger, &ended, now), Err(Error::ApprovalNotFound));
@@ -37,8 +37,8 @@ fn a_call_that_names_its_approval_makes_no_request() {
 fn a_call_that_names_a_denied_approval_reads_the_denial_after_the_cooldown_too() {
     let approval = Approval::example_in(State::Denied);
     let call = Require { consumes: Consumes::Only(approval.id()), ..Require::example() };
-    let found = RequireInputs { named: Some(approval.clone()), ..nothing() };
-    let outcome = |call| require(call, &found, &People::default(), NEW_ID, Timestamp::MAX);
+    let inputs = RequireInputs { named: Some(approval.clone()), ..no_inputs() };
+    let outcome = |call| require(call, &inputs, &People::default(), NEW_ID, Timestamp::MAX);
     let denied = Permission::Denied { approval, retry_after: SignedDuration::ZERO };
     assert_eq!(outcome(&call), Outcome::unchanged(Ok(denied)));
     let stranger = call.clone().by("stranger");

@@ -38,7 +38,7 @@ fn a_denial_starts_the_cooldown() {
 }
 
 #[test]
-fn one_denial_settles_whatever_the_others_said() {
+fn one_denial_overrides_other_approvals() {
     let denied = after_all(requiring(3), &[approve("alice"), deny("bob")]);
     assert_eq!(denied.state(), State::Denied);
     assert_eq!(denied.status.verdicts.len(), 2);
@@ -55,7 +55,7 @@ fn a_denial_replaces_the_approvers_own_approval() {
 }
 
 #[test]
-fn a_denial_takes_back_unused_approvals_for_the_same() {
+fn denial_revokes_unused_approvals_for_the_same_operation() {
     let mut other = Approval::example();
     other.request = Arc::new(Request { id: Uuid::from_u128(9), ..(*other.request).clone() });
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);

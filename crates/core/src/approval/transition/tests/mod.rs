@@ -97,13 +97,13 @@ fn the_same_approver_counts_once() {
 }
 
 #[test]
-fn a_quorum_of_nobody_never_approves() {
+fn quorum_of_zero_never_approves() {
     let approval = after_all(requiring(0), &[approve("alice"), approve("bob")]);
     assert_eq!(approval.state(), State::Pending);
 }
 
 #[test]
-fn an_approval_that_was_given_lapses_on_its_own_terms() {
+fn approved_request_expires_after_approved_ttl() {
     let pending = Approval::example();
     let now = pending.request.create_time + 2.hours();
     let approved = apply(&pending, &approve("alice"), &People::default(), now).answer.unwrap();
@@ -112,14 +112,14 @@ fn an_approval_that_was_given_lapses_on_its_own_terms() {
 }
 
 #[test]
-fn a_deadline_beyond_the_end_of_time_is_the_end_of_time() {
+fn deadline_saturates_at_the_maximum_timestamp() {
     let forever = Approval::example().with_request(|r| r.approved_ttl = SignedDuration::MAX);
     let approved = after_all(forever, &[approve("alice")]);
     assert_eq!(approved.deadline(), Timestamp::MAX);
 }
 
 #[test]
-fn the_event_of_a_verdict_carries_it() {
+fn verdict_event_contains_the_verdict() {
     let reviewed = after_all(requiring(3), &[approve("alice"), approve("bob")]);
     let outcome = apply_in_time(&reviewed, &deny("alice"));
     let verdict = outcome.only_event().verdict().unwrap();
@@ -306,7 +306,7 @@ fn a_verdict_on_another_request_is_refused() {
 }
 
 #[test]
-fn a_verdict_that_comes_too_late_records_the_lapse() {
+fn late_verdict_records_the_expiry() {
     let reviewed = after_all(requiring(2), &[approve("bob")]);
     let late = apply(&reviewed, &approve("alice"), &People::default(), reviewed.deadline());
     let expired = late.only_event();
@@ -317,7 +317,7 @@ fn a_verdict_that_comes_too_late_records_the_lapse() {
 }
 
 #[test]
-fn only_the_principal_that_asked_takes_a_request_back() {
+fn only_the_requester_can_withdraw() {
     for other in ["alice", "backend-2"] {
         let refused = apply_in_time(&on_behalf_of("alice"), &withdraw(other));
         assert_eq!(refused, Outcome::unchanged(Err(Error::RoleMissing)));
@@ -332,7 +332,7 @@ fn only_the_consumer_reports_a_result() {
 }
 
 #[test]
-fn the_first_result_stands() {
+fn reported_result_cannot_be_changed() {
     let failed = report("backend", OperationResult::Failed);
     let reported = after_all(Approval::example_in(State::Consumed), std::slice::from_ref(&failed));
     assert_eq!(reported.status.result, Some(OperationResult::Failed));
@@ -359,7 +359,7 @@ fn an_unknown_result_is_settled_once() {
 }
 
 #[test]
-fn an_event_tells_who_and_in_which_words() {
+fn event_records_actor_and_note() {
     for (state, command, actor, note) in [
         (State::Pending, approve("alice"), "alice", None),
         (State::Pending, withdraw("backend"), "backend", Some("No longer needed")),

@@ -81,15 +81,15 @@ fn row(approval: &Approval, outcome: &Outcome<Approval>) -> Row {
 }
 
 #[test]
-fn every_command_does_to_every_state_what_the_table_says() {
+fn commands_follow_the_state_table() {
     for &state in State::ALL {
         let approval = Approval::example_in(state);
         for command in commands() {
             let early = apply(&approval, &command, &People::default(), approval.last_moment());
             let late = apply(&approval, &command, &People::default(), approval.deadline());
-            let told = format!("{command:?} on {state:?}");
-            assert_eq!(row(&approval, &early), in_time(state, &command), "{told}");
-            assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{told}, expired");
+            let case = format!("{command:?} on {state:?}");
+            assert_eq!(row(&approval, &early), in_time(state, &command), "{case}");
+            assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{case}, expired");
         }
     }
 }
@@ -108,7 +108,7 @@ fn a_repeated_command_changes_nothing() {
 }
 
 #[test]
-fn every_event_is_one_version_on_and_leaves_the_request_alone() {
+fn every_event_increments_the_version_and_keeps_the_request() {
     for &state in State::ALL {
         let approval = Approval::example_in(state);
         for command in commands() {

@@ -46,7 +46,7 @@ fn refund(context: Map<String, Value>) -> Operation {
 
 proptest! {
     #[test]
-    fn the_first_true_condition_sets_the_terms_and_wrong_members_never_do(
+    fn first_matching_case_sets_the_terms_and_mistyped_fields_are_rejected(
         cases in prop::collection::vec((select(CONDITIONS), 0..3u32), 0..4),
         amount in select(vec![json!(0), json!(0.1), json!(20), json!(20.5), json!(-3), json!("20"), json!(null), json!(true)]),
         currency in select(vec![json!("EUR"), json!("USD"), json!(""), json!(3), json!(null), json!(["EUR"])]),
@@ -57,7 +57,7 @@ proptest! {
         let cases: Vec<_> = cases
             .into_iter()
             .enumerate()
-            .map(|(place, ((when, holds), required))| (when, holds, if place < from { required } else { required.max(1) }))
+            .map(|(index, ((when, holds), required))| (when, holds, if index < from { required } else { required.max(1) }))
             .collect();
         let written = cases.iter().map(|(when, _, required)| {
             let terms = match required {
@@ -95,7 +95,7 @@ proptest! {
 
 /// A case allows only contexts that its author has thought of.
 #[test]
-fn a_case_allows_no_member_that_nobody_read() {
+fn allow_case_does_not_match_a_context_with_unread_fields() {
     let gating = |case: &str, context: Value| {
         let text = format!("{ACTION}\n[[actions.refund.cases]]\nallow = true\n{case}\n");
         let context = context.as_object().cloned().unwrap();
@@ -127,7 +127,7 @@ fn a_case_allows_no_member_that_nobody_read() {
 }
 
 #[test]
-fn a_case_only_relaxes_and_says_one_thing() {
+fn stricter_or_contradictory_cases_are_rejected() {
     let small = "when = \"context.amount <= 20\"\n";
     for (case, why) in [
         (small.to_owned(), "either allow = true"),
@@ -147,9 +147,9 @@ fn a_case_only_relaxes_and_says_one_thing() {
         (format!("{small}approvers_from = []\nothers = [\"a\"]"), "others is for a case with allow"),
         ("when = \"true\"\nallow = true\nothers = [\"a\"]".to_owned(), "others is for a case with allow"),
     ] {
-        let faults =
+        let errors =
             parse(&format!("{ACTION}\n[[actions.refund.cases]]\n{case}\n")).expect_err(&case);
-        assert!(faults.iter().any(|fault| fault.message.contains(why)), "{case}: {faults:?}");
+        assert!(errors.iter().any(|error| error.message.contains(why)), "{case}: {errors:?}");
     }
     for (text, why) in [
         ("[actions.a]\napprovers_from = [\"corp:a\", \"corp:b\"]", "more groups"),
@@ -158,8 +158,8 @@ fn a_case_only_relaxes_and_says_one_thing() {
         ("[actions.a]\ntitle = \"{b} in {workspace}\"", "{b}, which is not in members"),
         ("link_hosts = [\"https://git.example.com\"]", "names of hosts"),
     ] {
-        let faults = parse(&format!("{text}\n")).expect_err(text);
-        assert!(faults.iter().any(|fault| fault.message.contains(why)), "{text}: {faults:?}");
+        let errors = parse(&format!("{text}\n")).expect_err(text);
+        assert!(errors.iter().any(|error| error.message.contains(why)), "{text}: {errors:?}");
     }
 }
 

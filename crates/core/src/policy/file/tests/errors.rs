@@ -1,17 +1,17 @@
-//! Faults and their lines.
+//! Errors and their lines.
 
 use std::collections::HashSet;
 
 use super::*;
 
-/// The only fault of the text; `words` are in its message.
-fn assert_fault(text: &str, line: usize, words: &str) {
+/// The only error of the text; `words` are in its message.
+fn assert_error(text: &str, line: usize, words: &str) {
     let found = parse(text).expect_err("a faulty policy");
-    let [fault] = found.as_slice() else {
+    let [error] = found.as_slice() else {
         panic!("not one fault: {found:?}");
     };
-    assert_eq!(fault.line, line, "{fault}");
-    assert!(fault.message.contains(words), "{fault}");
+    assert_eq!(error.line, line, "{error}");
+    assert!(error.message.contains(words), "{error}");
 }
 
 /// A policy that requires three approvers, on line 2, and has these bindings.
@@ -24,11 +24,11 @@ fn three_approvers_for_deploy(bindings: &[&str]) -> String {
 
 #[test]
 fn unknown_keys_are_refused_wherever_they_are() {
-    assert_fault("\nunlisted = \"allow\"\n", 2, "unknown field `unlisted`");
-    assert_fault("[defaults]\nquorum = 2\n", 2, "unknown field `quorum`");
-    assert_fault("[actions.deploy]\n\nttl = \"1h\"\n", 3, "unknown field `ttl`");
+    assert_error("\nunlisted = \"allow\"\n", 2, "unknown field `unlisted`");
+    assert_error("[defaults]\nquorum = 2\n", 2, "unknown field `quorum`");
+    assert_error("[actions.deploy]\n\nttl = \"1h\"\n", 3, "unknown field `ttl`");
     let misspelt = binding(&[r#"role = "viewer""#, r#"principal = ["corp:alice"]"#]);
-    assert_fault(&misspelt, 4, "unknown field `principal`");
+    assert_error(&misspelt, 4, "unknown field `principal`");
 }
 
 /// A value may be a secret that stands in the wrong place.
@@ -42,16 +42,16 @@ fn typos_are_reported_without_their_values() {
         ("actions.restart = \"s3cret\"\n".to_owned(), 1, "expected a table"),
         ("[defaults]\nmax_pending = s3cret\n".to_owned(), 2, "quoted"),
     ] {
-        let faults = parse(&text).expect_err(&text);
-        assert_fault(&text, line, message);
-        assert!(!faults[0].message.contains("s3cret"), "{faults:?}");
+        let errors = parse(&text).expect_err(&text);
+        assert_error(&text, line, message);
+        assert!(!errors[0].message.contains("s3cret"), "{errors:?}");
     }
 }
 
 #[test]
 fn a_file_that_was_cut_off_is_refused() {
     for (text, line) in [("", 1), ("[actions.deploy]\napprovals_required = 1", 2)] {
-        assert_fault(text, line, "does not end with a newline");
+        assert_error(text, line, "does not end with a newline");
     }
 }
 
@@ -60,8 +60,8 @@ fn a_count_is_at_least_one() {
     for key in ["approvals_required", "max_pending"] {
         for count in ["0", "-1", "10001", "4294967297"] {
             let words = format!("{key} must be between 1 and 10000");
-            assert_fault(&format!("[defaults]\n{key} = {count}\n"), 2, &words);
-            assert_fault(&format!("[actions.deploy]\n{key} = {count}\n"), 2, &words);
+            assert_error(&format!("[defaults]\n{key} = {count}\n"), 2, &words);
+            assert_error(&format!("[actions.deploy]\n{key} = {count}\n"), 2, &words);
         }
     }
 }
@@ -71,8 +71,8 @@ fn a_time_to_live_is_at_least_a_second_and_at_most_a_year() {
     for key in ["pending_ttl", "approved_ttl"] {
         for duration in ["0s", "-1h", "999ms", "8785h"] {
             let words = format!("{key} must be between");
-            assert_fault(&format!("[defaults]\n{key} = \"{duration}\"\n"), 2, &words);
-            assert_fault(&format!("[actions.deploy]\n{key} = \"{duration}\"\n"), 2, &words);
+            assert_error(&format!("[defaults]\n{key} = \"{duration}\"\n"), 2, &words);
+            assert_error(&format!("[actions.deploy]\n{key} = \"{duration}\"\n"), 2, &words);
         }
         policy(&format!("[defaults]\n{key} = \"1s\"\n"));
     }
@@ -81,14 +81,14 @@ fn a_time_to_live_is_at_least_a_second_and_at_most_a_year() {
 #[test]
 fn a_cooldown_may_be_zero_and_not_negative() {
     policy("[defaults]\ndeny_cooldown = \"0s\"\n");
-    assert_fault("[defaults]\ndeny_cooldown = \"-1s\"\n", 2, "deny_cooldown must be between");
+    assert_error("[defaults]\ndeny_cooldown = \"-1s\"\n", 2, "deny_cooldown must be between");
 }
 
 #[test]
 fn escalation_steps_rise_and_are_positive() {
     for steps in [r#"["4h", "1h"]"#, r#"["1h", "1h"]"#, r#"["0s", "1h"]"#, r#"["-1h"]"#] {
         let text = format!("[actions.deploy]\nescalate_after = {steps}\n");
-        assert_fault(&text, 2, "escalate_after must be at most 16 rising, positive times");
+        assert_error(&text, 2, "escalate_after must be at most 16 rising, positive times");
     }
 }
 
@@ -99,31 +99,31 @@ fn there_are_at_most_sixteen_escalation_steps() {
         format!("[defaults]\nescalate_after = [{}]\n", each.join(","))
     };
     policy(&steps(16));
-    assert_fault(&steps(17), 2, "escalate_after must be at most 16");
+    assert_error(&steps(17), 2, "escalate_after must be at most 16");
 }
 
 #[test]
-fn a_name_that_is_no_action_is_refused() {
-    assert_fault("\n[actions.\"Deploy now\"]\n", 2, "must be 1 to 64 characters of a-z");
+fn invalid_action_name_is_rejected() {
+    assert_error("\n[actions.\"Deploy now\"]\n", 2, "must be 1 to 64 characters of a-z");
 }
 
 #[test]
-fn a_binding_needs_somebody() {
+fn binding_needs_principals_or_groups() {
     let text = binding(&[r#"role = "viewer""#, r#"workspaces = ["*"]"#]);
-    assert_fault(&text, 2, "needs principals or groups");
+    assert_error(&text, 2, "needs principals or groups");
 }
 
 #[test]
 fn a_binding_needs_workspaces() {
     let text = binding(&[r#"role = "requester""#, r#"principals = ["tokens:backend"]"#]);
-    assert_fault(&text, 2, "missing field `workspaces`");
+    assert_error(&text, 2, "missing field `workspaces`");
 }
 
 #[test]
 fn an_approver_needs_actions() {
     let text =
         binding(&[r#"role = "approver""#, r#"groups = ["corp:admins"]"#, r#"workspaces = ["*"]"#]);
-    assert_fault(&text, 2, "needs actions");
+    assert_error(&text, 2, "needs actions");
 }
 
 #[test]
@@ -134,11 +134,11 @@ fn only_an_approver_is_narrowed_by_actions() {
         r#"workspaces = ["*"]"#,
         r#"actions = ["deploy"]"#,
     ]);
-    assert_fault(&text, 2, "only an approver's binding can have actions");
+    assert_error(&text, 2, "only an approver's binding can have actions");
 }
 
 #[test]
-fn a_selector_names_something_that_can_exist() {
+fn empty_or_invalid_selector_is_rejected() {
     for (line, words) in [
         ("namespaces = []", "the list must name something"),
         (r#"namespaces = ["acme", "Acme"]"#, "name 2 of the list must be"),
@@ -146,22 +146,22 @@ fn a_selector_names_something_that_can_exist() {
         (r#"namespaces = [""]"#, "name 1 of the list must be"),
     ] {
         let viewer = [r#"role = "viewer""#, r#"groups = ["corp:all"]"#, r#"workspaces = ["*"]"#];
-        assert_fault(&binding(&[&viewer[..], &[line]].concat()), 6, words);
+        assert_error(&binding(&[&viewer[..], &[line]].concat()), 6, words);
     }
 }
 
 #[test]
-fn a_workspace_is_not_called_star_beside_others() {
+fn wildcard_cannot_be_combined_with_workspace_names() {
     let text = binding(&[
         r#"role = "viewer""#,
         r#"groups = ["corp:all"]"#,
         r#"workspaces = ["*", "ws-1"]"#,
     ]);
-    assert_fault(&text, 5, "\"*\" stands for all, so it must stand alone");
+    assert_error(&text, 5, "\"*\" stands for all, so it must stand alone");
 }
 
 #[test]
-fn gated_unlisted_actions_need_somebody_too() {
+fn gated_unlisted_actions_need_an_approver() {
     let approver = binding(&[
         r#"role = "approver""#,
         r#"principals = ["corp:alice"]"#,
@@ -170,7 +170,7 @@ fn gated_unlisted_actions_need_somebody_too() {
     ]);
     let listed = "[actions.delete_workspace]\n";
     let text = format!("unlisted_actions = \"gate\"\n{listed}{approver}");
-    assert_fault(
+    assert_error(
         &text,
         1,
         "unlisted actions: approvals_required is 1, but the number of named approvers is 0",
@@ -180,19 +180,19 @@ fn gated_unlisted_actions_need_somebody_too() {
 #[test]
 fn a_principal_names_its_source() {
     let text = binding(&[r#"role = "viewer""#, r#"principals = ["alice"]"#]);
-    assert_fault(&text, 4, "principals: must be <authenticator>:<subject>");
+    assert_error(&text, 4, "principals: must be <authenticator>:<subject>");
 }
 
 #[test]
-fn people_too_few_for_a_quorum_are_a_fault() {
+fn too_few_approvers_for_the_quorum_is_an_error() {
     let two = r#"principals = ["corp:alice", "corp:bob"]
 actions = ["*"]"#;
-    let fault = "deploy: approvals_required is 3, but the number of named approvers is 2";
-    assert_fault(&three_approvers_for_deploy(&[two]), 2, fault);
+    let error = "deploy: approvals_required is 3, but the number of named approvers is 2";
+    assert_error(&three_approvers_for_deploy(&[two]), 2, error);
 }
 
 #[test]
-fn people_enough_for_a_quorum_are_counted_over_all_bindings() {
+fn approvers_are_counted_across_bindings() {
     policy(&three_approvers_for_deploy(&[
         "principals = [\"corp:alice\", \"corp:bob\"]\nactions = [\"*\"]",
         "principals = [\"corp:carol\"]\nactions = [\"deploy\"]",
@@ -205,7 +205,7 @@ fn a_person_bound_twice_is_one_person() {
         "principals = [\"corp:alice\", \"corp:bob\"]\nactions = [\"*\"]",
         "principals = [\"corp:bob\"]\nactions = [\"deploy\"]",
     ]);
-    assert_fault(&text, 2, "the number of named approvers is 2");
+    assert_error(&text, 2, "the number of named approvers is 2");
 }
 
 #[test]
@@ -215,14 +215,14 @@ fn a_quorum_counts_trusted_people() {
         let binding = format!("principals = [{names}]\nactions = [\"*\"]");
         three_approvers_for_deploy(&[&binding])
     };
-    let fault = "deploy: approvals_required is 3, but the number of named approvers is 2";
+    let error = "deploy: approvals_required is 3, but the number of named approvers is 2";
     let twice = approvers(r#""corp:alice", "corp:bob", "corp:rob""#);
     policy(&twice);
-    assert_fault(&(twice + people), 2, fault);
-    assert_fault(&approvers(r#""corp:alice", "corp:bob", "tokens:bob""#), 2, fault);
+    assert_error(&(twice + people), 2, error);
+    assert_error(&approvers(r#""corp:alice", "corp:bob", "tokens:bob""#), 2, error);
     let one_stolen = approvers(r#""corp:alice", "corp:bob", "corp:carol""#);
     policy(&one_stolen);
-    assert_fault(&format!("distrusted = [\"corp:carol\"]{one_stolen}"), 2, fault);
+    assert_error(&format!("distrusted = [\"corp:carol\"]{one_stolen}"), 2, error);
 }
 
 #[test]
@@ -234,28 +234,28 @@ fn two_people_cannot_share_a_principal_or_a_name() {
     ] {
         let text =
             format!("[[people]]\nname = \"alice\"\n{alice}\n[[people]]\nname = \"bob\"\n{bob}\n");
-        assert_fault(&text, 4, &format!("alice and bob have the same {shared}"));
+        assert_error(&text, 4, &format!("alice and bob have the same {shared}"));
     }
     policy("[[people]]\nname = \"alice\"\naliases = [\"Alice\"]\n");
 }
 
 #[test]
-fn nobody_is_a_known_person_without_people() {
-    let fault = "require_known_person is set, but there are no [[people]]";
+fn require_known_person_needs_a_people_list() {
+    let error = "require_known_person is set, but there are no [[people]]";
     for section in ["[defaults]", "[actions.deploy]"] {
         let text = format!("{section}\nrequire_known_person = true\n");
-        assert_fault(&text, 1, fault);
+        assert_error(&text, 1, error);
         policy(&format!("{text}[[people]]\nname = \"alice\"\n"));
     }
 }
 
 #[test]
-fn who_may_approve_other_actions_is_not_counted() {
+fn approvers_of_other_actions_are_not_counted() {
     let text = three_approvers_for_deploy(&[
         "principals = [\"corp:alice\", \"corp:bob\"]\nactions = [\"*\"]",
         "principals = [\"corp:carol\"]\nactions = [\"secret_write\"]",
     ]);
-    assert_fault(&text, 2, "the number of named approvers is 2");
+    assert_error(&text, 2, "the number of named approvers is 2");
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn a_group_may_have_any_number_of_members() {
 }
 
 #[test]
-fn all_faults_of_meaning_are_reported_at_once() {
+fn all_semantic_errors_are_reported_together() {
     let text = r#"[defaults]
 approvals_required = 0
 pending_ttl = "0s"
@@ -276,25 +276,25 @@ role = "requester"
 workspaces = ["*"]
 "#;
     let lines: Vec<usize> =
-        parse(text).expect_err("a faulty policy").iter().map(|fault| fault.line).collect();
+        parse(text).expect_err("a faulty policy").iter().map(|error| error.line).collect();
     assert_eq!(HashSet::from_iter(lines), HashSet::from([2, 3, 5, 6, 7]));
 }
 
 #[test]
-fn a_fault_is_told_with_its_line() {
-    let faults = parse("\n\n[defaults]\nmax_pending = 0\n").expect_err("a faulty policy");
-    assert_eq!(faults[0].to_string(), "line 4: max_pending must be between 1 and 10000");
+fn error_message_includes_the_line() {
+    let errors = parse("\n\n[defaults]\nmax_pending = 0\n").expect_err("a faulty policy");
+    assert_eq!(errors[0].to_string(), "line 4: max_pending must be between 1 and 10000");
 }
 
 #[test]
-fn a_built_in_action_is_not_forgotten_where_others_are_allowed() {
+fn built_in_actions_must_be_listed_if_unlisted_actions_are_allowed() {
     let text = "unlisted_actions = \"allow\"\n[actions.secret_write]\n[actions.org_token_mint]\n\
         [actions.delete_workspace]\n";
-    assert_fault(text, 1, "deprovision_workspace is built in and would not be gated");
+    assert_error(text, 1, "deprovision_workspace is built in and would not be gated");
 }
 
 #[test]
-fn a_route_that_says_too_little_or_too_much_is_refused() {
+fn incomplete_or_contradictory_route_is_rejected() {
     const DELETE: &str = "request = \"DELETE /w/{workspace_id}\"";
     const ACTION: &str = "action = \"delete_workspace\"";
     for (keys, words) in [
@@ -333,7 +333,7 @@ fn a_route_that_says_too_little_or_too_much_is_refused() {
     ] {
         let text = format!("[[routes]]\n{}\n", keys.join("\n"));
         let found = parse(&text).expect_err(&text);
-        assert!(found.iter().any(|fault| fault.message.contains(words)), "{text}{found:?}");
+        assert!(found.iter().any(|error| error.message.contains(words)), "{text}{found:?}");
         assert_eq!(found.len(), 1, "{found:?}");
     }
 }
@@ -342,7 +342,7 @@ fn a_route_that_says_too_little_or_too_much_is_refused() {
 fn a_route_has_the_reason_that_its_action_requires() {
     let text = "[defaults]\nrequire_reason = true\n[actions.deploy]\n[[tools]]\ntool = \"deploy\"\n\
                 action = \"deploy\"\nworkspace_id = \"prod\"\n";
-    assert_fault(text, 4, "deploy requires a reason");
+    assert_error(text, 4, "deploy requires a reason");
     assert!(parse(&format!("{text}reason = \"arguments:/why\"\n")).is_ok());
     assert!(parse(&text.replace("true", "false")).is_ok());
 }
@@ -351,22 +351,22 @@ fn a_route_has_the_reason_that_its_action_requires() {
 fn a_route_that_no_request_reaches_is_refused() {
     let text = "[[routes]]\nrequest = \"GET /secrets/{rest...}\"\nallow = true\n\
                 [[routes]]\nrequest = \"GET /secrets/{workspace_id}\"\naction = \"secret_write\"\n";
-    assert_fault(text, 4, "an earlier one fits them all");
+    assert_error(text, 4, "an earlier one fits them all");
     let tool = "[[tools]]\ntool = \"drop\"\nallow = true\n";
     for other in ["drop", "Drop", "drop_*"] {
         let text = tool.replace("drop", "drop*") + &tool.replace("drop", other);
-        assert_fault(&text, 4, "no call reaches this tool");
+        assert_error(&text, 4, "no call reaches this tool");
     }
-    assert_fault("ignore = [\"query:a\"]\n", 1, "ignore at the top of the file");
+    assert_error("ignore = [\"query:a\"]\n", 1, "ignore at the top of the file");
 }
 
 #[test]
 fn a_route_sets_the_context_that_its_action_requires() {
     let text = "[actions.deploy]\nrequired_context = [\"name\"]\n[[tools]]\ntool = \"deploy\"\naction = \"deploy\"\n\
                 workspace_id = \"prod\"\n";
-    assert_fault(text, 3, "deploy requires context.name");
+    assert_error(text, 3, "deploy requires context.name");
     assert!(parse(&format!("{text}context.name = \"arguments:/name\"\n")).is_ok());
-    assert_fault(
+    assert_error(
         &text.replace("prod", "body:/name").replace("required_context", "#"),
         3,
         "use arguments: for a tool",
@@ -377,8 +377,8 @@ fn a_route_sets_the_context_that_its_action_requires() {
 fn a_route_can_satisfy_the_conditions_of_its_action() {
     let text = "[actions.refund]\nmembers = { amount = \"number\" }\n[[tools]]\ntool = \"refund\"\naction = \"refund\"\n\
                 workspace_id = \"shop\"\n";
-    assert_fault(text, 3, "refund requires context.amount");
+    assert_error(text, 3, "refund requires context.amount");
     assert!(parse(&format!("{text}context.amount = \"arguments:/amount\"\n")).is_ok());
     let fixed = format!("{text}context.amount = \"20\"\n");
-    assert_fault(&fixed, 3, "refund requires a number in context.amount");
+    assert_error(&fixed, 3, "refund requires a number in context.amount");
 }

@@ -13,7 +13,7 @@ mod cases;
 mod errors;
 
 /// A policy that says everything there is to say.
-const WHOLE: &str = r#"
+const FULL_POLICY: &str = r#"
 unlisted_actions = "refuse"
 distrusted = ["corp:mallory"]
 link_hosts = ["git.example.com"]
@@ -65,7 +65,7 @@ actions = ["deploy"]
 fn policy(text: &str) -> Policy {
     match parse(text) {
         Ok(policy) => policy,
-        Err(faults) => panic!("{faults:?}"),
+        Err(errors) => panic!("{errors:?}"),
     }
 }
 
@@ -137,7 +137,7 @@ fn actions_that_are_listed_replace_those_built_in() {
 }
 
 #[test]
-fn a_rule_takes_what_it_leaves_out_from_the_defaults() {
+fn rule_inherits_unset_keys_from_the_defaults() {
     let text = "[defaults]\napprovals_required = 3\n[actions.deploy]\npending_ttl = \"2h\"\n";
     let deploy = rule(text, "deploy");
     assert_eq!(deploy.approvals_required, 3);
@@ -148,7 +148,7 @@ fn a_rule_takes_what_it_leaves_out_from_the_defaults() {
 }
 
 #[test]
-fn a_rule_says_what_it_says_itself() {
+fn every_rule_key_is_parsed() {
     let expected = Rule {
         title: Some(Title::try_from("Deploy to {workspace}".to_owned()).unwrap()),
         description: "Puts a release into production".to_owned(),
@@ -170,11 +170,11 @@ fn a_rule_says_what_it_says_itself() {
         members: Members::new(),
         cases: Vec::new(),
     };
-    assert_eq!(rule(WHOLE, "deploy"), expected);
+    assert_eq!(rule(FULL_POLICY, "deploy"), expected);
 }
 
 #[test]
-fn a_binding_says_what_it_says_itself() {
+fn every_binding_key_is_parsed() {
     let expected = Binding {
         role: Role::Approver,
         principals: ["corp:alice", "corp:bob"].map(|p| Principal::parse(p).unwrap()).into(),
@@ -185,7 +185,7 @@ fn a_binding_says_what_it_says_itself() {
         workspaces: Selector::Some(["ws-1", "ws-2"].map(|w| WorkspaceId::parse(w).unwrap()).into()),
         actions: Selector::Some(vec![action("deploy")]),
     };
-    assert_eq!(policy(WHOLE).bindings()[1], expected);
+    assert_eq!(policy(FULL_POLICY).bindings()[1], expected);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn people_have_principals_and_aliases() {
         aliases: vec![Alias::parse("a.smith@corp.example").unwrap()],
     };
     let distrusted = vec![Principal::parse("corp:mallory").unwrap()];
-    assert_eq!(**policy(WHOLE).people(), People::new(vec![alice], distrusted));
+    assert_eq!(**policy(FULL_POLICY).people(), People::new(vec![alice], distrusted));
 }
 
 #[test]
@@ -211,8 +211,8 @@ fn an_action_can_switch_off_what_the_defaults_switch_on() {
 }
 
 #[test]
-fn a_star_stands_for_everything() {
-    let whole = policy(WHOLE);
+fn wildcard_selects_everything() {
+    let whole = policy(FULL_POLICY);
     let requester = &whole.bindings()[0];
     assert_eq!(requester.namespaces, Selector::All(Star::Star));
     assert_eq!(requester.workspaces, Selector::All(Star::Star));
@@ -241,7 +241,7 @@ fn an_unlisted_action_is_treated_as_the_file_says() {
 }
 
 #[test]
-fn a_listed_action_is_gated_whatever_is_done_with_the_others() {
+fn listed_action_is_gated_regardless_of_unlisted_actions() {
     for word in ["allow", "gate", "refuse"] {
         let policy = policy(&format!("unlisted_actions = {word:?}\n"));
         let gating = policy.gating(&of("secret_write"), &Text::empty(), None);
@@ -250,17 +250,17 @@ fn a_listed_action_is_gated_whatever_is_done_with_the_others() {
 }
 
 #[test]
-fn files_that_say_the_same_have_the_same_digest() {
-    let other_words = WHOLE
+fn equivalent_files_have_the_same_digest() {
+    let other_words = FULL_POLICY
         .replace("\"24h\"", "\"1d\"")
         .replace("[\"1h\", \"4h\"]", "[ \"PT1H\", # first\n  \"240m\" ]")
         .replace("[actions.deploy]", "# Reviewed in May.\n[actions . 'deploy']\n");
-    assert_ne!(other_words, WHOLE);
-    assert_eq!(policy(&other_words).digest(), policy(WHOLE).digest());
+    assert_ne!(other_words, FULL_POLICY);
+    assert_eq!(policy(&other_words).digest(), policy(FULL_POLICY).digest());
 }
 
 #[test]
-fn a_file_that_says_anything_else_has_another_digest() {
+fn changing_a_setting_changes_the_digest() {
     let changes = [
         ("approvals_required = 1\n", "approvals_required = 2\n"),
         ("\"24h\"", "\"25h\""),
@@ -294,22 +294,22 @@ fn a_file_that_says_anything_else_has_another_digest() {
         ("\"ws-2\"", "\"ws-3\""),
         ("actions = [\"deploy\"]", "actions = [\"*\"]"),
     ];
-    let mut digests = HashSet::from([policy(WHOLE).digest().to_owned()]);
+    let mut digests = HashSet::from([policy(FULL_POLICY).digest().to_owned()]);
     for (before, after) in changes {
-        let changed = WHOLE.replace(before, after);
+        let changed = FULL_POLICY.replace(before, after);
         assert!(digests.insert(policy(&changed).digest().to_owned()), "{after}");
     }
 }
 
 #[test]
 fn a_digest_is_64_hexadecimal_digits() {
-    let policy = policy(WHOLE);
+    let policy = policy(FULL_POLICY);
     assert_eq!(policy.digest().len(), 64);
     assert!(policy.digest().bytes().all(|b| b.is_ascii_hexdigit()));
 }
 
 #[test]
-fn what_becomes_of_unlisted_actions_is_part_of_the_digest() {
+fn unlisted_actions_setting_is_part_of_the_digest() {
     let digest = |said| policy(&format!("unlisted_actions = \"{said}\"\n")).digest().to_owned();
     assert_ne!(digest("gate"), digest("refuse"));
     assert_ne!(digest("gate"), digest("allow"));
@@ -322,7 +322,7 @@ fn a_file_with_actions_refuses_the_others_unless_told_otherwise() {
 }
 
 #[test]
-fn a_quorum_that_is_built_in_is_not_lowered_by_leaving_it_out() {
+fn omitted_quorum_keeps_the_built_in_value() {
     let policy = policy("[actions.org_token_mint]\npending_ttl = \"2h\"\n");
     let mint = &policy.actions()[&Action::parse("org_token_mint").unwrap()];
     assert_eq!(mint.approvals_required, 2);
@@ -330,7 +330,7 @@ fn a_quorum_that_is_built_in_is_not_lowered_by_leaving_it_out() {
 
 /// The built-in quorum of two took the place of a default of three.
 #[test]
-fn a_default_that_asks_for_more_than_what_is_built_in_holds() {
+fn higher_default_quorum_overrides_the_built_in_one() {
     for listed in ["", "[actions.org_token_mint]\n[actions.delete_workspace]\n"] {
         let text =
             format!("unlisted_actions = \"refuse\"\n[defaults]\napprovals_required = 3\n{listed}");

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The member of the context for the request itself.
+/// The context field for the request itself.
 fn bound(policy: &Policy, sent: Sent<'_>) -> Value {
     context(policy, sent)["request"].clone()
 }
@@ -137,7 +137,7 @@ ignore = ["query:requestId", "body:/client/token", "header:x-attempt"]
 }
 
 #[test]
-fn ignored_members_do_not_ask_people_again() {
+fn ignored_fields_do_not_need_a_new_approval() {
     let policy = ignoring();
     let attempt = std::cell::Cell::new(0);
     let gated = |line: &str, body: &str| match full(

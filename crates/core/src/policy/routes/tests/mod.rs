@@ -43,7 +43,7 @@ allow = true
 "#;
 
 fn policy(text: &str) -> Policy {
-    file::parse(text).unwrap_or_else(|faults| panic!("{faults:?}"))
+    file::parse(text).unwrap_or_else(|errors| panic!("{errors:?}"))
 }
 
 /// `METHOD TARGET`, headers and a body.
@@ -105,7 +105,7 @@ fn allowing(request: &str) -> String {
 }
 
 #[test]
-fn everything_is_listed() {
+fn only_listed_requests_pass() {
     let policy = policy(ROUTES);
     for (line, expected) in [
         ("DELETE /workspaces/w1", "delete_workspace in w1"),
@@ -130,7 +130,7 @@ fn everything_is_listed() {
 }
 
 #[test]
-fn a_route_opens_a_gated_path_only_if_it_names_its_fixed_segments() {
+fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
     let policy = with(&[
         "[[routes]]\nrequest = \"DELETE /api/exports/{workspace_id}\"\naction = \"delete_workspace\"\n",
         "[[routes]]\nrequest = \"GET /reports/{workspace_id}\"\naction = \"delete_workspace\"\n",
@@ -215,7 +215,7 @@ fn an_encoded_slash_is_read_both_ways() {
 }
 
 #[test]
-fn no_request_names_a_second_method_or_path() {
+fn method_and_path_overrides_are_refused() {
     let policy = with(
         &[
             allowing("POST /workspaces/{id}"),
@@ -274,7 +274,7 @@ fn no_request_names_a_second_method_or_path() {
 }
 
 #[test]
-fn a_form_on_a_gated_path_arrives_whole_and_can_be_read() {
+fn form_on_a_gated_path_must_be_complete_and_parseable() {
     let policy =
         with(&[allowing("POST /workspaces/{id}"), allowing("PUT /workspaces/{id}")].concat());
     let gzip = ("content-encoding", "gzip");
@@ -330,7 +330,7 @@ fn a_route_that_ends_with_a_rest_gates_each_longer_path() {
 }
 
 #[test]
-fn a_body_has_one_type() {
+fn ambiguous_content_type_is_refused() {
     let policy = policy(ROUTES);
     for (content_type, body, expected) in [
         ("application/x-www-form-urlencoded; a=multipart", "a=1", "400"),

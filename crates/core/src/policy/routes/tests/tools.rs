@@ -86,7 +86,7 @@ fn arguments_are_shown_once_and_as_they_were_written() {
 }
 
 #[test]
-fn the_mcp_path_takes_single_messages_alone() {
+fn mcp_path_accepts_only_single_messages() {
     let policy = policy(ROUTES);
     let ping = r#"{"jsonrpc":"2.0","id":1,"method":"ping"}"#;
     for (line, body, expected) in [

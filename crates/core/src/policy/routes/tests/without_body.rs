@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_body_that_matters_is_seen_or_dropped() {
+fn proxy_must_send_or_drop_a_relevant_body() {
     let policy =
         with(&[allowing("POST /workspaces/{id}"), allowing("PUT /workspaces/{id}")].concat());
     let mcp = vec![Template::try_from("POST /mcp".to_owned()).expect("a template")];

@@ -9,7 +9,7 @@ use crate::database::Database;
 
 /// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
 /// Or they are of `audit`, which reads everything, and of `erase`.
-pub const NOT_SEEN: &[&str] = &[
+pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "applied",
     "check_server",
     "compatibility",
@@ -38,16 +38,16 @@ pub const NOT_SEEN: &[&str] = &[
 ];
 
 /// The databases of all tests share a log, and it does not say of which a statement is.
-static ALONE: Mutex<()> = Mutex::const_new(());
+static LOG_LOCK: Mutex<()> = Mutex::const_new(());
 
-/// Where the log tells of statements, and from where on.
-pub struct Told {
+/// The log file with the statements' plans, and the offset to read from.
+pub struct PlanLog {
     _alone: MutexGuard<'static, ()>,
     log: PathBuf,
     from: usize,
 }
 
-impl Told {
+impl PlanLog {
     /// The plans of all statements since then, by label. It also stops the logging.
     pub async fn plans(self, database: &Database) -> Vec<(String, Value)> {
         let quiet = format!("ALTER DATABASE {} RESET ALL", database.name);
@@ -57,8 +57,8 @@ impl Told {
 }
 
 /// Has sessions tell from now on what their statements do.
-pub async fn explain(database: &Database) -> Told {
-    let alone = ALONE.lock().await;
+pub async fn explain(database: &Database) -> PlanLog {
+    let alone = LOG_LOCK.lock().await;
     let client = database.connect().await;
     let explain = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET session_preload_libraries = auto_explain',
             current_database());
@@ -73,7 +73,7 @@ pub async fn explain(database: &Database) -> Told {
     client.batch_execute(explain).await.expect("sessions tell from now on");
     let log = database.server_log().await;
     let from = std::fs::metadata(&log).expect("a log").len();
-    Told { _alone: alone, log, from: usize::try_from(from).expect("fits") }
+    PlanLog { _alone: alone, log, from: usize::try_from(from).expect("fits") }
 }
 
 /// The plans in the log after a position, by label.
@@ -100,7 +100,10 @@ fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
             None => text,
         };
         // To compile one takes longer than any of them.
-        assert!(plan["JIT"].is_null() || NOT_SEEN.contains(&label), "{label} is compiled");
+        assert!(
+            plan["JIT"].is_null() || UNPLANNED_STATEMENTS.contains(&label),
+            "{label} is compiled"
+        );
         plans.push((label.to_owned(), plan["Plan"].clone()));
     }
     plans

@@ -1,5 +1,5 @@
 //! Reminds you of the terminal and the page when you add a field. The compiler cannot.
-//! See "Where to add" in docs/architecture.md.
+//! See "Where a change goes" in CONTRIBUTING.md.
 
 use approval_authority::proto::DESCRIPTORS;
 use prost_reflect::DescriptorPool;
@@ -11,8 +11,8 @@ fn each_field_of_an_approval_is_shown_or_left_out_on_purpose() {
     let left_out = ["consume_time", "consumed_by", "cooldown_end_time", "version"];
     let words = texts(&root().join("crates/api/src/display"));
     let shown = words + &read("clients/cli/src/output/describe.rs");
-    let contract = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
-    let approval = contract.get_message_by_name("approvals.v1.Approval").expect("a message");
+    let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
+    let approval = pool.get_message_by_name("approvals.v1.Approval").expect("a message");
     for field in approval.fields() {
         let name = field.name();
         assert!(
