@@ -40,6 +40,8 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal
           cargo "+$version" check --workspace --all-targets --locked
+          # Alone, a crate lacks the features that other crates of the workspace enable.
+          for crate in api core client cli; do cargo "+$version" check --package "approval-$crate" --locked; done
 
   # Builds the Dockerfile, which the image of a release does not need.
   docker:
