@@ -137,7 +137,7 @@ impl Bench {
 
     /// The same for another build of the program, with its own schema.
     pub async fn start_build(program: &Path) -> Self {
-        let postgres = tempfile::Builder::new().prefix("aa-bench-").tempdir().expect("a folder");
+        let postgres = tempfile::Builder::new().prefix("aa-bench-").tempdir().expect("a directory");
         Self::start_with(program, &postgres.keep(), Keep::Nothing).await
     }
 
@@ -159,7 +159,7 @@ impl Bench {
         if is_new {
             cluster.create_database("bench").await.expect("a database");
         }
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let config = deployment(&dir, &cluster.url_as("service", "bench"));
         let mut migrate = Command::new(program);
         migrate.arg("migrate").arg("--config").arg(&config);
@@ -244,7 +244,7 @@ impl Bench {
     /// have ended.
     fn database_cpu(&self) -> Duration {
         let postmaster = self.cluster.pid().expect("running").to_string();
-        let processes = std::fs::read_dir("/proc").expect("a folder").flatten();
+        let processes = std::fs::read_dir("/proc").expect("a directory").flatten();
         let names = processes.map(|entry| entry.file_name().to_string_lossy().into_owned());
         let stats = names.filter_map(|name| stat(&name));
         let children = stats.filter(|fields| fields[1] == postmaster);

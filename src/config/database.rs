@@ -98,7 +98,7 @@ mod tests {
     const TOKENS: &str = "[auth.tokens]\nfile = \"t.toml\"\n";
 
     fn read(database: &str) -> Result<Config, String> {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").expect("written");
         std::fs::write(dir.path().join("empty"), "\n").expect("written");
         let file = dir.path().join("a.toml");
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn environment_overrides_both_url_and_url_file() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("url"), "postgres://in-the-file").expect("written");
         let given = |key: &str, value: &str| vec![(format!("DATABASE__{key}"), value.to_owned())];
         for (written, overrides, expected) in [

@@ -48,7 +48,7 @@ mod tests {
     const CLIENTS: &str = "client_ca = \"a.pem\"\n";
 
     fn read(parts: &[&str]) -> Result<Config, String> {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("a.toml");
         std::fs::write(&file, parts.concat()).expect("written");
         Config::read(&file, Vec::new())

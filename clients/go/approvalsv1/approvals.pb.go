@@ -1821,9 +1821,9 @@ type DecideRequest struct {
 	// The request_hash that the approver was shown. If set it must match.
 	RequestHash string `protobuf:"bytes,5,opt,name=request_hash,json=requestHash,proto3" json:"request_hash,omitempty"`
 	// The id of the last_run that the approver was shown, if any. Required to
-	// approve a stale request: DECISION_APPROVE fails with ABORTED / HASH_MISMATCH
-	// if it is empty, if that run is from before the request became stale, or if
-	// an approval of the series was consumed after it. Denying needs none.
+	// approve a stale request. The run must not predate the moment the request
+	// became stale, and no approval of the series may have been consumed since.
+	// Otherwise DECISION_APPROVE fails with ABORTED / HASH_MISMATCH. Denying needs none.
 	LastRunId     string `protobuf:"bytes,6,opt,name=last_run_id,json=lastRunId,proto3" json:"last_run_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -76,7 +76,7 @@ mod tests {
 
     #[tokio::test]
     async fn token_file_is_reloaded_and_invalid_content_is_ignored() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
         let write = |text: &str| std::fs::write(&path, text).expect("written");
         for bad in ["", " \n", "two words", "t\u{e9}"] {

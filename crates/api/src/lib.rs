@@ -1,4 +1,4 @@
-//! What the approval authority and its Rust clients must agree on: names, the request hash,
+//! Definitions shared by the approval authority and its Rust clients: names, the request hash,
 //! canonical JSON (RFC 8785), and the escaping of untrusted strings.
 //!
 //! | feature | adds |
@@ -6,7 +6,7 @@
 //! | `proto` | the protobuf messages, without a gRPC client or server |
 //! | `display` | the sentences about an approval that the page, the terminal and notifications share |
 //!
-//! Backends use the crate `approval-client`, which re-exports what they need from here.
+//! Backends use the crate `approval-client`, which re-exports the relevant types.
 
 pub mod digest;
 #[cfg(feature = "display")]

@@ -60,10 +60,10 @@ mod tests {
 
     /// The limit of a process that sees these files.
     fn allowed(files: &[(&str, &str)]) -> Option<usize> {
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         for (name, text) in files {
             let file = root.path().join(name);
-            fs::create_dir_all(file.parent().expect("a folder")).expect("made");
+            fs::create_dir_all(file.parent().expect("a directory")).expect("made");
             fs::write(file, text).expect("written");
         }
         allowed_below(root.path())

@@ -90,7 +90,8 @@ fn example_policies_have_no_warnings() {
 #[test]
 fn every_example_is_valid() {
     let mut examples = 0;
-    let docs = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).expect("a folder");
+    let docs =
+        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).expect("a directory");
     let docs = docs.map(|page| page.expect("a page").path()).filter(|page| page.is_file());
     for path in docs.chain([PathBuf::from("README.md")]) {
         for block in page(&path).split("```toml").skip(1) {

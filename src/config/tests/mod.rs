@@ -6,7 +6,7 @@ const MINIMAL_CONFIG: &str =
     "[database]\nurl = \"postgres://u:secret@h/d\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
 fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("a.toml");
     std::fs::write(&file, text).expect("written");
     // The examples name it.
@@ -70,7 +70,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     assert_eq!(missing(hide, "hiding_key_file = \"key\"\n"), [] as [&str; 0]);
     assert_eq!(missing("", ""), [] as [&str; 0]);
 
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("key");
     let proxy = ProxyConfig { hiding_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {

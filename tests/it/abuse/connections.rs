@@ -159,7 +159,7 @@ async fn probe(endpoint: &Endpoint) -> bool {
 async fn a_server_survives_running_out_of_file_descriptors() {
     const MAX_OPEN_FILES: usize = 100;
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &database.url, "");
     let mut command = Command::new("sh");
     command

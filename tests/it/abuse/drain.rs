@@ -48,7 +48,7 @@ async fn drain_finishes_despite_silent_and_stalled_peers() {
 #[tokio::test]
 async fn drain_finishes_despite_an_unfinished_handshake() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let tls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n";
     write_deployment(dir.path(), &database.url, tls);
     Authority::new("servers").certify(&["authority.test"]).write(dir.path());

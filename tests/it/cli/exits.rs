@@ -224,7 +224,7 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
 #[tokio::test]
 async fn a_command_ends_if_its_token_file_hangs() {
     let (_database, server) = TestServer::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let pipe = dir.path().join("token");
     let made = std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo");
     assert!(made.success());

@@ -53,7 +53,7 @@ const COMPLETIONS: &[(&str, &str)] = &[
 async fn bash_completes() {
     let script = run(bare(&["completions", "bash"])).await;
     assert_eq!(script.code, Some(0), "{script:?}");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("script"), script.out).expect("written");
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
@@ -74,7 +74,7 @@ async fn the_manual_pages_can_be_read() {
     assert!(
         page.starts_with(".ie") && page.contains(".TH approval") && page.contains("Exit codes")
     );
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let man_dir = dir.path().join("man1");
     let ran = run(bare(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");

@@ -13,7 +13,7 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     let viewer = ("viewer", "carla.test");
     let server = Process::with_certificates(&database.url, &shown, &people, viewer).await;
 
-    let own = tempfile::tempdir().expect("a folder");
+    let own = tempfile::tempdir().expect("a directory");
     let file = |name: &str| own.path().join(name).display().to_string();
     std::fs::write(file("ca.pem"), servers.pem()).expect("written");
     let carla = people.certify(&["carla.test"]);

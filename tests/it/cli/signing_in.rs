@@ -78,7 +78,7 @@ struct LoggedIn {
 impl Home {
     /// The browser of this user only repeats the address that it is asked to open.
     fn new() -> Self {
-        let home = Self(tempfile::tempdir().expect("a folder"));
+        let home = Self(tempfile::tempdir().expect("a directory"));
         let script = format!("#!/bin/sh\nprintf %s \"$1\" >'{}'\n", home.file("opened").display());
         std::fs::write(home.file("xdg-open"), script).expect("written");
         let mode = PermissionsExt::from_mode(0o700);

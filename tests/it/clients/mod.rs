@@ -57,7 +57,7 @@ async fn run(language: &str) {
         },
         "cases": Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/conformance"),
     });
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("run.json");
     std::fs::write(&file, servers_json.to_string()).expect("written");
 

@@ -49,7 +49,7 @@ impl TlsDatabase {
         let cluster = cluster.expect("a cluster");
         cluster.create_database("approvals").await.expect("a database");
         let (authority, data) = (Authority::new("databases"), dir.join("data"));
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("ca.pem"), authority.pem()).expect("written");
         let secured = Self { cluster, data, address, authority, dir };
         secured.write("pg_hba.conf", HBA);
@@ -159,7 +159,7 @@ async fn a_server_works_with_a_database_that_requires_tls() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
     secured.store(NAME, "").migrate().await.expect("migrated");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("ca.pem"), secured.authority.pem()).expect("written");
     let url =
         format!("postgres://authority:{PASSWORD}@{NAME}/approvals?hostaddr={}", secured.address);
@@ -178,7 +178,7 @@ async fn a_server_works_with_a_database_that_requires_tls() {
 
 #[test]
 fn an_unreadable_ca_file_is_an_error() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let ca = dir.path().join("ca.pem");
     let fault = || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a fault"));
     assert!(fault().contains("ca.pem cannot be read"), "{}", fault());

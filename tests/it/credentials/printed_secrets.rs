@@ -95,7 +95,7 @@ const CONTEXT: &str = "what-is-written-for-tests";
 
 impl Scene {
     async fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let database = TlsDatabase::new().await;
         database.show(&database.authority.certify(&[database_tls::NAME])).await;
         let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));

@@ -346,7 +346,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
 
     let create = "CREATE ROLE newcomer LOGIN";
     database.connect().await.batch_execute(create).await.expect("a login");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url.replace("user=service", "user=newcomer"), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("GRANT approval_authority_service TO newcomer"), "{why}");

@@ -83,7 +83,7 @@ impl TlsServer {
 }
 
 fn deployment(database: &Database, more: &str) -> TempDir {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, more);
     let binding = format!(
         "\n[[bindings]]\nrole = \"requester\"\n\
@@ -442,7 +442,7 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
 #[tokio::test]
 async fn a_client_certificate_works_over_plain_http_too() {
     let server = TlsServer::new("uri").await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).expect("written");
     server.clients.certify(&[BACKEND]).write(dir.path());
     let port = server.process.address.port();

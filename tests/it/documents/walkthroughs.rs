@@ -41,7 +41,7 @@ fn text(bytes: &[u8]) -> String {
 #[tokio::test]
 async fn the_walk_through_works() {
     let dev = Dev::start_fresh().await;
-    let programs = tempfile::tempdir().expect("a folder");
+    let programs = tempfile::tempdir().expect("a directory");
     let path = path_with_grpcurl(programs.path());
     let lines = commands();
     assert_eq!(lines.len(), 3, "three lines to paste");
@@ -71,7 +71,7 @@ async fn the_walk_through_works() {
 #[tokio::test]
 async fn grpcurl_without_a_credential_or_with_the_wrong_one_is_refused() {
     let dev = Dev::start_fresh().await;
-    let programs = tempfile::tempdir().expect("a folder");
+    let programs = tempfile::tempdir().expect("a directory");
     let path = path_with_grpcurl(programs.path());
     let lines = commands();
     let address = dev.address.to_string();
@@ -171,7 +171,7 @@ async fn two_server_deployment_guide_works() {
     let cluster =
         Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
     let socket = dir.join("socket");
-    let work = tempfile::tempdir().expect("a folder");
+    let work = tempfile::tempdir().expect("a directory");
     let program = Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("its folder");
     let path = std::env::var("PATH").expect("a PATH");
     let mut bash = Command::new("bash");

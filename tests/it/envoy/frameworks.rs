@@ -129,9 +129,9 @@ async fn no_gated_operation_runs_unapproved_in_django() {
 /// WebDAV: a file that is moved to a gated path replaces the one there.
 #[tokio::test]
 async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("workspaces/w1");
-    std::fs::create_dir(dir.path().join("workspaces")).expect("a folder");
+    std::fs::create_dir(dir.path().join("workspaces")).expect("a directory");
     for (path, text) in [(&file, "old"), (&dir.path().join("draft"), "new")] {
         std::fs::write(path, text).expect("written");
     }

@@ -188,7 +188,7 @@ impl Envoy {
 
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).expect("the example");
         let ports = [

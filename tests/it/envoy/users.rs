@@ -55,7 +55,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 #[tokio::test]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, "");
     std::fs::write(dir.path().join("policy.toml"), policy()).expect("written");
     let why = refuses(dir.path()).await;

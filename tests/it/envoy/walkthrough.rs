@@ -44,7 +44,7 @@ async fn the_commands_of_the_readme_work() {
 
     // The ports of the example may be taken here.
     let (dir, [proxy, backend]) =
-        (tempfile::tempdir().expect("a folder"), [(); 2].map(|()| free_port()));
+        (tempfile::tempdir().expect("a directory"), [(); 2].map(|()| free_port()));
     let example = dir.path().display().to_string();
     let data = Dev::new_dir();
     let here = |text: &str| {

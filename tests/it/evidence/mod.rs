@@ -51,7 +51,7 @@ impl Site {
     }
 
     async fn on(database: Database) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), &database.url, CONFIG);
         let site = Self { database, dir, key: String::new() };
         Self { key: new_key(site.dir.path()).await, ..site }
@@ -74,7 +74,7 @@ impl Site {
     }
 
     async fn server_with(&self, policy: &str) -> Process {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), &self.database.url, CONFIG);
         std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         for name in ["evidence.key", "evidence.heads"] {

@@ -65,7 +65,7 @@ async fn the_example_in_python_passes_the_vectors() {
     let root = env!("CARGO_MANIFEST_DIR");
     let vectors = std::fs::read(format!("{root}/examples/receipts.json")).expect("a file");
     let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("JSON");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("receipt.json");
     for case in vectors["cases"].as_array().expect("cases") {
         std::fs::write(&file, case["receipt"].to_string()).expect("written");

@@ -141,7 +141,7 @@ async fn a_tree_that_was_altered_is_not_signed() {
 
 /// Starts a new history, as the owner.
 async fn new_history(site: &Site, database: &Database) {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &database.owner_url, CONFIG);
     for name in ["evidence.key", "evidence.heads"].into_iter().filter(|it| site.file(it).exists()) {
         std::fs::copy(site.file(name), dir.path().join(name)).expect("copied");

@@ -154,7 +154,7 @@ impl Scene {
 
     /// Starts an example, with parts of its configuration replaced.
     async fn proxy(&self, kind: ProxyKind, edits: &[(&str, &str)]) -> Proxy {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let socket = dir.path().join("socket").display().to_string();
         let (name, files, arguments, ready): (_, &[&str], &[&str], _) = match kind {
             ProxyKind::Nginx => (

@@ -34,7 +34,7 @@ impl Token {
     }
 
     pub fn new(text: &str) -> Self {
-        let token = Self(tempfile::tempdir().expect("a folder"));
+        let token = Self(tempfile::tempdir().expect("a directory"));
         token.replace(text);
         token
     }

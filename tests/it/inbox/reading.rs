@@ -186,7 +186,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 /// Its proofs have the names of all workspaces that were asked.
 #[tokio::test]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
-    let key = tempfile::tempdir().expect("a folder");
+    let key = tempfile::tempdir().expect("a directory");
     crate::evidence::new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";

@@ -76,7 +76,7 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
 #[tokio::test]
 async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     for (kind, url, more, why) in [
         (
             "slack",

@@ -51,7 +51,7 @@ struct Site {
 
 impl Site {
     async fn new(people: &[&str]) -> Self {
-        let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a folder"));
+        let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a directory"));
         let authority = Authority::new("mail");
         let mail = MailServer::new(dir.path(), &authority).await;
         let trusted = dir.path().join("authority.pem");

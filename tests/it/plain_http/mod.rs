@@ -146,7 +146,7 @@ async fn official_connect_clients_work() {
     let (_, server) = TestServer::new().await;
     let held = server.caller("backend").await.ask(request("w2", "delete_workspace")).await;
     assert!(!id(&held.expect("held")).is_empty());
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let descriptors = dir.path().join("approvals.bin");
     std::fs::write(&descriptors, DESCRIPTORS).expect("written");
     let url = format!("http://{}", server.address);

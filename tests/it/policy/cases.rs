@@ -127,7 +127,7 @@ async fn another_policy_is_compared_with_past_requests() {
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
         std::fs::write(&file, text).expect("written");

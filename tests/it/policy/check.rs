@@ -12,7 +12,7 @@ async fn check(file: &Path) -> Output {
 
 /// Checks a policy with this text, under the name `policy.toml`.
 async fn check_text(text: impl AsRef<[u8]>) -> (Option<i32>, String, String) {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("policy.toml");
     std::fs::write(&path, text).expect("written");
     let output = check(&path).await;
@@ -152,7 +152,7 @@ allow = true
     assert!(printed.ends_with(warning), "{printed}");
     assert_eq!((code, faults.as_str()), (Some(0), ""));
 
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).expect("written");
     };
@@ -286,7 +286,7 @@ async fn other_files_are_refused() {
     assert!(faults.starts_with("policy.toml: cannot be read: "), "{faults}");
     assert_eq!(code, Some(1));
 
-    let nowhere = tempfile::tempdir().expect("a folder").path().join("policy.toml");
+    let nowhere = tempfile::tempdir().expect("a directory").path().join("policy.toml");
     let output = check(&nowhere).await;
     let faults = String::from_utf8(output.stderr).expect("text");
     assert!(faults.contains("policy.toml: cannot be read: No such file"), "{faults}");

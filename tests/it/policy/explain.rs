@@ -12,7 +12,7 @@ async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
 
 /// The configuration has no database.
 async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String) {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
         std::fs::write(&file, text).expect("written");
@@ -114,7 +114,7 @@ context = { amount = "body:/amount" }
 
 #[tokio::test]
 async fn policy_check_compares_the_policy_with_the_configuration() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
     std::fs::copy(example, dir.path().join("policy.toml")).expect("copied");
     let config = dir.path().join("authority.toml");

@@ -273,7 +273,7 @@ async fn a_signal_during_a_reload_starts_another_one() {
 
 #[tokio::test]
 async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let nowhere = format!("host={} user=nobody dbname=none", dir.path().display());
     let config = write_deployment(dir.path(), &nowhere, "");
     let mut command = program();

@@ -45,7 +45,7 @@ async fn health_succeeds_while_the_server_is_ready() {
 
 #[tokio::test]
 async fn health_fails_before_the_server_has_reached_its_database() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), "postgres://u@127.0.0.1:1/d", "");
     let mut command = program();
     command.env("RUST_LOG", "info").arg("serve").arg("--config").arg(&config);
@@ -59,7 +59,7 @@ async fn health_fails_before_the_server_has_reached_its_database() {
 #[tokio::test]
 async fn health_fails_after_its_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), "postgres://h/d", "");
     let (code, printed) = health(&config, silent.local_addr().expect("bound")).await;
     assert_eq!(code, Some(1));
@@ -96,7 +96,7 @@ impl ServiceManager {
 #[tokio::test]
 async fn the_service_manager_is_notified_of_start_and_stop() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     // Not there yet.
     let later = database.url.replace("dbname=", "dbname=ready_");
     let config = write_deployment(dir.path(), &later, "");
@@ -128,7 +128,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
 /// A copy of `deploy/compose`.
 fn compose_dir() -> TempDir {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/compose/.");
-    let copy = tempfile::tempdir().expect("a folder");
+    let copy = tempfile::tempdir().expect("a directory");
     let copied = std::process::Command::new("cp").arg("-r").arg(dir).arg(copy.path()).status();
     assert!(copied.expect("cp").success());
     copy

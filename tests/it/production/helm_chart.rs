@@ -52,7 +52,7 @@ impl<'a> Pod<'a> {
     /// `secrets` are names of Secrets, with a file and its text each.
     fn of(objects: &'a [Value], kind: &str, secrets: &[(&str, &str, &str)]) -> Self {
         let spec = &find(objects, kind)["spec"]["template"]["spec"];
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         let pod = Self { root, container: &spec["containers"][0] };
         for mount in list(&pod.container["volumeMounts"]) {
             let volume = list(&spec["volumes"]).iter().find(|one| one["name"] == mount["name"]);
@@ -111,7 +111,7 @@ impl<'a> Pod<'a> {
 #[tokio::test]
 async fn the_chart_serves_callers_and_the_page() {
     let database = Database::new().await;
-    let certificate = tempfile::tempdir().expect("a folder");
+    let certificate = tempfile::tempdir().expect("a directory");
     Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
     let certificate = |file| std::fs::read_to_string(certificate.path().join(file)).expect("text");
     let config = "[auth.jwt.corp]\nissuer = \"https://login.test\"\naudience = \"a\"\njwks = \"/run/corp/keys\"\n\

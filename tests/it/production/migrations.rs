@@ -38,7 +38,7 @@ async fn shape(database: &Database) -> String {
 fn reversals() -> Vec<(u32, String)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations/revert");
     let mut files: Vec<(u32, String)> = fs::read_dir(dir)
-        .expect("a folder")
+        .expect("a directory")
         .map(|entry| {
             let path = entry.expect("an entry").path();
             let name = path.file_name().and_then(|name| name.to_str()).expect("a name");

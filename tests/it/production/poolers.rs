@@ -24,8 +24,8 @@ struct Pooler {
 
 impl Pooler {
     async fn new(program: &str, database: &Database, settings: &str) -> Self {
-        let (dir, address) = (tempfile::tempdir().expect("a folder"), address());
-        let socket = database.url.split('\'').nth(1).expect("a folder");
+        let (dir, address) = (tempfile::tempdir().expect("a directory"), address());
+        let socket = database.url.split('\'').nth(1).expect("a directory");
         let users = dir.path().join("users");
         let config = format!(
             "[databases]\n* = host={socket}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\nunix_socket_dir =\n\
@@ -69,7 +69,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
     let pooler =
         Pooler::new(&tool("pgbouncer"), &database, &format!("pool_mode = transaction\n{loses}"))
             .await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &pooler.url(&database), "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("set database.notify_url"), "{why}");
@@ -117,7 +117,7 @@ async fn a_new_history_does_not_begin_behind_a_pooler() {
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let as_owner = pooler.url(&database).replace("user=service", "user=authority");
     let config = write_deployment(dir.path(), &as_owner, "");
     let mut migrate = program();

@@ -84,7 +84,7 @@ pub async fn refuses(dir: &std::path::Path) -> String {
 #[tokio::test]
 async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), "", "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config);
@@ -109,7 +109,7 @@ async fn exited(child: &mut Child) -> Option<i32> {
 #[tokio::test]
 async fn the_server_does_not_start_with_invalid_files() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let write = |more: &str| write_deployment(dir.path(), &database.url, more);
     let edit = |file: &str, from: &str, to: &str| {
         let path = dir.path().join(file);
@@ -143,10 +143,10 @@ async fn the_server_requires_a_migrated_schema() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let services = write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("migrate"), "an empty database");
-    let owners = tempfile::tempdir().expect("a folder");
+    let owners = tempfile::tempdir().expect("a directory");
     let config = write_deployment(owners.path(), &database.owner_url, "");
 
     let migrate = |status: bool| {
@@ -181,7 +181,7 @@ async fn the_server_requires_a_migrated_schema() {
 #[tokio::test]
 async fn the_server_waits_for_its_database() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     // A name that does not exist yet, on the same cluster.
     let later = database.url.replace("dbname=", "dbname=later_");
     let config = write_deployment(dir.path(), &later, "");
@@ -289,7 +289,7 @@ async fn a_new_token_is_random_and_matches_its_entry() {
 
 #[tokio::test]
 async fn a_new_token_is_not_written_into_the_file_of_hashes() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("tokens.toml");
     for subject in ["ci", "backend"] {
         let entries =

@@ -41,7 +41,7 @@ async fn expand(owner_url: &str) {
 
 /// `migrate` of this release.
 async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), owner_url, "");
     let mut command = program();
     command.arg("migrate").arg("--config").arg(config).args(flags);
@@ -67,7 +67,7 @@ async fn servers_run_and_start_during_a_migration() {
 
     let contract = "UPDATE approval_authority.schema_compatibility SET oldest_server = '99.0.0' WHERE migration = 99";
     database.connect().await.batch_execute(contract).await.expect("updated");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, "");
     assert!(refuses(dir.path()).await.contains("99.0.0"), "it is too old for the schema now");
 }

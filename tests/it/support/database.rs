@@ -155,7 +155,7 @@ impl Database {
     /// The log file of its PostgreSQL.
     pub async fn server_log(&self) -> PathBuf {
         let row = self.connect().await.query_one("SHOW data_directory", &[]).await;
-        let data = PathBuf::from(row.expect("a folder").get::<_, String>(0));
+        let data = PathBuf::from(row.expect("a directory").get::<_, String>(0));
         data.parent().expect("the cluster's").join("postgres.log")
     }
 
@@ -231,7 +231,7 @@ pub fn installation() -> Installation {
 /// A directory for a cluster, short enough for a socket's path, that nothing else uses. The cluster
 /// removes it.
 pub fn cluster_dir() -> PathBuf {
-    let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a folder");
+    let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a directory");
     dir.keep()
 }
 

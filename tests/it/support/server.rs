@@ -206,7 +206,7 @@ impl Process {
         clients: &Authority,
         (role, name): (&str, &str),
     ) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let mtls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
              [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n";
         write_deployment(dir.path(), url, mtls);
@@ -244,7 +244,7 @@ impl Process {
     }
 
     async fn launch(url: &str, policy: &str, more: &str, variables: &[(String, &str)]) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), url, more);
         std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         Self::on(dir, variables).await
@@ -257,7 +257,7 @@ impl Process {
 
     /// `serve` that may use so much memory. It aborts if it needs more.
     pub async fn with_memory(url: &str, mib: u64) -> Self {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), url, "");
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("ulimit -d {} && exec \"$@\"", mib * 1024)).arg("sh");

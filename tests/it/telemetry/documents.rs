@@ -20,7 +20,7 @@ async fn used_page() -> String {
     let database = Database::new().await;
     // Endpoints and proofs have metrics of their own.
     let endpoint = Endpoint::new("audit", "webhook", "http://127.0.0.1:1/", "");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, &format!("{}{CONFIG}", endpoint.config));
     new_key(dir.path()).await;
     // So does a token that expires.

@@ -83,7 +83,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     let url = deploy(&cluster, "approvals").await;
     cluster.stop();
 
-    let deployment = tempfile::tempdir().expect("a folder");
+    let deployment = tempfile::tempdir().expect("a directory");
     let config = write_deployment(deployment.path(), &url, "");
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "approval_authority=info");

@@ -40,7 +40,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
 #[tokio::test]
 async fn refused_database_login_is_reported_as_such() {
     let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let url = database.url.replace("user=service", "user=mallory");
     let config = write_deployment(dir.path(), &url, "");
     let mut command = program();

@@ -1,5 +1,4 @@
-//! What approvers must read first about a request: what ran in its series, and why no budget
-//! allowed it.
+//! Notices at the top of a request: the last run of its series, and the budget limit it exceeds.
 
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
@@ -17,7 +16,7 @@ pub struct Notice {
     pub time: Option<Timestamp>,
     /// The words after it.
     pub after: String,
-    /// `false` for the last run of a request that is not stale.
+    /// A last-run notice is a warning only if the request is stale. All other notices are warnings.
     pub is_warning: bool,
 }
 

@@ -72,7 +72,7 @@ async fn asks(process: &Process, token: &str) -> Result<Outcome, Code> {
 async fn equal_names_from_different_sources_are_different_principals() {
     let (of_corp, of_partner) = (Key::ec(), Key::ed());
     let keys = JwksServer::new(&[of_corp.jwk("k")]).await;
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("partner.json");
     std::fs::write(&file, published(&[of_partner.jwk("k")])).expect("written");
     let database = Database::new().await;
@@ -404,7 +404,7 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
 #[tokio::test]
 async fn a_file_of_keys_is_reloaded_with_the_policy() {
     let (old, new) = (Key::ec(), Key::ed());
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("corp.json");
     let write = |keys: &[Value]| std::fs::write(&file, published(keys)).expect("written");
     write(&[old.jwk("old")]);

@@ -206,7 +206,7 @@ async fn a_database_host_is_used_again_when_it_returns() {
     let (host, rest) = database.url.split_once("user=").expect("a URL");
     let socket = host.trim().trim_start_matches("host='").trim_end_matches('\'');
     // The second host fails until its socket is there.
-    let second = tempfile::tempdir().expect("a folder");
+    let second = tempfile::tempdir().expect("a directory");
     let hosts = format!("127.0.0.1,{}", second.path().display());
     let store = store(&format!("host={hosts} port={port},5432 user={rest}"));
     let began = Instant::now();

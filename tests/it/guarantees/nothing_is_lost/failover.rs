@@ -85,7 +85,7 @@ impl Pair {
 }
 
 fn base_backup(primary: &Path, standby: &Path) {
-    let owner = std::fs::metadata(primary).expect("a folder");
+    let owner = std::fs::metadata(primary).expect("a directory");
     let mut command = Command::new(installation().bin().join("pg_basebackup"));
     command.arg("-h").arg(primary.join("socket")).args([
         "-U",

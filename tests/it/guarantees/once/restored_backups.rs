@@ -28,7 +28,7 @@ fn migrate(database: &Database, dir: &std::path::Path, flag: &str) -> Command {
 }
 
 async fn begin_history(database: &Database) -> std::process::Output {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     migrate(database, dir.path(), "--new-history").output().await.expect("the program")
 }
 
@@ -107,7 +107,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let holder = client.transaction().await.expect("begun");
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let mut interrupted = migrate(&database, dir.path(), "--new-history").spawn().expect("it");
     database.until_a_lock_is_waited_for().await;
     interrupted.kill().await.expect("killed");

@@ -39,7 +39,7 @@ impl Node {
         ip(&format!("-n {name} link set eth0 up"));
         ip(&format!("-n {name} link set lo up"));
         let dir = PathBuf::from("/run").join(&name);
-        fs::create_dir(&dir).expect("a folder");
+        fs::create_dir(&dir).expect("a directory");
         let user = User::from_name("postgres").expect("users").expect("the user postgres");
         chown(&dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).expect("owned");
         let node = Self { name, address, dir, patroni: Mutex::default() };

@@ -1,5 +1,5 @@
 //! Checks a log against the documented rules for budgets, series, denials and stops. It keeps the
-//! whole history and shares no state with the rules, which keep only what they need.
+//! whole history and shares no state with the rules, which keep only a summary.
 
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
@@ -47,7 +47,7 @@ pub(super) struct Observer {
     pub(super) violation: Option<&'static str>,
 }
 
-/// What the observer must know about a batch besides its log.
+/// Facts about a batch that are missing from its log.
 pub(super) struct BatchContext<'a> {
     pub(super) quorum: usize,
     pub(super) stop: Option<&'a Stop>,
