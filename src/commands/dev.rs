@@ -1,15 +1,16 @@
-//! `dev`: runs everything on this machine, to try the service.
+//! `dev`: `init` and `serve` in one step, with sample data, to try the service on this machine.
 
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, IsTerminal},
     net::SocketAddr,
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    pin::pin,
     time::Duration,
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_cli::private_file;
 use approval_core::policy::file::BUILT_IN;
 use nix::unistd::geteuid;
@@ -18,30 +19,26 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use super::serve::{prepare, stop_signal};
+use super::{
+    init::{
+        names::{Approver, quoted},
+        templates::{
+            self, CONFIG_FILE, DATA_DIR, HEADS_FILE, NTFY_FILE, NewFile, POLICY_FILE, Settings,
+            TOKENS_FILE,
+        },
+    },
+    serve::{serve, start_database, stop_signal, with_database},
+};
 use crate::{
-    auth::tokens,
-    commands::{
-        open_store::open_store,
-        postgres::{Cluster, Installation, Keep},
-    },
-    config::{
-        self, AdminConfig, AuthConfig, Config, DatabaseConfig, EndpointKind, LimitsConfig,
-        LogConfig, McpConfig, McpPaths, NotifyConfig, PolicyConfig, ProxyConfig, PublicUrl,
-        RetentionConfig, ServerConfig, StopConfig, TelemetryConfig, TokensConfig, UserSource,
-        default_data_dir, postgres_search_paths,
-    },
+    config::{self, Config, PublicUrl, default_data_dir},
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
-    store::schema::{MigrationState, role::ROLE},
-    transport::admin::Readiness,
 };
 
-const DATABASE: &str = "approvals";
-/// The service's login in the database.
-const SERVICE_LOGIN: &str = "service";
+/// Rewritten at each start. Its name tells the directories of `dev` and `init` apart.
+const DEV_CONFIG_FILE: &str = "dev.toml";
 const BACKEND: &str = "workspace-server";
 const AGENT: &str = "coding-agent";
 const FIRST_APPROVER: &str = "alice";
@@ -51,6 +48,13 @@ const DEFAULT_INBOX_ADDRESS: &str = "127.0.0.1:8080";
 /// How long the link to the inbox page works.
 const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
 const APPROVER_GROUP: &str = "approvers";
+/// The tokens beside those of `init`, with their groups. Only `dev` gives approvers a token.
+const SAMPLE_TOKENS: &[(&str, &[&str])] = &[
+    (BACKEND, &[]),
+    (AGENT, &[]),
+    (FIRST_APPROVER, &[APPROVER_GROUP]),
+    (SECOND_APPROVER, &[APPROVER_GROUP]),
+];
 
 /// Arguments of `dev`.
 #[derive(clap::Args)]
@@ -82,77 +86,45 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             () = terminal => {}
         }
     };
-    tokio::pin!(stop);
-    let dir = std::path::absolute(arguments.data_dir.unwrap_or_else(default_data_dir))?;
+    let mut stop = pin!(stop);
+    let dir = std::path::absolute(arguments.data_dir.clone().unwrap_or_else(default_data_dir))?;
+    if dir.join(CONFIG_FILE).exists() {
+        bail!(
+            "{} holds an installation, and dev could delete its database; run `serve` there",
+            dir.display()
+        );
+    }
     let _lock = lock(&dir)?;
-    let tokens = credentials(&dir)?;
-    let policy = policy(&dir)?;
+    let page = bind_inbox(arguments.inbox).await?;
+    let settings = Settings {
+        listen: arguments.listen,
+        admin: None,
+        inbox: None,
+        has_external_database: false,
+        has_ntfy: arguments.ntfy.is_some(),
+    };
+    let config = write_installation(&dir, &settings, arguments.ntfy.as_deref())?;
 
-    let (pg_bin, path) = postgres_search_paths();
-    let installation = Installation::find(pg_bin, &path)?;
-    let postgres = dir.join("postgres");
-    let cluster = tokio::select! {
-        cluster = Cluster::start(&installation, &postgres, &[], Keep::Data) => cluster?,
+    let data_dir = dir.join(DATA_DIR);
+    let mut database = tokio::select! {
+        database = start_database(&data_dir) => database?,
         () = &mut stop => return Ok(()),
     };
-    cluster.create_database(DATABASE).await?;
-
-    let mcp = McpPaths::try_from(vec!["/mcp".to_owned()]).map_err(|why| anyhow!(why))?;
-    let mut config = Config {
-        server: ServerConfig { listen: arguments.listen, ..ServerConfig::default() },
-        admin: AdminConfig { listen: None },
-        log: LogConfig::default(),
-        telemetry: TelemetryConfig::default(),
-        database: DatabaseConfig {
-            url: cluster.url(DATABASE),
-            notify_url: String::new(),
-            url_file: None,
-            notify_url_file: None,
-            pool_size: 8,
-            ca: None,
-            migrate_on_start: false,
-        },
-        auth: AuthConfig {
-            tokens: Some(TokensConfig { file: tokens.file.clone() }),
-            ..AuthConfig::default()
-        },
-        policy: PolicyConfig { file: Some(policy) },
-        // For a proxy in front of one agent, as in examples/envoy.
-        proxy: ProxyConfig {
-            on_behalf_of: Some(UserSource::Nobody),
-            hiding_key_file: Some(hiding_key(&dir)?),
-            ..ProxyConfig::default()
-        },
-        mcp: McpConfig { path: mcp },
-        inbox: None,
-        notify: ntfy_endpoint(&dir, arguments.ntfy.as_deref())?,
-        limits: LimitsConfig::default(),
-        retention: RetentionConfig::default(),
-        stop: StopConfig::default(),
-        evidence: None,
-    };
-    // The owner creates the schema. The service uses a login without rights to change it.
-    let owner = open_store(&config)?;
-    let migrations = owner.migrations().await?;
-    if migrations.iter().any(|migration| migration.state == MigrationState::Changed) {
+    if database.has_changed_schema().await? {
         println!("The schema has changed: dev deletes its database and makes a new one.");
-        cluster.drop_database(DATABASE).await?;
-        cluster.create_database(DATABASE).await?;
+        database.recreate().await?;
     }
-    owner.migrate().await?;
-    cluster.add_login(SERVICE_LOGIN, ROLE).await?;
-    config.database.url = cluster.url_as(SERVICE_LOGIN, DATABASE);
-    let listener = TcpListener::bind(arguments.listen)
-        .await
-        .with_context(|| format!("cannot listen on {}", arguments.listen))?;
-    let mut server = prepare(&config, Readiness::default()).await?;
-    let (inbox, link) = open_inbox(arguments.inbox, tokens.person.clone()).await?;
-    server.inbox = Some(inbox);
-    let address = listener.local_addr()?;
-    welcome(address, &link, &dir, &environment(address, &dir, &tokens)?);
-    server.run(listener, stop).await;
-    cluster.stop();
-    Ok(())
+    if database.is_new && dir.join(HEADS_FILE).exists() {
+        // With the checkpoints of an earlier database, the server would refuse this one.
+        fs::remove_file(dir.join(HEADS_FILE))?;
+    }
+
+    let (inbox, link) = inbox_with_link(page, read_token(&dir, FIRST_APPROVER)?)?;
+    let on_listening = async |address: SocketAddr| {
+        welcome(address, &link, &dir, &environment(address, &dir)?);
+        Ok(())
+    };
+    with_database(&database, serve(&config, Some(inbox), on_listening, stop)).await
 }
 
 /// Waits until the terminal is closed. Without one, SIGHUP only reads the policy and the tokens
@@ -168,19 +140,63 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// The endpoint of a phone, if there is one.
-fn ntfy_endpoint(dir: &Path, topic: Option<&str>) -> Result<Vec<NotifyConfig>> {
-    let Some(topic) = topic else { return Ok(Vec::new()) };
-    let file = dir.join("ntfy-url");
-    private_file::write(&file, topic)?;
-    Ok(vec![NotifyConfig::new("phone", EndpointKind::Ntfy, file)])
+/// Writes the files of `init`, with sample data. Keys, tokens and the policy are kept if they exist.
+fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> Result<Config> {
+    let write =
+        |name: &str, content: &str| private_file::write(&dir.join(name), content.trim_end());
+    let is_missing = |name: &str| !dir.join(name).exists();
+    let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
+    let approvers = approvers.into_iter().collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;
+    if is_missing(TOKENS_FILE) {
+        for NewFile { name, content } in templates::tokens(&approvers, SAMPLE_TOKENS)? {
+            write(&name, &content)?;
+        }
+    }
+    for NewFile { name, content } in templates::keys("localhost")? {
+        if is_missing(&name) {
+            write(&name, &content)?;
+        }
+    }
+    if is_missing(POLICY_FILE) {
+        write(POLICY_FILE, &(templates::policy(&approvers) + &sample_policy()))?;
+    }
+    if let Some(topic) = topic {
+        write(NTFY_FILE, topic)?;
+    }
+    write(DEV_CONFIG_FILE, &templates::config(settings))?;
+    Config::load_without_environment(&dir.join(DEV_CONFIG_FILE)).map_err(Error::msg)
 }
 
-/// Opens the inbox page, and makes a link that opens it signed in as a person.
-async fn open_inbox(
-    address: Option<SocketAddr>,
-    token: String,
-) -> Result<(inbox::Settings, String)> {
+/// The built-in actions, and the roles of the sample tokens.
+fn sample_policy() -> String {
+    let actions = BUILT_IN.find("[defaults]").map_or("", |start| &BUILT_IN[start..]);
+    format!(
+        r#"
+# The rest is sample data. It lets tokens approve, which is only safe for trying things out.
+{actions}
+[[bindings]]
+role = "requester"
+principals = ["tokens:{BACKEND}", "tokens:{AGENT}"]
+namespaces = ["*"]
+workspaces = ["*"]
+
+[[bindings]]
+role = "approver"
+groups = ["tokens:{APPROVER_GROUP}"]
+namespaces = ["*"]
+workspaces = ["*"]
+actions = ["*"]
+
+[[bindings]]
+role = "admin"
+groups = ["tokens:{APPROVER_GROUP}"]
+namespaces = ["*"]
+workspaces = ["*"]
+"#
+    )
+}
+
+async fn bind_inbox(address: Option<SocketAddr>) -> Result<TcpListener> {
     let listener = match address {
         Some(address) => TcpListener::bind(address).await,
         None => match TcpListener::bind(DEFAULT_INBOX_ADDRESS).await {
@@ -190,7 +206,11 @@ async fn open_inbox(
             bound => bound,
         },
     };
-    let listener = listener.context("cannot listen for the inbox page")?;
+    listener.context("cannot listen for the inbox page")
+}
+
+/// A page for this machine, and a link that signs in the holder of a token.
+fn inbox_with_link(listener: TcpListener, token: String) -> Result<(inbox::Settings, String)> {
     let public_url = format!("http://{}", listener.local_addr()?);
     let public_url =
         PublicUrl::try_from(public_url).map_err(|why| anyhow!("the page's URL {why}"))?;
@@ -199,20 +219,10 @@ async fn open_inbox(
     Ok((inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }, url))
 }
 
-/// The tokens of the backend and the first approver, and the path of `tokens.toml`.
-struct DevTokens {
-    file: PathBuf,
-    backend: String,
-    person: String,
-}
-
 /// Creates the directory and locks it, since two programs cannot share the database.
 fn lock(dir: &Path) -> Result<File> {
     if !dir.exists() {
-        // The server's user must be able to pass through the directory. Its contents are closed to
-        // others.
-        fs::DirBuilder::new().recursive(true).mode(0o711).create(dir)?;
-        fs::set_permissions(dir, fs::Permissions::from_mode(0o711))?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     }
     let metadata = fs::symlink_metadata(dir)?;
     let ours = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
@@ -232,67 +242,19 @@ fn lock(dir: &Path) -> Result<File> {
     }
 }
 
-fn credentials(dir: &Path) -> Result<DevTokens> {
-    let file = dir.join("tokens.toml");
-    let (backend, person) = (secret_file(dir, BACKEND), secret_file(dir, FIRST_APPROVER));
-    if !file.exists() {
-        let mut entries = Vec::new();
-        for (subject, groups) in [
-            (BACKEND, &[][..]),
-            (AGENT, &[]),
-            (FIRST_APPROVER, &[APPROVER_GROUP]),
-            (SECOND_APPROVER, &[APPROVER_GROUP]),
-        ] {
-            let token = tokens::new_token();
-            private_file::write(&secret_file(dir, subject), &token)?;
-            entries.push(tokens::entry(subject, &token, groups).map_err(|why| anyhow!(why))?);
-        }
-        private_file::write(&file, &entries.join("\n"))?;
-    }
-    let read = |path: &Path| -> Result<String> {
-        let token = fs::read_to_string(path);
-        Ok(token.with_context(|| format!("cannot read {}", path.display()))?.trim().to_owned())
-    };
-    Ok(DevTokens { backend: read(&backend)?, person: read(&person)?, file })
-}
-
-/// The key of the hashes that stand for hidden values.
-fn hiding_key(dir: &Path) -> Result<PathBuf> {
-    let file = dir.join("hiding-key");
-    if !file.exists() {
-        private_file::write(&file, &tokens::new_token())?;
-    }
-    Ok(file)
-}
-
 fn secret_file(dir: &Path, subject: &str) -> PathBuf {
-    dir.join(format!("{subject}.token"))
+    dir.join(templates::token_file(subject))
 }
 
-/// Writes a policy for trying and editing: the built-in rules, with an approval for every action,
-/// and the roles.
-fn policy(dir: &Path) -> Result<PathBuf> {
-    let file = dir.join("policy.toml");
-    if !file.exists() {
-        let bindings = format!(
-            "\n[[bindings]]\nrole = \"requester\"\n\
-             principals = [\"tokens:{BACKEND}\", \"tokens:{AGENT}\"]\n\
-             namespaces = [\"*\"]\nworkspaces = [\"*\"]\n\
-             \n[[bindings]]\nrole = \"approver\"\ngroups = [\"tokens:{APPROVER_GROUP}\"]\n\
-             namespaces = [\"*\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]\n\
-             \n[[bindings]]\nrole = \"admin\"\ngroups = [\"tokens:{APPROVER_GROUP}\"]\n\
-             namespaces = [\"*\"]\nworkspaces = [\"*\"]\n"
-        );
-        // A newcomer's own action should need an approval too.
-        let rules = BUILT_IN.replace("unlisted_actions = \"allow\"", "unlisted_actions = \"gate\"");
-        private_file::write(&file, &format!("{rules}{bindings}"))?;
-    }
-    Ok(file)
+fn read_token(dir: &Path, subject: &str) -> Result<String> {
+    let file = secret_file(dir, subject);
+    let token = fs::read_to_string(&file);
+    Ok(token.with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned())
 }
 
 /// Writes a file for shells: the binary's directory, the server's address, and the credentials.
-fn environment(address: SocketAddr, dir: &Path, tokens: &DevTokens) -> Result<PathBuf> {
-    let DevTokens { backend, person, .. } = tokens;
+fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
+    let (backend, person) = (read_token(dir, BACKEND)?, read_token(dir, FIRST_APPROVER)?);
     let executable_path = config::executable_path();
     let bin_dir = executable_path.parent().unwrap_or(Path::new("."));
     let text = format!(
@@ -306,11 +268,6 @@ fn environment(address: SocketAddr, dir: &Path, tokens: &DevTokens) -> Result<Pa
     let file = dir.join("env");
     private_file::write(&file, &text)?;
     Ok(file)
-}
-
-/// Quotes a path for a shell.
-fn quoted(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
 
 /// Prints the next steps.

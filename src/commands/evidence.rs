@@ -20,7 +20,7 @@ use approval_core::evidence::{
 use uuid::Uuid;
 
 use crate::{
-    commands::open_store::open_store,
+    commands::open_store::{open_as_owner, open_store},
     config::Config,
     store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree},
 };
@@ -272,7 +272,8 @@ fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
 /// Erases what a closed approval says about people.
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    match open_store(&config)?.erase(namespace, id).await {
+    let owner = open_as_owner(&config).await?;
+    match owner.store.erase(namespace, id).await {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => bail!("the namespace {namespace} has no approval {id}"),
         Ok(Err(NotErased::InForce)) => {
@@ -292,12 +293,17 @@ pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
     if file.exists() {
         bail!("{} exists; a key that is overwritten cannot be restored", file.display());
     }
-    let mut seed = [0; 32];
-    aws_lc_rs::rand::fill(&mut seed).context("no random numbers")?;
-    let (key, text) = PrivateKey::new(name, &seed).map_err(|why| anyhow!(why))?;
+    let (key, text) = random_key(name)?;
     private_file::write(file, &text).with_context(|| format!("cannot write {}", file.display()))?;
     // Some verifiers refuse a file with a final newline.
     let end = if io::stdout().is_terminal() { "\n" } else { "" };
     print!("{}{end}", key.public());
     Ok(())
+}
+
+/// A new key, and the content of its file.
+pub(super) fn random_key(name: &str) -> Result<(PrivateKey, String)> {
+    let mut seed = [0; 32];
+    aws_lc_rs::rand::fill(&mut seed).context("no random numbers")?;
+    PrivateKey::new(name, &seed).map_err(|why| anyhow!(why))
 }

@@ -8,7 +8,10 @@ use std::{
 use anyhow::Result;
 use approval_core::{
     parse::document::FileError,
-    policy::file::{self, BUILT_IN},
+    policy::{
+        UnlistedActions,
+        file::{self, BUILT_IN},
+    },
 };
 use futures_util::future::join_all;
 use tokio::{
@@ -205,7 +208,7 @@ impl AccessFiles {
         match (policy, tokens) {
             (Some(policy), Some(tokens)) if errors.is_empty() => {
                 let forgotten = file::unlisted_built_ins(&policy);
-                if !forgotten.is_empty() {
+                if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
                     let unlisted = policy.unlisted_actions().as_str();
                     tracing::warn!(
                         ?forgotten,

@@ -1,15 +1,22 @@
 //! `migrate`: upgrades the database schema, and starts a new history after a restore.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    path::{Path, PathBuf},
+};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use approval_api::names::Namespace;
 use approval_core::policy::{Selector, file};
 
 use super::{files, owner_stops};
 use crate::{
     background::checkpoint_file,
-    commands::open_store::open_store,
+    commands::{
+        open_store::{OwnerStore, open_as_owner},
+        postgres::PrivateDatabase,
+    },
     config::Config,
     executor::Executor,
     store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState},
@@ -29,6 +36,9 @@ pub(super) struct MigrateArgs {
     /// and refuse old cursors.
     #[arg(long)]
     new_history: bool,
+    /// First load this dump from `pg_dump -Fc` into the private PostgreSQL, which must be empty.
+    #[arg(long, value_name = "FILE", requires = "new_history", conflicts_with = "status")]
+    restore: Option<PathBuf>,
     /// Start the new history with every namespace stopped, so that approvers can first repeat the
     /// stops that the backup lacks.
     #[arg(long, requires = "new_history")]
@@ -51,7 +61,11 @@ pub(super) async fn run(arguments: MigrateArgs) -> Result<()> {
 
 async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     let MigrateArgs { status, new_history, stopped, release_budgets, .. } = *arguments;
-    let store = &open_store(config)?;
+    let owner = match &arguments.restore {
+        Some(dump) => restore(config, dump).await?,
+        None => open_as_owner(config).await?,
+    };
+    let store = &owner.store;
     if !status {
         for name in store.migrate().await? {
             print_line!("applied {name}");
@@ -95,6 +109,17 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
         bail!("this release cannot serve from the database as it is");
     }
     Ok(())
+}
+
+async fn restore(config: &Config, dump: &Path) -> Result<OwnerStore> {
+    let dir = config.database.data_dir.as_ref();
+    let dir =
+        dir.context("--restore needs database.data_dir; for other databases, use pg_restore")?;
+    let file = File::open(dump).with_context(|| format!("cannot read {}", dump.display()))?;
+    let database = PrivateDatabase::start(dir).await?.context("stop the server first")?;
+    database.restore(file).await?;
+    print_line!("restored {}", dump.display());
+    OwnerStore::new(config, Some(database))
 }
 
 async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {

@@ -26,6 +26,7 @@ mod explain_operation;
 mod files;
 mod generate;
 mod health;
+mod init;
 mod logs;
 mod migrate;
 mod notify;
@@ -56,10 +57,16 @@ struct CommandLine {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Try the service: with a private PostgreSQL, the built-in policy, and tokens for a backend
-    /// and two people.
+    /// Try the service: with a private PostgreSQL, a sample policy, and tokens for a backend and
+    /// two people.
     #[command(after_help = "Examples:\n  approval-authority dev --listen 127.0.0.1:50052")]
     Dev(dev::DevArgs),
+    /// Write a working installation into the current directory: configuration, policy, tokens, keys
+    /// and a Caddyfile.
+    #[command(after_help = "\
+Examples:
+  approval-authority init https://approvals.example.com --approver alice --approver bob")]
+    Init(init::InitArgs),
     /// Run the service.
     #[command(
         after_help = "Examples:\n  approval-authority serve --config approval-authority.toml"
@@ -241,6 +248,7 @@ pub fn main() -> ExitCode {
     }
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
+        Command::Init(arguments) => in_runtime(init::run(arguments)),
         Command::Serve { config } => in_runtime(serve::run(config)),
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
         Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),

@@ -1,17 +1,49 @@
 //! Opens the database that a configuration names.
 
+use anyhow::Result;
 use approval_core::error::Error;
 
 use crate::{
+    commands::postgres::PrivateDatabase,
     config::Config,
     store::{Store, StoreConfig},
 };
 
+/// A store with the login of the schema's owner.
+pub(super) struct OwnerStore {
+    pub(super) store: Store,
+    /// The private PostgreSQL, if no server is running it. It stops when this is dropped.
+    _database: Option<PrivateDatabase>,
+}
+
 /// Connects lazily, so an error means that the settings are invalid.
 pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
+    open(config, config.database.url.clone())
+}
+
+/// Opens the database for one of the owner's commands.
+pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
+    let database = match &config.database.data_dir {
+        Some(dir) => PrivateDatabase::start(dir).await?,
+        None => None,
+    };
+    if let Some(new) = database.as_ref().filter(|database| database.is_new) {
+        new.migrate().await?;
+    }
+    OwnerStore::new(config, database)
+}
+
+impl OwnerStore {
+    pub(super) fn new(config: &Config, database: Option<PrivateDatabase>) -> Result<Self> {
+        let url = config.database.owner_url().map_err(anyhow::Error::msg)?;
+        Ok(Self { store: open(config, url)?, _database: database })
+    }
+}
+
+fn open(config: &Config, url: String) -> Result<Store, Error> {
     let database = &config.database;
     let store = Store::new(&StoreConfig {
-        url: database.url.clone(),
+        url,
         notify_url: (!database.notify_url.is_empty()).then(|| database.notify_url.clone()),
         ca: database.ca.clone(),
         pool_size: database.pool_size,

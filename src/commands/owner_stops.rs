@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
-    commands::open_store::open_store,
+    commands::open_store::open_as_owner,
     config::Config,
     proto::convert,
     store::{Store, schema::role::LogPrivileges},
@@ -41,8 +41,9 @@ fn reason(text: &str) -> Result<Text, String> {
 /// Lifts a stop, whoever it names.
 pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let ForceResume { stop: wanted, reason, config } = arguments;
-    let store = open_store(&Config::load(&config).map_err(|why| anyhow!(why))?)?;
-    let owner = owner(&store).await?;
+    let database = open_as_owner(&Config::load(&config).map_err(|why| anyhow!(why))?).await?;
+    let store = &database.store;
+    let owner = owner(store).await?;
     let stops = store.stops_in_force().await?;
     let mut matching = stops.iter().filter(|stop| {
         let id = stop.id.to_string();

@@ -8,6 +8,18 @@ use std::{
 use serde::Deserialize;
 use toml::{Table, Value};
 
+/// The database in `database.data_dir`.
+pub const PRIVATE_DATABASE: &str = "approvals";
+/// Its owner, who is the superuser.
+pub const PRIVATE_OWNER: &str = "authority";
+/// Its restricted login.
+pub const PRIVATE_SERVICE_LOGIN: &str = "service";
+
+/// The URL of a database of the private PostgreSQL in a directory.
+pub fn socket_url(dir: &Path, login: &str, database: &str) -> String {
+    format!("host='{}' user={login} dbname={database}", dir.join("socket").display())
+}
+
 /// `[database]`
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,6 +29,11 @@ pub struct DatabaseConfig {
     pub url: String,
     /// A file that holds the URL, which has a password in it; instead of `url`.
     pub url_file: Option<PathBuf>,
+    /// A file with the URL of the schema's owner. Only the owner's commands read it.
+    owner_url_file: Option<PathBuf>,
+    /// The directory of a private PostgreSQL that `serve` runs, instead of `url`. Once read, it is
+    /// absolute, and `url` leads to it.
+    pub data_dir: Option<PathBuf>,
     /// For LISTEN, where `url` leads to a pooler in transaction mode; empty: `url`.
     #[serde(default)]
     pub notify_url: String,
@@ -60,6 +77,11 @@ pub(super) fn remove_overridden(file: &mut Table, overrides: &[(String, String)]
             database.remove(url);
             database.remove(&format!("{url}_file"));
         }
+        if url == "url" {
+            // Otherwise `migrate` would change another database than the one that was named.
+            database.remove("owner_url_file");
+            database.remove("data_dir");
+        }
     }
 }
 
@@ -76,18 +98,43 @@ impl DatabaseConfig {
             if !url.is_empty() {
                 return Err(format!("database.{key} and database.{key}_file are both set"));
             }
-            let text = fs::read_to_string(dir.join(file))
-                .map_err(|error| format!("database.{key}_file cannot be read: {error}"))?;
-            text.trim().clone_into(url);
-            if url.is_empty() {
-                return Err(format!("database.{key}_file is empty"));
+            *url = read_url(key, &dir.join(file))?;
+        }
+        self.owner_url_file = self.owner_url_file.map(|file| dir.join(file));
+        if let Some(data_dir) = &mut self.data_dir {
+            if !self.url.is_empty() || !self.notify_url.is_empty() || self.owner_url_file.is_some()
+            {
+                return Err("database.data_dir and a database URL are both set".to_owned());
             }
+            *data_dir = std::path::absolute(dir.join(&*data_dir))
+                .map_err(|error| format!("database.data_dir is no path: {error}"))?;
+            self.url = socket_url(data_dir, PRIVATE_SERVICE_LOGIN, PRIVATE_DATABASE);
         }
         if self.url.is_empty() {
-            return Err("database.url is missing, and so is database.url_file".to_owned());
+            return Err("database.url is missing; set it, database.url_file or database.data_dir"
+                .to_owned());
         }
         self.ca = self.ca.filter(|ca| !ca.as_os_str().is_empty()).map(|ca| dir.join(ca));
         Ok(self)
+    }
+
+    /// The URL for the owner's commands: that of the private PostgreSQL, the one in
+    /// `owner_url_file`, or else `url`.
+    pub fn owner_url(&self) -> Result<String, String> {
+        match (&self.data_dir, &self.owner_url_file) {
+            (Some(dir), _) => Ok(socket_url(dir, PRIVATE_OWNER, PRIVATE_DATABASE)),
+            (None, Some(file)) => read_url("owner_url", file),
+            (None, None) => Ok(self.url.clone()),
+        }
+    }
+}
+
+fn read_url(key: &str, file: &Path) -> Result<String, String> {
+    let text = fs::read_to_string(file)
+        .map_err(|error| format!("database.{key}_file cannot be read: {error}"))?;
+    match text.trim() {
+        "" => Err(format!("database.{key}_file is empty")),
+        url => Ok(url.to_owned()),
     }
 }
 
@@ -122,6 +169,8 @@ mod tests {
             ("url = \"x\"", given("URL_FILE", "url"), ["postgres://in-the-file", ""]),
             ("url_file = \"nowhere\"", given("URL", "y"), ["y", ""]),
             ("url_file = \"nowhere\"", given("url", "y"), ["y", ""]),
+            ("data_dir = \"postgres\"", given("URL", "y"), ["y", ""]),
+            ("url = \"x\"\nowner_url_file = \"url\"", given("URL", "y"), ["y", ""]),
             (
                 "url = \"x\"\nnotify_url = \"x\"",
                 given("NOTIFY_URL_FILE", "url"),
@@ -132,6 +181,7 @@ mod tests {
             let file = dir.path().join("a.toml");
             std::fs::write(&file, format!("[database]\n{written}\n{TOKENS}")).expect("written");
             let database = Config::read(&file, overrides).expect(written).database;
+            assert_eq!(database.owner_url().as_deref(), Ok(expected[0]), "{written}");
             assert_eq!([database.url, database.notify_url], expected, "{written}");
         }
         let both = [given("URL", "y"), given("URL_FILE", "url")].concat();
@@ -146,6 +196,7 @@ mod tests {
             ("url = \"\"", "database.url is missing"),
             ("url_file = \"empty\"", "database.url_file is empty"),
             ("url_file = \"nowhere\"", "database.url_file cannot be read"),
+            ("url_file = \"url\"\ndata_dir = \"postgres\"", "both"),
             ("url = \"postgres://u:secret@h/d\"\nurl_file = \"url\"", "both"),
             ("url_file = \"url\"\nnotify_url = \"x\"\nnotify_url_file = \"url\"", "both"),
         ] {

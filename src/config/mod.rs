@@ -24,7 +24,9 @@ mod notify;
 mod proxy;
 mod tls;
 
-pub use database::DatabaseConfig;
+pub use database::{
+    DatabaseConfig, PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url,
+};
 pub use evidence::EvidenceConfig;
 pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
 pub use notify::{EndpointKind, NotifyConfig};
@@ -289,6 +291,12 @@ impl Config {
         Self::read(file, overrides)
     }
 
+    /// Reads the file alone. A variable that is meant for a real server must not connect `dev` to
+    /// its database, or open it to the network.
+    pub fn load_without_environment(file: &Path) -> Result<Self, String> {
+        Self::read(file, Vec::new())
+    }
+
     fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
         let with_path = |why: String| format!("{}: {why}", file.display());
         let text = fs::read_to_string(file);
@@ -416,12 +424,8 @@ pub fn postgres_search_paths() -> (Option<PathBuf>, Vec<PathBuf>) {
     (env::var_os("PG_BIN").map(PathBuf::from), path.unwrap_or_default())
 }
 
-/// The default directory of `dev`. As root it is outside root's home, because PostgreSQL runs as
-/// another user.
+/// The default directory of `dev`.
 pub fn default_data_dir() -> PathBuf {
-    if nix::unistd::geteuid().is_root() {
-        return PathBuf::from("/var/lib/approval-authority-dev");
-    }
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"));
     let data = env::var_os("XDG_DATA_HOME").map(PathBuf::from).or_else(home);
     data.unwrap_or_else(|| PathBuf::from(".")).join("approval-authority-dev")

@@ -63,22 +63,6 @@ fn default_namespace() -> Selector<Namespace> {
 }
 
 impl NotifyConfig {
-    /// An endpoint that needs no more than a URL, with the usual events.
-    pub fn new(name: &str, kind: EndpointKind, url_file: PathBuf) -> Self {
-        Self {
-            name: name.to_owned(),
-            kind,
-            url_file,
-            keys_file: None,
-            from: None,
-            to: Vec::new(),
-            allow_plaintext: false,
-            events: default_events(),
-            namespaces: default_namespace(),
-            workspaces: Selector::all(),
-        }
-    }
-
     /// Makes the paths relative to a directory.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let url_file = dir.join(self.url_file);

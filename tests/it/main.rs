@@ -19,6 +19,7 @@ mod permissions;
 mod plain_http;
 mod policy;
 mod production;
+mod small_team;
 mod support;
 mod telemetry;
 

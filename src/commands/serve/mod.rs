@@ -1,7 +1,9 @@
 //! `serve`: runs the service, from its configuration to its shutdown.
 
 use std::{
-    path::PathBuf,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    pin::pin,
     time::{Duration, Instant},
 };
 
@@ -15,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{files, logs};
 use crate::{
-    commands::open_store::open_store,
+    commands::{open_store::open_store, postgres::PrivateDatabase},
     config::{Config, InboxConfig, LimitsConfig, UserSource},
     inbox::{
         self,
@@ -76,15 +78,61 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) async fn run(config: PathBuf) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     logs::init(config.log.format);
-    let stop = stop_signal()?;
-    tokio::pin!(stop);
+    let mut stop = pin!(stop_signal()?);
+    let database = match &config.database.data_dir {
+        Some(dir) => tokio::select! {
+            database = start_database(dir) => Some(database?),
+            () = &mut stop => return Ok(()),
+        },
+        None => None,
+    };
+    let on_listening = async |address: SocketAddr| {
+        println!("listening on {address}");
+        Ok(())
+    };
+    let serving = serve(&config, None, on_listening, stop);
+    match &database {
+        Some(database) => with_database(database, serving).await,
+        None => serving.await,
+    }
+}
+
+/// Starts the private PostgreSQL for a server.
+pub(super) async fn start_database(dir: &Path) -> Result<PrivateDatabase> {
+    let database = PrivateDatabase::start(dir).await?;
+    database.with_context(|| format!("another server is using {}", dir.display()))
+}
+
+/// Migrates the private database, and then serves. Fails as soon as PostgreSQL exits, so that the
+/// service manager restarts both.
+pub(super) async fn with_database(
+    database: &PrivateDatabase,
+    serving: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    database.migrate().await?;
+    database.share()?;
+    tokio::select! {
+        served = serving => served,
+        failure = database.exited() => Err(failure),
+    }
+}
+
+/// Runs the service until `stop`. `inbox` replaces the page of the configuration.
+pub(super) async fn serve(
+    config: &Config,
+    inbox: Option<inbox::Settings>,
+    on_listening: impl AsyncFnOnce(SocketAddr) -> Result<()>,
+    stop: impl Future<Output = ()>,
+) -> Result<()> {
+    let mut stop = pin!(stop);
     let readiness = Readiness::default();
     // The listener starts before the database is there, and ends after the last call.
-    let _admin_listener = start_admin_listener(&config, readiness.clone()).await?;
-    let server = tokio::select! {
-        server = prepare(&config, readiness.clone()) => server?,
+    let _admin_listener = start_admin_listener(config, readiness.clone()).await?;
+    let mut server = tokio::select! {
+        server = prepare(config, readiness.clone()) => server?,
         () = &mut stop => return Ok(()),
     };
+    server.inbox = inbox.or(server.inbox);
     let _signing = match &config.evidence {
         Some(evidence) => Some(signing::start(evidence, &server.store).await?),
         None => None,
@@ -94,7 +142,7 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
     let listen = config.server.listen;
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
-    println!("listening on {}", listener.local_addr()?);
+    on_listening(listener.local_addr()?).await?;
     let mut deadline = Instant::now();
     let stop = async {
         // A unit that starts after this one may ask `/readyz` at once.
@@ -124,7 +172,7 @@ async fn start_admin_listener(
 }
 
 /// Checks all parts of the server, and waits for a database that cannot be reached yet.
-pub(super) async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
+async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let access = files::access(config)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {

@@ -12,7 +12,7 @@ use std::{
 use approval_core::error::Error;
 use tokio_postgres::{
     Config,
-    config::{Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
+    config::{ChannelBinding, Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
 };
 
 #[derive(Debug)]
@@ -56,6 +56,43 @@ impl Url {
             Some((_, why)) => Err(Error::invalid(key, why)),
             None => Ok(Self { config, ca }),
         }
+    }
+
+    /// The same database for another login, as a `key=value` list that `psql` also reads.
+    pub(in crate::store) fn for_login(&self, user: &str, password: &str) -> String {
+        let config = &self.config;
+        let hosts = config.get_hosts().iter().map(|host| match host {
+            Host::Tcp(name) => name.clone(),
+            Host::Unix(dir) => dir.display().to_string(),
+        });
+        let hosts: Vec<String> = hosts.collect();
+        let addresses: Vec<String> = config.get_hostaddrs().iter().map(IpAddr::to_string).collect();
+        let ports: Vec<String> = config.get_ports().iter().map(u16::to_string).collect();
+        let (hosts, addresses, ports) = (hosts.join(","), addresses.join(","), ports.join(","));
+        let ssl_mode = match config.get_ssl_mode() {
+            SslMode::Disable => "disable",
+            SslMode::Prefer => "",
+            _ => "require",
+        };
+        let is_bound = config.get_channel_binding() == ChannelBinding::Require;
+        let is_read_write = config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
+        let pairs = [
+            ("host", hosts.as_str()),
+            ("hostaddr", addresses.as_str()),
+            ("port", ports.as_str()),
+            // Without a name, PostgreSQL takes the user's.
+            ("dbname", config.get_dbname().or(config.get_user()).unwrap_or_default()),
+            ("user", user),
+            ("password", password),
+            ("sslmode", ssl_mode),
+            ("channel_binding", if is_bound { "require" } else { "" }),
+            ("target_session_attrs", if is_read_write { "read-write" } else { "" }),
+            ("options", config.get_options().unwrap_or_default()),
+        ];
+        let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| {
+            format!("{key}='{}'", value.replace('\\', r"\\").replace('\'', r"\'"))
+        });
+        pairs.collect::<Vec<String>>().join(" ")
     }
 
     /// The address of a host, if the URL has it or if the host is this machine.
@@ -144,6 +181,20 @@ mod tests {
         for (mode, ca) in [("sslmode=require", None), ("", Some("ca.pem"))] {
             assert_eq!(tls(&format!("host=127.0.0.1,db,/run {mode}"), ca), [true, true, false]);
             assert_eq!(tls(&format!("postgres://u@localhost/d?{mode}"), ca), [true]);
+        }
+    }
+
+    #[test]
+    fn url_for_another_login_keeps_the_database_and_drops_the_password() {
+        for (owner, service) in [
+            ("postgres://o:s3cret@h", "host='h' port='5432' dbname='o' user='s' password='p'"),
+            (
+                r"host=a,b password=s3cret dbname='it\'s' sslmode=require channel_binding=require",
+                r"host='a,b' dbname='it\'s' user='s' password='p' sslmode='require' channel_binding='require'",
+            ),
+        ] {
+            assert_eq!(parse(owner, None).expect(owner).for_login("s", "p"), service);
+            assert!(parse(service, None).is_ok(), "{service}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! The database role that has the service's rights, and no others (`migrations/grants.sql`).
 
 use tokio_postgres::Client;
+use uuid::Uuid;
 
-use crate::store::{Lease, Store, StoreError};
+use crate::store::{Lease, Store, StoreConfig, StoreError, client::url::Url};
 
 /// A role without a login. The service's login is a member of it.
 pub const ROLE: &str = "approval_authority_service";
@@ -44,6 +45,32 @@ pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
         ))),
         result => result,
     }
+}
+
+/// Migrates a database as its owner, and creates a login that has only the service's rights.
+/// Returns the URL of that login, after connecting with it. A login that cannot connect is dropped.
+///
+/// The name is random, because roles belong to the whole cluster and an existing one must not
+/// change.
+pub async fn create_service_login(owner: &StoreConfig) -> anyhow::Result<String> {
+    let store = Store::new(owner)?;
+    store.migrate().await?;
+    let name = format!("approvals_server_{:08x}", Uuid::new_v4().as_fields().0);
+    let password = Uuid::new_v4().simple().to_string();
+    let url = Url::parse("database.url", &owner.url, owner.ca.clone())?.for_login(&name, &password);
+    let service =
+        StoreConfig { url: url.clone(), notify_url: None, ca: owner.ca.clone(), pool_size: 1 };
+    let service = Store::new(&service)?;
+    let client = store.unpooled().await?;
+    let create = format!("CREATE ROLE {name} LOGIN PASSWORD '{password}' IN ROLE {ROLE}");
+    client.batch_execute(&create).await.map_err(StoreError::from)?;
+    if let Err(failure) = service.rights().await {
+        client.batch_execute(&format!("DROP ROLE {name}")).await.map_err(StoreError::from)?;
+        return Err(
+            anyhow::Error::new(failure).context("a new login cannot connect with a password")
+        );
+    }
+    Ok(url)
 }
 
 /// Grants the role its rights, and revokes all others.

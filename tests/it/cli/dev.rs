@@ -41,10 +41,7 @@ impl Dev {
 
     /// An empty directory for `dev`.
     pub fn new_dir() -> PathBuf {
-        let dir = tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a directory").keep();
-        // The server's user passes through.
-        std::fs::set_permissions(&dir, PermissionsExt::from_mode(0o711)).expect("opened");
-        dir
+        tempfile::Builder::new().prefix("aa-dev-").tempdir().expect("a directory").keep()
     }
 
     /// Removes the directory at the end.

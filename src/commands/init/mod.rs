@@ -1,0 +1,207 @@
+//! `init`: writes a working installation into the current directory.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Write},
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+};
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::unistd::{User, geteuid};
+use reqwest::Url;
+
+use self::{
+    names::{Approver, passkey_url, quoted},
+    templates::{
+        CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, HEADS_FILE, NTFY_FILE, NewFile, OWNER_URL_FILE,
+        POLICY_FILE, Settings,
+    },
+};
+use super::postgres::{self, Installation};
+use crate::{
+    config::{self, PublicUrl},
+    store::{StoreConfig, schema::role::create_service_login},
+};
+
+pub(super) mod names;
+pub(super) mod templates;
+
+/// The only file that others may read: Caddy often runs as a user of its own.
+const CADDYFILE: &str = "Caddyfile";
+
+/// Where an agent's token goes on a laptop.
+const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
+
+/// The commands that the hook holds, until its user knows better.
+const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|--force)|terraform\b.*\b(apply|destroy)|kubectl\b.*\bdelete)";
+
+/// Arguments of `init`.
+#[derive(clap::Args)]
+pub(super) struct InitArgs {
+    /// The public address of this server, such as https://approvals.example.com
+    #[arg(value_parser = passkey_url)]
+    url: PublicUrl,
+    /// A person who may approve; can be repeated.
+    #[arg(long = "approver", value_name = "NAME", required = true, value_parser = Approver::parse)]
+    approvers: Vec<Approver>,
+    /// Notify phones through a random topic on this ntfy server. It sees the commands that agents
+    /// want to run.
+    #[arg(long, value_name = "URL")]
+    ntfy: Option<String>,
+    /// Use this PostgreSQL database instead of a private one. The login must own the database and
+    /// be able to create roles.
+    #[arg(long, value_name = "URL")]
+    database: Option<String>,
+}
+
+pub(super) async fn run(arguments: InitArgs) -> Result<()> {
+    let InitArgs { url, approvers, ntfy, database } = arguments;
+    let mut seen = approvers.iter().enumerate();
+    if let Some((_, name)) = seen.find(|(index, name)| approvers[..*index].contains(name)) {
+        bail!("--approver {name} is given twice");
+    }
+    let topic = ntfy.as_deref().map(names::random_topic).transpose();
+    let topic = topic.map_err(|why| anyhow!("--ntfy {why}"))?;
+    let (listen, inbox) = (free_address(50051, &url)?, free_address(8080, &url)?);
+    let settings = Settings {
+        listen,
+        admin: Some(free_address(9464, &url)?),
+        inbox: Some((inbox, url.clone())),
+        has_external_database: database.is_some(),
+        has_ntfy: topic.is_some(),
+    };
+    let mut files = vec![
+        NewFile::new(CONFIG_FILE, &templates::config(&settings)),
+        NewFile::new(POLICY_FILE, &templates::policy(&approvers)),
+        NewFile::new(CADDYFILE, &templates::caddyfile(&url, listen, inbox)),
+    ];
+    files.extend(templates::tokens(&approvers, &[])?);
+    files.extend(templates::keys(host(&url))?);
+    files.extend(topic.iter().map(|topic| NewFile::new(NTFY_FILE, topic.as_str())));
+    refuse_existing(&files)?;
+
+    let dir = std::path::absolute(".")?;
+    match database {
+        Some(owner_url) => files.extend(database_logins(owner_url).await?),
+        None => postgres::check_path(&dir.join(DATA_DIR))?,
+    }
+    create_all(&files)?;
+
+    let written: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
+    print_line!("Wrote {}.", written.join(", "));
+    let (pg_bin, path) = config::postgres_search_paths();
+    if !settings.has_external_database
+        && let Err(missing) = Installation::find(pg_bin, &path)
+    {
+        print_line!("\nBefore you continue: {missing}.");
+    }
+    print_next_steps(&url, &approvers, topic.as_ref(), &dir);
+    Ok(())
+}
+
+fn host(url: &PublicUrl) -> &str {
+    url.url().host_str().unwrap_or_default()
+}
+
+/// The first free port on loopback, from the usual one upwards. With a port that is in use, Caddy
+/// would publish somebody else's service.
+fn free_address(usual_port: u16, public_url: &PublicUrl) -> Result<SocketAddr> {
+    let ports =
+        (usual_port..usual_port + 100).filter(|port| Some(*port) != public_url.url().port());
+    let mut addresses = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    let free = addresses.find(|address| TcpListener::bind(address).is_ok());
+    free.with_context(|| format!("cannot listen on port {usual_port} or the ports after it"))
+}
+
+/// Also refuses the files that only some installations have, or that the server writes later.
+fn refuse_existing(files: &[NewFile]) -> Result<()> {
+    let names = files.iter().map(|file| file.name.as_str());
+    let names = names.chain([DATA_DIR, HEADS_FILE, DATABASE_URL_FILE, OWNER_URL_FILE]);
+    let existing: Vec<&str> = names.filter(|name| fs::symlink_metadata(name).is_ok()).collect();
+    if !existing.is_empty() {
+        bail!(
+            "init overwrites nothing, and this directory already has {}; run it in an empty directory",
+            existing.join(", ")
+        );
+    }
+    Ok(())
+}
+
+/// Prepares an external database, and returns the files with its two logins.
+async fn database_logins(owner_url: String) -> Result<[NewFile; 2]> {
+    let owner = StoreConfig { url: owner_url, notify_url: None, ca: None, pool_size: 1 };
+    let service_url = create_service_login(&owner).await.context(
+        "cannot set up --database, whose login must own the database and be able to create roles",
+    )?;
+    Ok([NewFile::new(DATABASE_URL_FILE, &service_url), NewFile::new(OWNER_URL_FILE, &owner.url)])
+}
+
+/// Creates all files or none, so that `init` can be repeated after a failure.
+fn create_all(files: &[NewFile]) -> Result<()> {
+    let mut created = Vec::new();
+    let mut create = |NewFile { name, content }: &NewFile| -> io::Result<()> {
+        let mode = if name == CADDYFILE { 0o644 } else { 0o600 };
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(name)?;
+        created.push(name.clone());
+        writeln!(file, "{content}")?;
+        file.sync_all()
+    };
+    let written = files
+        .iter()
+        .try_for_each(|file| create(file).with_context(|| format!("cannot write {}", file.name)));
+    if written.is_err() {
+        for name in created {
+            // The first error is the one to report.
+            drop(fs::remove_file(name));
+        }
+    }
+    written?;
+    Ok(File::open(".")?.sync_all()?)
+}
+
+fn print_next_steps(url: &PublicUrl, approvers: &[Approver], topic: Option<&Url>, dir: &Path) {
+    print_line!("\nStart the server and Caddy:\n\n  approval-authority serve &\n  caddy start");
+    print_line!("\nInvite each approver to create a passkey:\n");
+    for name in approvers {
+        print_line!("  approval-authority invite {name}");
+    }
+    if let Some(topic) = topic {
+        // Without the token that the URL may hold.
+        let topic = format!("{}{}", topic.origin().ascii_serialization(), topic.path());
+        print_line!("\nSubscribe to this topic in the ntfy app, and keep it secret:\n\n  {topic}");
+    }
+    let user = User::from_uid(geteuid()).ok().flatten();
+    let user = user.map_or_else(|| "USER".to_owned(), |user| user.name);
+    let (server, host) = (url.join(""), host(url));
+    for name in approvers {
+        let token = dir.join(templates::token_file(&name.agent()));
+        let source = quoted(Path::new(&format!("{user}@{host}:{}", token.display())));
+        print_line!(
+            "
+Connect the coding agent on {name}'s laptop:
+
+  mkdir -p {AGENT_TOKEN_DIR} && scp {source} {AGENT_TOKEN_DIR}/agent
+  approval-authority hook install claude --server {server} --workspace {name} --user {name} \\
+    --token-file {AGENT_TOKEN_DIR}/agent --if '{STARTER_FILTER}'"
+        );
+    }
+    print_line!(
+        "\nWhoever can read this directory can approve. No agent may run as {user} here, or have an SSH \
+         key that logs in as {user}."
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn port_that_is_in_use_or_public_is_skipped() {
+        let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = taken.local_addr().expect("bound").port();
+        let url = passkey_url(&format!("http://localhost:{}", port + 1)).expect("a URL");
+        assert!(free_address(port, &url).expect("a free port").port() > port + 1);
+    }
+}

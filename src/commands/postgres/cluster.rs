@@ -1,0 +1,245 @@
+//! Starts, watches and stops a PostgreSQL server.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::{Child, Stdio},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Error, Result, anyhow, bail};
+use tokio_postgres::NoTls;
+use tokio_util::sync::CancellationToken;
+
+use super::{directory::Directory, installation::Installation};
+use crate::config::{PRIVATE_OWNER, socket_url};
+
+/// Longest time to start, including recovery after a kill.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The lines at the end of the server's log that an error shows.
+const LOG_TAIL_LINES: usize = 20;
+
+/// Creates the data directory under another name and renames it, so that an interrupted run leaves
+/// no incomplete one. The argument is the superuser.
+const INIT_SCRIPT: &str = r#"
+rm -rf "$dir/data.new"
+"$bin/initdb" -D "$dir/data.new" -U "$1" --auth-local=trust --auth-host=reject \
+    --encoding=UTF8 --locale=C --no-instructions && mv "$dir/data.new" "$dir/data"
+"#;
+
+const STOP_SCRIPT: &str = r#"exec "$bin/pg_ctl" -D "$dir/data" stop -m fast --no-wait"#;
+
+/// Runs the server until stdin ends, which happens when our process ends for any reason. Closes
+/// stdout when the server has exited. At the end it removes the directory, unless the first
+/// argument is `keep`.
+///
+/// The other arguments are the server's: on the command line, the settings that keep it off the
+/// network cannot be lost. The signal is repeated because a server that has just been started
+/// ignores it.
+const SUPERVISOR_SCRIPT: &str = r#"
+exec 3<&0 2>/dev/null
+afterwards=$1
+shift
+mkdir -p "$dir/socket" && chmod 700 "$dir/socket"
+"$bin/postgres" -D "$dir/data" -c listen_addresses= -c unix_socket_permissions=0700 \
+    -c unix_socket_directories="$dir/socket" "$@" </dev/null >"$dir/postgres.log" 2>&1 3<&- &
+server=$!
+{ exec >/dev/null 9<&-; read -r _ <&3; while kill -INT $server; do sleep 1; done; } &
+wait $server
+kill $!
+exec >/dev/null
+[ "$afterwards" = keep ] && exit
+read -r _
+rm -rf "$dir"
+"#;
+
+/// What happens to a server's directory when the server stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// It is kept for the next start.
+    Data,
+    /// It is removed.
+    Nothing,
+}
+
+/// A running server. It stops when this is dropped or when this process ends, even by SIGKILL.
+#[derive(Debug)]
+pub struct Cluster {
+    dir: PathBuf,
+    supervisor: Child,
+    exited: CancellationToken,
+}
+
+impl Cluster {
+    /// Starts the server of a directory, and creates its data first if there is none. Settings have
+    /// the form `name=value`.
+    pub async fn start(
+        installation: &Installation,
+        dir: &Path,
+        settings: &[&str],
+        keep: Keep,
+    ) -> Result<Self> {
+        let directory = Directory::open(dir)?;
+        stop_leftover(installation, &directory).await?;
+        if !dir.join("data/PG_VERSION").exists() {
+            initialise(installation, &directory)?;
+            // Otherwise a power failure could lose the directories, and every commit in them.
+            dir.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())?;
+        }
+        let mut command = directory.script(installation, SUPERVISOR_SCRIPT)?;
+        command.arg(match keep {
+            Keep::Data => "keep",
+            Keep::Nothing => "remove",
+        });
+        command.args(settings.iter().flat_map(|setting| ["-c", setting]));
+        // In its own process group, so that Ctrl-C reaches only us. We stop the server after our
+        // own shutdown.
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut supervisor = command.spawn().context("cannot start the PostgreSQL server")?;
+        let mut output = supervisor.stdout.take().context("the supervisor has no stdout")?;
+        let exited = CancellationToken::new();
+        let cancel_on_exit = exited.clone().drop_guard();
+        std::thread::spawn(move || {
+            let _cancel_on_exit = cancel_on_exit;
+            io::copy(&mut output, &mut io::sink())
+        });
+        let cluster = Self { dir: dir.to_owned(), supervisor, exited };
+        cluster.wait_until_ready().await?;
+        Ok(cluster)
+    }
+
+    /// The URL of a database, for its owner.
+    pub fn url(&self, database: &str) -> String {
+        self.url_as(PRIVATE_OWNER, database)
+    }
+
+    /// The URL of a database, for a login from [`add_login`](Self::add_login).
+    pub fn url_as(&self, login: &str, database: &str) -> String {
+        socket_url(&self.dir, login, database)
+    }
+
+    /// Creates a login if there is none, and makes it a member of a role.
+    pub async fn add_login(&self, login: &str, role: &str) -> Result<()> {
+        let exists_query = "SELECT 1 FROM pg_catalog.pg_roles AS r WHERE r.rolname = $1";
+        let create = format!("CREATE ROLE {login} LOGIN IN ROLE {role}");
+        self.create_unless(exists_query, login, &create).await.map(drop)
+    }
+
+    /// The server's process id. `None` while it is not running.
+    pub fn pid(&self) -> Option<i32> {
+        let file = fs::read_to_string(self.dir.join("data/postmaster.pid")).ok()?;
+        file.lines().next()?.parse().ok()
+    }
+
+    /// Creates a database if there is none. Returns whether it did.
+    pub async fn create_database(&self, database: &str) -> Result<bool> {
+        let exists_query = "SELECT 1 FROM pg_catalog.pg_database AS d WHERE d.datname = $1";
+        self.create_unless(exists_query, database, &format!("CREATE DATABASE {database}")).await
+    }
+
+    /// Drops a database and ends its sessions.
+    pub async fn drop_database(&self, database: &str) -> Result<()> {
+        let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
+        let driver = tokio::spawn(driver);
+        client.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await?;
+        drop(client);
+        Ok(driver.await??)
+    }
+
+    async fn create_unless(&self, exists_query: &str, name: &str, create: &str) -> Result<bool> {
+        let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
+        let driver = tokio::spawn(driver);
+        let is_missing = client.query_opt(exists_query, &[&name]).await?.is_none();
+        if is_missing {
+            client.batch_execute(create).await?;
+        }
+        drop(client);
+        driver.await??;
+        Ok(is_missing)
+    }
+
+    /// Waits until the server has exited by itself. The error has the end of its log.
+    pub(super) async fn exited(&self) -> Error {
+        self.exited.cancelled().await;
+        anyhow!("the PostgreSQL server in {} has exited\n{}", self.dir.display(), self.log_tail())
+    }
+
+    /// Stops the server and waits for its end.
+    pub fn stop(mut self) {
+        self.end();
+    }
+
+    fn end(&mut self) {
+        drop(self.supervisor.stdin.take());
+        if let Err(error) = self.supervisor.wait() {
+            tracing::warn!(%error, "the PostgreSQL server may not have stopped");
+        }
+    }
+
+    async fn wait_until_ready(&self) -> Result<()> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while let Err(error) = tokio_postgres::connect(&self.url("postgres"), NoTls).await {
+            if Instant::now() > deadline || self.exited.is_cancelled() {
+                bail!("the PostgreSQL server did not start: {error}\n{}", self.log_tail());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    fn log_tail(&self) -> String {
+        let log = fs::read_to_string(self.dir.join("postgres.log")).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+fn initialise(installation: &Installation, directory: &Directory) -> Result<()> {
+    let output = directory.script(installation, INIT_SCRIPT)?.arg(PRIVATE_OWNER).output();
+    let output = output.context("cannot run initdb")?;
+    if !output.status.success() {
+        bail!("initdb failed: {}", String::from_utf8_lossy(&output.stdout).trim_end());
+    }
+    Ok(())
+}
+
+/// Stops an earlier server on the same data, which may still run after we were killed, and locks
+/// the directory.
+///
+/// All processes of a server inherit the lock, so it is free exactly when the last one has exited.
+/// `postmaster.pid` cannot tell: after a reboot, its number may belong to any process.
+async fn stop_leftover(installation: &Installation, directory: &Directory) -> Result<()> {
+    if try_lock(&directory.handle)? {
+        return Ok(());
+    }
+    // This fails if the server is already gone. The lock decides.
+    directory.script(installation, STOP_SCRIPT)?.output().context("cannot run pg_ctl")?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    while !try_lock(&directory.handle)? {
+        if Instant::now() > deadline {
+            bail!("an earlier PostgreSQL server is still running on the same data");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Takes an exclusive lock. `false`: another process holds it.
+pub(super) fn try_lock(file: &File) -> io::Result<bool> {
+    match file.try_lock() {
+        Ok(()) => Ok(true),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
+}

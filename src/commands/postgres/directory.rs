@@ -1,0 +1,127 @@
+//! The directory of a server, and the user who runs PostgreSQL's binaries in it.
+
+use std::{
+    fs::{self, File},
+    os::unix::{
+        fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown},
+        process::CommandExt,
+    },
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context, Result, bail};
+use nix::unistd::{Uid, User, geteuid};
+
+use super::installation::Installation;
+use crate::config;
+
+/// Longest path of a server's directory. The path of its socket must fit into the 108 bytes of
+/// `sockaddr_un`.
+const MAX_DIR_PATH_BYTES: usize = 78;
+
+/// Starts every script. The open directory arrives as stderr, because `Command` passes on only the
+/// three standard descriptors.
+const SCRIPT_PRELUDE: &str = r#"
+exec 9<&2 2>&1
+umask 077
+bin=$1 dir=$2
+shift 2
+"#;
+
+/// The directory by way of its descriptor. This path needs no access to the directories above it,
+/// such as root's home.
+const DESCRIPTOR_PATH: &str = "/proc/self/fd/9";
+
+/// The directory of a server. Only the server's user can enter it.
+///
+/// If that is another user than ours, only processes of that user write to the files in it: as root
+/// we would follow any symbolic link there.
+pub(super) struct Directory {
+    /// Every script inherits it, and so does every process of PostgreSQL.
+    pub(super) handle: File,
+    /// The path that the server's user can follow.
+    reachable_path: PathBuf,
+    /// `None`: our own user.
+    owner: Option<User>,
+}
+
+impl Directory {
+    /// Opens the directory, and creates it if it is missing.
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        check_path(path)?;
+        let owner = owner(path)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(path)
+            .with_context(|| format!("cannot create {}", path.display()))?;
+        fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+            .with_context(|| format!("{} belongs to another user", path.display()))?;
+        let mut reachable_path = path.to_owned();
+        if let Some(user) = &owner {
+            chown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            if !path.ancestors().skip(1).all(|ancestor| can_enter(user, ancestor)) {
+                reachable_path = PathBuf::from(DESCRIPTOR_PATH);
+            }
+        }
+        Ok(Self { handle: File::open(path)?, reachable_path, owner })
+    }
+
+    /// A shell script that runs as the server's user. It has the directory of the binaries in
+    /// `$bin` and this one in `$dir`. Its errors go to stdout.
+    pub(super) fn script(&self, installation: &Installation, script: &str) -> Result<Command> {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("{SCRIPT_PRELUDE}{script}"), "sh"]);
+        command.arg(installation.bin()).arg(&self.reachable_path).stderr(self.handle.try_clone()?);
+        // The user may not be able to enter our working directory.
+        command.current_dir("/");
+        // With PGPORT, the server would have another socket. With NOTIFY_SOCKET, it would tell
+        // systemd that the service is ready.
+        for name in config::libpq_variables().chain(["NOTIFY_SOCKET".into()]) {
+            command.env_remove(name);
+        }
+        if let Some(user) = &self.owner {
+            command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+        }
+        Ok(command)
+    }
+}
+
+/// Refuses a path that PostgreSQL or its clients could not use for the socket.
+pub(in crate::commands) fn check_path(path: &Path) -> Result<()> {
+    let is_usable = |text: &str| {
+        text.len() <= MAX_DIR_PATH_BYTES && !text.contains(['\'', '"', '\\', ',', '\n'])
+    };
+    if !path.is_absolute() || !path.to_str().is_some_and(is_usable) {
+        bail!(
+            "{} cannot hold PostgreSQL's socket: it must be an absolute path of at most \
+             {MAX_DIR_PATH_BYTES} bytes, without quotes, backslashes or commas",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+/// The user for the server, which refuses to run as root. Existing data keeps its owner.
+fn owner(path: &Path) -> Result<Option<User>> {
+    if !geteuid().is_root() {
+        return Ok(None);
+    }
+    let uids = path.ancestors().take(2).filter_map(|dir| fs::metadata(dir).ok());
+    if let Some(uid) = uids.map(|dir| Uid::from_raw(dir.uid())).find(|uid| !uid.is_root())
+        && let Some(user) = User::from_uid(uid)?
+    {
+        return Ok(Some(user));
+    }
+    for name in ["postgres", "nobody"] {
+        if let Some(user) = User::from_name(name)? {
+            return Ok(Some(user));
+        }
+    }
+    bail!("PostgreSQL does not run as root, and there is no user postgres or nobody")
+}
+
+fn can_enter(user: &User, dir: &Path) -> bool {
+    fs::metadata(dir).is_ok_and(|dir| dir.mode() & 0o001 != 0 || dir.uid() == user.uid.as_raw())
+}

@@ -1,0 +1,131 @@
+//! What `init` writes, and what it refuses.
+
+use std::fs;
+
+use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_client::proto::{Decision, Outcome};
+use tonic::Code;
+
+use super::{Installation, mode};
+use crate::{
+    database::{cluster_dir, connect, installation},
+    harness::{id, request},
+};
+
+#[tokio::test]
+async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
+    let installation = Installation::empty();
+    let output = installation.init(&["--ntfy", "https://:tk_secret@ntfy.example.com"]).await;
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let secrets = [
+        "alice-agent.token",
+        "backend.token",
+        "bob-agent.token",
+        "evidence.key",
+        "hiding-key",
+        "ntfy-url",
+        "viewer.token",
+    ];
+    let mut others = installation.files();
+    others.retain(|file| !secrets.contains(&file.as_str()));
+    assert_eq!(others, ["Caddyfile", "approval-authority.toml", "policy.toml", "tokens.toml"]);
+    let public =
+        others.iter().map(|file| installation.read(file)).collect::<String>() + &output.out;
+    for file in secrets {
+        assert_eq!(mode(&installation.dir.join(file)), 0o600, "{file}");
+        assert!(!public.contains(installation.read(file).trim()), "{file}");
+    }
+    assert!(output.out.contains("  https://ntfy.example.com/approvals-"), "{output:?}");
+    assert!(installation.read("approval-authority.toml").contains("events = \"400d\""));
+    let checked =
+        installation.run(&["policy", "check", "--config", "approval-authority.toml"]).await;
+    assert_eq!((checked.code, checked.err.as_str()), (Some(0), ""));
+}
+
+#[tokio::test]
+async fn init_overwrites_nothing() {
+    let installation = Installation::empty();
+    fs::write(installation.dir.join("Caddyfile"), "mine").expect("written");
+    fs::create_dir(installation.dir.join("postgres")).expect("created");
+    std::os::unix::fs::symlink("elsewhere", installation.dir.join("hiding-key")).expect("linked");
+    let refused = installation.init(&[]).await;
+    assert_eq!(refused.code, Some(1));
+    assert!(refused.err.contains("Caddyfile, hiding-key, postgres"), "{refused:?}");
+    assert_eq!(installation.files(), ["Caddyfile", "hiding-key", "postgres"]);
+    assert_eq!(installation.read("Caddyfile"), "mine");
+}
+
+#[tokio::test]
+async fn init_writes_nothing_if_an_argument_is_wrong() {
+    let installation = Installation::empty();
+    let by_address = installation.run(&["init", "https://192.0.2.1", "--approver", "a"]).await;
+    assert!(by_address.err.contains("an IP address cannot work"), "{by_address:?}");
+    for (arguments, reason) in [
+        (["--approver", "alice"], "twice"),
+        (["--approver", "alice-agent"], "reserved"),
+        (["--ntfy", "http://:s3cret@ntfy.example.com"], "https"),
+        (["--database", "postgres://owner:s3cret@127.0.0.1:1/approvals"], "--database"),
+    ] {
+        let refused = installation.init(&arguments).await;
+        assert!(refused.err.contains(reason) && !refused.err.contains("s3cret"), "{refused:?}");
+        assert_ne!(refused.code, Some(0));
+    }
+    assert_eq!(installation.files(), [""; 0]);
+}
+
+#[tokio::test]
+async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
+    let installation = Installation::new(&[]).await;
+    let (_server, address) = installation.serve().await;
+    let agent = installation.caller(address, "alice-agent").await;
+    let held = agent.require("alice", "unlisted_action").await;
+    assert_eq!(held.outcome(), Outcome::Pending);
+    let elsewhere = agent.ask(request("bob", "unlisted_action")).await;
+    assert_eq!(elsewhere.expect_err("refused").code(), Code::PermissionDenied);
+    for subject in ["alice-agent", "bob-agent", "backend", "viewer"] {
+        let caller = installation.caller(address, subject).await;
+        let refused = caller.decide(&id(&held), Decision::Approve).await;
+        assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied, "{subject}");
+    }
+    let viewer = installation.caller(address, "viewer").await;
+    assert_eq!(viewer.list(Default::default()).await.expect("a list").approvals.len(), 1);
+    let backend = installation.caller(address, "backend").await;
+    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Pending);
+}
+
+#[tokio::test]
+async fn external_database_gets_a_restricted_login() {
+    let cluster = Cluster::start(&installation(), &cluster_dir(), &[], Keep::Nothing).await;
+    let cluster = cluster.expect("a cluster");
+    let admin = connect(&cluster.url("postgres")).await;
+    admin.batch_execute("CREATE ROLE team LOGIN CREATEROLE").await.expect("a role");
+    admin.batch_execute("CREATE DATABASE approvals OWNER team").await.expect("a database");
+    let owner_url = format!("{} password=s3cret", cluster.url_as("team", "approvals"));
+
+    let installation = Installation::new(&["--database", &owner_url]).await;
+    let service_url = installation.read("database_url");
+    assert!(!service_url.contains("s3cret"));
+    for file in ["database_url", "owner_url"] {
+        assert_eq!(mode(&installation.dir.join(file)), 0o600, "{file}");
+    }
+    let service = connect(&service_url).await;
+    assert!(service.batch_execute("DELETE FROM approval_authority.events").await.is_err());
+    let migrated = installation.run(&["migrate"]).await;
+    assert_eq!(migrated.code, Some(0), "it finds the owner's login: {migrated:?}");
+
+    // The server does not need the owner's login.
+    fs::remove_file(installation.dir.join("owner_url")).expect("removed");
+    let (_server, address) = installation.serve().await;
+    let backend = installation.caller(address, "backend").await;
+    assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Pending);
+    assert!(!installation.dir.join("postgres").exists());
+}
+
+#[tokio::test]
+async fn dev_refuses_the_directory_of_an_installation() {
+    let installation = Installation::new(&[]).await;
+    let before = installation.files();
+    let refused = installation.run(&["dev", "--listen", "127.0.0.1:0", "--data-dir", "."]).await;
+    assert!(refused.err.contains("holds an installation"), "{refused:?}");
+    assert_eq!(installation.files(), before);
+}

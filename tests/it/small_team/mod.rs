@@ -1,0 +1,102 @@
+//! One small server: `init`, the private PostgreSQL, and the guide in `docs/small-team.md`.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
+
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::{
+    cli::{CommandOutput, bare, run},
+    harness::Caller,
+    server::start,
+};
+
+mod init;
+mod private_database;
+
+const URL: &str = "https://approvals.example.com";
+
+/// A home directory that only its owner can enter, as root's is.
+fn private_home() -> TempDir {
+    let home = tempfile::tempdir().expect("a directory");
+    fs::set_permissions(home.path(), PermissionsExt::from_mode(0o700)).expect("closed");
+    home
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).expect("exists").permissions().mode() & 0o777
+}
+
+/// A directory for `init`.
+struct Installation {
+    dir: PathBuf,
+    _home: TempDir,
+}
+
+impl Installation {
+    fn empty() -> Self {
+        let home = private_home();
+        let dir = home.path().join("approvals");
+        fs::create_dir(&dir).expect("created");
+        Self { dir, _home: home }
+    }
+
+    /// After `init` for alice and bob, with more arguments.
+    async fn new(arguments: &[&str]) -> Self {
+        let installation = Self::empty();
+        let output = installation.init(arguments).await;
+        assert_eq!(output.code, Some(0), "{output:?}");
+        let config = installation.read("approval-authority.toml");
+        fs::write(
+            installation.dir.join("approval-authority.toml"),
+            config.split("[inbox]").next().expect("a part"),
+        )
+        .expect("written");
+        installation
+    }
+
+    async fn init(&self, arguments: &[&str]) -> CommandOutput {
+        let mut command = self.command(&["init", URL, "--approver", "alice", "--approver", "bob"]);
+        command.args(arguments);
+        run(command).await
+    }
+
+    /// A command in the directory. A server listens on any free ports.
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = bare(arguments);
+        for listener in ["SERVER", "ADMIN"] {
+            command.env(format!("APPROVAL_AUTHORITY_{listener}__LISTEN"), "127.0.0.1:0");
+        }
+        command.current_dir(&self.dir);
+        command
+    }
+
+    async fn run(&self, arguments: &[&str]) -> CommandOutput {
+        run(self.command(arguments)).await
+    }
+
+    async fn serve(&self) -> (Child, SocketAddr) {
+        start(self.command(&["serve"])).await
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.dir.join(file)).expect(file)
+    }
+
+    async fn caller(&self, address: SocketAddr, subject: &str) -> Caller {
+        Caller::with_token(address, self.read(&format!("{subject}.token")).trim()).await
+    }
+
+    fn files(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.dir).expect("a directory");
+        let names = entries.map(|entry| entry.expect("an entry").file_name().into_string());
+        let mut names: Vec<String> = names.map(|name| name.expect("UTF-8")).collect();
+        names.sort();
+        names
+    }
+}

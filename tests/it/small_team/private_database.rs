@@ -1,0 +1,117 @@
+//! `serve` and the owner's commands with `database.data_dir`.
+
+use std::{fs, process::Stdio};
+
+use approval_client::proto::Outcome;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use tokio::process::Child;
+use tokio_postgres::Client;
+
+use super::{Installation, mode};
+use crate::{database::connect, harness::id, server::start};
+
+const PID_FILE: &str = "postgres/data/postmaster.pid";
+
+impl Installation {
+    async fn connect_as_owner(&self) -> Client {
+        let socket = self.dir.join("postgres/socket");
+        connect(&format!("host='{}' user=authority dbname=approvals", socket.display())).await
+    }
+
+    fn postgres_pid(&self) -> Pid {
+        let file = self.read(PID_FILE);
+        Pid::from_raw(file.lines().next().and_then(|line| line.parse().ok()).expect("a pid"))
+    }
+}
+
+async fn terminate(mut server: Child) {
+    let pid = Pid::from_raw(server.id().expect("running").cast_signed());
+    kill(pid, Signal::SIGTERM).expect("signalled");
+    assert_eq!(server.wait().await.expect("exited").code(), Some(0));
+}
+
+#[tokio::test]
+async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
+    let installation = Installation::new(&[]).await;
+    let mut command = installation.command(&["serve"]);
+    command.stderr(Stdio::piped());
+    let (server, address) = start(command).await;
+    let held = installation.caller(address, "backend").await.require("w1", "deploy").await;
+    assert_eq!(mode(&installation.dir.join("postgres")), 0o700);
+
+    let owner = installation.connect_as_owner().await;
+    let logins = "SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity
+        WHERE application_name LIKE 'approval%' AND usename <> 'authority'";
+    assert_eq!(owner.query_one(logins, &[]).await.expect("a row").get::<_, &str>(0), "service");
+    for setting in ["fsync", "full_page_writes"] {
+        owner.batch_execute(&format!("ALTER SYSTEM SET {setting} = off")).await.expect("set");
+    }
+    let second = installation.run(&["serve"]).await;
+    assert!(second.err.contains("another server is using"), "{second:?}");
+
+    kill(installation.postgres_pid(), Signal::SIGKILL).expect("killed");
+    let ended = server.wait_with_output().await.expect("exited");
+    assert_eq!(ended.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("has exited"), "{ended:?}");
+
+    let (_server, address) = installation.serve().await;
+    let again = installation.caller(address, "backend").await.require("w1", "deploy").await;
+    assert_eq!(id(&again), id(&held));
+    let weakened = "SELECT name FROM pg_settings
+        WHERE name IN ('fsync', 'full_page_writes') AND setting <> 'on'";
+    let owner = installation.connect_as_owner().await;
+    assert_eq!(owner.query(weakened, &[]).await.expect("rows").len(), 0);
+}
+
+/// As when somebody pastes `serve &` and `invite` together.
+#[tokio::test]
+async fn owners_commands_work_before_beside_and_after_serve() {
+    let installation = Installation::new(&[]).await;
+    let status = async || {
+        let output = installation.run(&["migrate", "--status"]).await;
+        assert_eq!(output.code, Some(0), "{output:?}");
+    };
+    let ((), (server, _), ()) = tokio::join!(status(), installation.serve(), status());
+    let postgres = installation.postgres_pid();
+    status().await;
+    assert_eq!(installation.postgres_pid(), postgres, "it uses the server's PostgreSQL");
+    let restore = ["migrate", "--new-history", "--restore", "policy.toml"];
+    assert!(installation.run(&restore).await.err.contains("stop the server first"));
+
+    terminate(server).await;
+    status().await;
+    assert!(!installation.dir.join(PID_FILE).exists(), "it stops the PostgreSQL that it started");
+    assert!(installation.run(&restore).await.err.contains("not empty"));
+}
+
+#[tokio::test]
+async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
+    let installation = Installation::new(&[]).await;
+    let (server, _) = installation.serve().await;
+    let edit = "UPDATE approval_authority.schema_history SET checksum = '1'";
+    installation.connect_as_owner().await.batch_execute(edit).await.expect("edited");
+    terminate(server).await;
+    let refused = installation.run(&["serve"]).await;
+    assert!(refused.err.contains("cannot migrate"), "{refused:?}");
+    let status = installation.run(&["migrate", "--status"]).await;
+    assert!(status.out.starts_with("changed"), "only dev drops a database: {status:?}");
+
+    fs::write(installation.dir.join("postgres/data/PG_VERSION"), "12\n").expect("written");
+    let refused = installation.run(&["serve"]).await;
+    assert_eq!(refused.code, Some(1));
+    assert!(refused.err.contains("holds data of PostgreSQL 12"), "{refused:?}");
+}
+
+/// After a logout, writes to the terminal of `serve &` fail.
+#[tokio::test]
+async fn serve_works_when_its_log_cannot_be_written() {
+    let installation = Installation::new(&[]).await;
+    let mut command = installation.command(&["serve"]);
+    command.env("RUST_LOG", "info").stderr(fs::File::create("/dev/full").expect("a device"));
+    let (_server, address) = start(command).await;
+    let backend = installation.caller(address, "backend").await;
+    assert_eq!(backend.require("w1", "deploy").await.outcome(), Outcome::Pending);
+}
