@@ -8,7 +8,7 @@ use approval_api::{escape::Sentence, names::Principal};
 use approval_core::policy::{
     Policy, Requirement,
     file::{self, BUILT_IN},
-    routes::{GatedRequest, HttpRequest, Refusal, Settings, Treatment},
+    routes::{GatedRequest, HttpRequest, Refusal, Treatment},
 };
 use aws_lc_rs::hmac;
 use serde_json::Value;
@@ -85,12 +85,9 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         return Ok(());
     }
     // Only the server can read the key, and each hidden value looks the same without it.
-    let hiding_key = config.proxy.hiding_key_file.is_some();
-    let settings = Settings {
-        mcp: config.mcp.path.0,
-        longest_body: config.proxy.longest_body,
-        hiding_key: hiding_key.then(|| hmac::Key::new(hmac::HMAC_SHA256, &[])),
-    };
+    let hiding_key = config.proxy.hiding_key_file.as_ref();
+    let hiding_key = hiding_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
+    let settings = config.proxy.settings_with_key(&config.mcp, hiding_key);
     let (gating, _) = policy.routes().gating(&request, &settings);
     print_line!("{}", describe(&policy, &gating, &budgets).await?);
     Ok(())

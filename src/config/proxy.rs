@@ -64,7 +64,21 @@ impl ProxyConfig {
             }
         };
         let hiding_key = self.hiding_key_file.as_ref().map(read).transpose()?;
-        Ok(Settings { mcp: mcp.path.0.clone(), longest_body: self.longest_body, hiding_key })
+        Ok(self.settings_with_key(mcp, hiding_key))
+    }
+
+    /// The same with another hiding key, for commands that cannot read the server's.
+    pub fn settings_with_key(&self, mcp: &McpConfig, hiding_key: Option<hmac::Key>) -> Settings {
+        let user_header = match &self.on_behalf_of {
+            Some(UserSource::Header(name)) => Some(name.clone()),
+            Some(UserSource::Nobody | UserSource::Certificate | UserSource::Jwt(_)) | None => None,
+        };
+        Settings {
+            mcp: mcp.path.0.clone(),
+            longest_body: self.longest_body,
+            hiding_key,
+            user_header,
+        }
     }
 }
 

@@ -22,7 +22,8 @@ const WORKSPACE_ID: &str = "workspace_id";
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GateTable {
-    request: Option<Template>,
+    /// Parsed later, so that one run reports every malformed template.
+    request: Option<Spanned<String>>,
     tool: Option<String>,
     action: Option<Action>,
     #[serde(default)]
@@ -66,7 +67,14 @@ pub(super) fn routes(
             errors.add(&span, "a route has the key request, and no tool");
             continue;
         };
-        if read.routes.iter().any(|earlier| earlier.request.covers(&request)) {
+        let request = match Template::try_from(request.get_ref().clone()) {
+            Ok(template) => template,
+            Err(why) => {
+                errors.add(&request.span(), format!("request {why}"));
+                continue;
+            }
+        };
+        if read.shadows(&request) {
             let message =
                 "no request reaches this route: an earlier one fits them all, so move this one up";
             errors.add(&span, message);
@@ -135,12 +143,10 @@ impl GateTable {
         };
         for (name, kind) in &rule.members {
             let is_text = context.get(name).is_some_and(Source::is_text);
-            if is_text && *kind != MemberKind::Text {
-                let kind = kind.as_str();
-                errors.add(
-                    span,
-                    format!("{action} requires a {kind} in context.{name}: only a body has some"),
-                );
+            if is_text && *kind == MemberKind::Boolean {
+                let message =
+                    format!("{action} requires a boolean in context.{name}, which only JSON has");
+                errors.add(span, message);
             }
         }
         for member in rule.required_context.iter().chain(rule.members.keys()) {
@@ -169,7 +175,13 @@ impl GateTable {
             .collect();
         let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
         let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
-        let unread = ignore.iter().map(|source| ("ignore", source, &sources));
+        for pattern in seen.iter().filter(|source| source.is_pattern()) {
+            errors
+                .add(span, format!("{pattern} is a pattern, which only ignore and hide can have"));
+        }
+        let unread = ignore
+            .iter()
+            .map(|source| ("ignore", source, if source.is_pattern() { &seen } else { &sources }));
         let unread = unread.chain(reason.iter().map(|source| ("reason", source, &sources)));
         let unread = unread.chain(hide.iter().map(|source| ("hide", source, &seen)));
         let unread = unread.map(|(key, source, others)| {
@@ -185,11 +197,13 @@ impl GateTable {
             errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
             return None;
         };
+        let numbers = rule.members.iter().filter(|(_, kind)| **kind == MemberKind::Number);
         Some(GateRule {
             action,
             namespace: namespace.unwrap_or_else(Namespace::default_namespace),
             workspace_id,
             context,
+            numbers: numbers.map(|(name, _)| name.clone()).collect(),
             reason,
             require_reason: rule.require_reason,
             ignore,

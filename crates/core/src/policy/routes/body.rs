@@ -13,7 +13,7 @@ use super::{
 pub(super) enum BodyKind {
     Empty,
     Json,
-    /// `application/x-www-form-urlencoded`, or no type: some backends then read a form.
+    /// `application/x-www-form-urlencoded`, or a `POST` without a type, which Rack reads as a form.
     Form,
     Multipart,
     /// A type in which no backend looks for fields, such as an image.
@@ -51,7 +51,10 @@ impl<'a> Body<'a> {
             Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => {
                 (BodyKind::Mixed, false)
             }
-            text => kind(&text.unwrap_or_default()),
+            Some(text) if !text.trim().is_empty() => kind(&text),
+            Some(_) | None if request.is(&["POST"]) => (BodyKind::Form, true),
+            // S3 clients upload objects without a type.
+            Some(_) | None => (BodyKind::Other, true),
         };
         let encoding = request.header("content-encoding").unwrap_or("identity");
         let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
@@ -149,7 +152,7 @@ fn kind(content_type: &str) -> (BodyKind, bool) {
         text if text.starts_with("application/grpc") => BodyKind::Other,
         _ if has("multipart") => BodyKind::Multipart,
         _ if has("json") => BodyKind::Json,
-        text if text.is_empty() || has("form") => BodyKind::Form,
+        _ if has("form") => BodyKind::Form,
         _ => BodyKind::Other,
     };
     let mut parts = content_type.split(';').map(str::trim);
@@ -168,7 +171,8 @@ mod tests {
     const MAX_BODY_BYTES: usize = 40;
 
     fn read<'a>(headers: &'a [(&'a str, &'a str)], body: &'a str) -> Body<'a> {
-        let request = HttpRequest { headers, body: body.as_bytes(), ..HttpRequest::default() };
+        let body = body.as_bytes();
+        let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
         Body::read(&request, MAX_BODY_BYTES)
     }
 
@@ -178,7 +182,6 @@ mod tests {
             ("APPLICATION/JSON ; charset=\"UTF-8\"", BodyKind::Json, true),
             ("application/vnd.api+json; profile=x", BodyKind::Json, true),
             ("application/x-www-form-urlencoded", BodyKind::Form, true),
-            ("", BodyKind::Form, true),
             ("application/grpc-web+json", BodyKind::Other, true),
             ("multipart/related; boundary=x", BodyKind::Multipart, true),
             ("text/plain", BodyKind::Other, true),
@@ -191,7 +194,8 @@ mod tests {
             let found = kind(&content_type.to_ascii_lowercase());
             assert_eq!(found, (expected, is_usual), "{content_type}");
         }
-        assert_eq!(read(&[("content-type", "application/json")], "").kind, BodyKind::Empty);
+        let empty = [("content-type", "application/json"), ("content-length", "0")];
+        assert_eq!(read(&empty, "").kind, BodyKind::Empty);
         assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, BodyKind::Json);
     }
 

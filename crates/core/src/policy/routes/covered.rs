@@ -5,78 +5,10 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    credentials::{self, SIGN_IN_HEADERS},
-    form_fields::{is_field, pairs},
+    credentials,
+    form_fields::{is_field, matches_pattern, pairs},
+    volatile::is_volatile_header,
 };
-
-/// Headers that an approval does not cover: credentials, and headers that clients and proxies renew
-/// by themselves. `*` stands for any end.
-const VOLATILE_HEADERS: &[&str] = &[
-    "accept",
-    "accept-encoding",
-    "accept-language",
-    "amz-sdk-*",
-    "authorization",
-    "b3",
-    "baggage",
-    "cache-control",
-    "cf-connecting-ip",
-    "cf-ray",
-    "connection",
-    "content-length",
-    // The body has it.
-    "content-type",
-    "cookie",
-    "date",
-    "dpop",
-    "expect",
-    "grpc-accept-encoding",
-    "grpc-timeout",
-    "host",
-    "idempotency-key",
-    "keep-alive",
-    "last-event-id",
-    "mcp-method",
-    "mcp-name",
-    "mcp-protocol-version",
-    "mcp-session-id",
-    "origin",
-    "pragma",
-    "priority",
-    "private-token",
-    "proxy-authorization",
-    "referer",
-    "sec-*",
-    "signature",
-    "signature-input",
-    "te",
-    "traceparent",
-    "tracestate",
-    "trailer",
-    "transfer-encoding",
-    "user-agent",
-    "via",
-    "x-amz-content-sha256",
-    "x-amz-date",
-    "x-amz-security-token",
-    "x-amzn-trace-id",
-    "x-api-key",
-    // The proxy removes or replaces it.
-    "x-approval-id",
-    "x-b3-*",
-    "x-correlation-id",
-    "x-envoy-*",
-    "x-forwarded-client-cert",
-    "x-forwarded-for",
-    "x-forwarded-port",
-    "x-forwarded-proto",
-    "x-goog-api-client",
-    "x-ms-client-request-id",
-    "x-ms-date",
-    "x-real-ip",
-    "x-request-id",
-    "x-stainless-*",
-];
 
 /// Parts of the names of headers whose values approvers do not see.
 const SECRET_HEADER_WORDS: [&str; 8] =
@@ -130,27 +62,30 @@ impl Covered<'_> {
         Ok(shown + &value[position..])
     }
 
-    pub(super) fn headers(&self, headers: &[(&str, &str)]) -> Result<Map<String, Value>, String> {
-        let is_volatile = |name: &str| {
-            VOLATILE_HEADERS.iter().chain(SIGN_IN_HEADERS).any(|renewed| {
-                match renewed.strip_suffix('*') {
-                    Some(start) => name.starts_with(start),
-                    None => name == *renewed,
-                }
-            })
+    /// The headers that an approval covers. `user_header` is never hidden, because approvers see
+    /// the user's name anyway.
+    pub(super) fn headers(
+        &self,
+        headers: &[(&str, &str)],
+        user_header: Option<&str>,
+    ) -> Result<Map<String, Value>, String> {
+        let has = |all: &[Vec<String>], name: &str| {
+            all.iter().any(|names| matches_pattern(&names[0], name))
         };
-        let has = |all: &[Vec<String>], name: &str| all.iter().any(|names| names[0] == name);
         let covered = headers.iter().filter(|(name, _)| {
-            let is_free = name.starts_with(':') || is_volatile(name) || has(&self.ignored, name);
+            let is_free =
+                name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
             !is_free || has(&self.hidden, name)
         });
         let shown = covered.map(|(name, value)| {
             let is_secret = SECRET_HEADER_WORDS.iter().any(|word| name.contains(word));
-            let value = match is_secret || has(&self.hidden, name) {
+            let is_user = user_header == Some(*name);
+            let value = match !is_user && (is_secret || has(&self.hidden, name)) {
                 true => self.hide(value),
                 false if value.contains(char::REPLACEMENT_CHARACTER) => {
                     return Err(format!("has a header {name} that is not UTF-8"));
                 }
+                false if is_user => Ok((*value).to_owned()),
                 false => self.hide_jwts(value),
             };
             let value = value.map_err(|why| format!("{why}: the header {name}"))?;
@@ -195,10 +130,13 @@ impl Covered<'_> {
         for pair in text.split('&') {
             // Some backends begin another field after a semicolon.
             let fields = pairs(pair);
-            let is_ignored =
-                |names: &Vec<String>| fields.iter().all(|(name, _)| *names == [&**name]);
-            let is_hidden =
-                |names: &Vec<String>| fields.iter().any(|(name, _)| is_field(name, &names[0]));
+            let is_ignored = |names: &Vec<String>| {
+                names.len() == 1 && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
+            };
+            let is_hidden = |names: &Vec<String>| {
+                let matches = |name| is_field(name, &names[0]) || matches_pattern(&names[0], name);
+                fields.iter().any(|(name, _)| matches(name))
+            };
             if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
                 shown.push(format!("{}={}", names[0], self.hide(pair)?));
             } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
@@ -287,7 +225,7 @@ mod tests {
         let [one, two, three, four, five] = expected;
         assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
         let without_key = Covered { ignored: Vec::new(), hidden: Vec::new(), key: None };
-        assert!(without_key.headers(&[("x-shop-token", "1")]).is_err());
+        assert!(without_key.headers(&[("x-shop-token", "1")], None).is_err());
     }
 
     #[test]
@@ -303,11 +241,11 @@ mod tests {
             ("x-approval-id", "forged"),
             ("x-mesh", "1"),
         ];
-        assert_eq!(covered.headers(&renewed), Ok(Map::new()));
+        assert_eq!(covered.headers(&renewed, None), Ok(Map::new()));
         let others = [("stripe-account", "a"), ("x-shop-token", "t"), ("x_request_id", "1")];
-        let shown = Value::Object(covered.headers(&others).expect("a key"));
+        let shown = Value::Object(covered.headers(&others, None).expect("a key"));
         assert_eq!((&shown["stripe-account"], &shown["x_request_id"]), (&"a".into(), &"1".into()));
         assert!(shown["x-shop-token"].as_str().is_some_and(|text| text.starts_with("hidden ")));
-        assert!(covered.headers(&[("x-name", "\u{fffd}")]).is_err());
+        assert!(covered.headers(&[("x-name", "\u{fffd}")], None).is_err());
     }
 }

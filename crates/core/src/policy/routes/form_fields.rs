@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use approval_api::json;
 use serde_json::value::RawValue;
 
+use super::unnamed::MAX_REPORTED_VALUES;
 use crate::approval::case_fold::fold;
 
 /// The name of a field, and its value as text.
@@ -21,6 +22,11 @@ pub(super) fn is_field(one: &str, other: &str) -> bool {
     let last = |name: &str| name.rsplit('.').next().map(plain);
     let (one_plain, other_plain) = (plain(one), plain(other));
     one_plain == other_plain || last(one) == Some(other_plain) || last(other) == Some(one_plain)
+}
+
+/// Whether a name equals a pattern, in which a final `*` matches any suffix.
+pub(super) fn matches_pattern(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(name == pattern, |prefix| name.starts_with(prefix))
 }
 
 /// The letters and digits of a name, up to the first `[` that is closed. Some backends end a name
@@ -65,16 +71,21 @@ pub(super) fn names(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"))
 }
 
-/// Whether the pointers lead to all that an object says.
-pub(super) fn is_covered(value: &RawValue, pointers: &[Vec<String>]) -> bool {
-    // An empty object can say something, so a pointer must lead to it or into it.
-    let is_reached = |(name, value): (String, &RawValue)| {
+/// The JSON pointers to the parts of a value that none of `pointers` leads to.
+pub(super) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<String> {
+    if pointers.iter().any(Vec::is_empty) {
+        return Vec::new();
+    }
+    let Some(members) = json::members(value) else { return vec![String::new()] };
+    let of_member = |(name, value): (String, &RawValue)| {
         let through = pointers.iter().filter(|pointer| pointer[0] == name);
         let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
-        !below.is_empty() && is_covered(value, &below)
+        // An empty object can say something, so a pointer must lead to it or into it.
+        let rests = if below.is_empty() { vec![String::new()] } else { uncovered(value, &below) };
+        let name = name.replace('~', "~0").replace('/', "~1");
+        rests.into_iter().map(move |rest| format!("/{name}{rest}"))
     };
-    pointers.iter().any(Vec::is_empty)
-        || json::members(value).is_some_and(|members| members.into_iter().all(is_reached))
+    members.into_iter().flat_map(of_member).take(MAX_REPORTED_VALUES).collect()
 }
 
 /// How often a field stands in a value, at any depth. Backends disagree about which one counts.
@@ -144,21 +155,21 @@ mod tests {
     }
 
     #[test]
-    fn pointers_cover_a_body_if_nothing_else_is_in_it() {
+    fn values_that_no_pointer_leads_to_are_listed() {
         for (text, expected) in [
-            ("{}", true),
-            (r#"{"a":1}"#, true),
-            (r#"{"a":{"x":[1]},"b":{"c":1}}"#, true),
-            (r#"{"b":{"c":1,"d":2}}"#, false),
-            (r#"{"b":2}"#, false),
-            (r#"{"d":{}}"#, false),
-            (r#"{"A":1}"#, false),
-            (r#"[{"a":1}]"#, false),
-            ("1", false),
+            ("{}", &[][..]),
+            (r#"{"a":1}"#, &[]),
+            (r#"{"a":{"x":[1]},"b":{"c":1}}"#, &[]),
+            (r#"{"b":{"c":1,"d":2},"x/y":1}"#, &["/b/d", "/x~1y"]),
+            (r#"{"b":2}"#, &["/b"]),
+            (r#"{"d":{}}"#, &["/d"]),
+            (r#"{"A":1}"#, &["/A"]),
+            (r#"[{"a":1}]"#, &[""]),
+            ("1", &[""]),
         ] {
             let pointers: Vec<Vec<String>> =
                 ["/a", "/b/c"].iter().map(|pointer| names(pointer).collect()).collect();
-            assert_eq!(is_covered(written(text), &pointers), expected, "{text}");
+            assert_eq!(uncovered(written(text), &pointers), expected, "{text}");
         }
     }
 }

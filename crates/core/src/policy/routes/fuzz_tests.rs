@@ -2,7 +2,12 @@
 //! workspace for a request that passed, or another workspace than the approved one.
 
 use percent_encoding::percent_decode_str;
-use proptest::{collection::vec, option, prelude::*, sample::select};
+use proptest::{
+    collection::vec,
+    option,
+    prelude::*,
+    sample::{Index, select},
+};
 
 use super::{
     form_fields::{is_field, pairs},
@@ -61,6 +66,9 @@ const PIECES: &[&str] = &[
     "#",
     "%23",
     "%3F",
+    "%25",
+    "%2523",
+    "%252e%252e",
     "index.php",
     "é",
 ];
@@ -83,7 +91,7 @@ const HEADERS: &[(&str, &str)] = &[
     ("workspace-id", "w2"),
 ];
 
-/// Each backend reads a form for all of these.
+/// Each backend reads a form for all of these, but without a type only in a `POST`.
 const TYPES: &[&str] = &[
     "application/x-www-form-urlencoded",
     "application/x-www-form-urlencoded",
@@ -133,9 +141,29 @@ fn decoded(text: &str, times: usize) -> String {
 }
 
 impl Backend {
+    fn segments(self, path: &str) -> Option<Vec<String>> {
+        let mut path = decoded(path.split('#').next()?, self.decodes_early);
+        path.truncate(path.find(['?', '#']).unwrap_or(path.len()));
+        if self.turns_backslashes {
+            path = path.replace('\\', "/");
+        }
+        let mut segments: Vec<String> = Vec::new();
+        for segment in path.split('/').filter(|segment| !segment.is_empty()) {
+            let segment = if self.cuts_parameters { segment.split(';').next()? } else { segment };
+            match decoded(segment, self.decodes_late).as_str() {
+                "" => {}
+                "." if self.resolves_dots => {}
+                ".." if self.resolves_dots => drop(segments.pop()),
+                segment => segments.push(segment.to_lowercase()),
+            }
+        }
+        Some(segments)
+    }
+
     /// The workspace that it deletes for a request.
     fn deletes(self, request: &HttpRequest<'_>) -> Option<String> {
-        let body = String::from_utf8_lossy(request.body);
+        let is_form = request.method == "POST" || request.header("content-type") != Some("");
+        let body = String::from_utf8_lossy(if is_form { request.body } else { b"" });
         let fields = [request.query().unwrap_or_default(), &body].map(pairs).concat();
         let headers =
             request.headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -153,21 +181,7 @@ impl Backend {
             "POST" | "PUT" if self.runs_all_methods => request.path(),
             _ => return None,
         };
-        let mut path = decoded(path.split('#').next()?, self.decodes_early);
-        path.truncate(path.find(['?', '#']).unwrap_or(path.len()));
-        if self.turns_backslashes {
-            path = path.replace('\\', "/");
-        }
-        let mut segments: Vec<String> = Vec::new();
-        for segment in path.split('/').filter(|segment| !segment.is_empty()) {
-            let segment = if self.cuts_parameters { segment.split(';').next()? } else { segment };
-            match decoded(segment, self.decodes_late).as_str() {
-                "" => {}
-                "." if self.resolves_dots => {}
-                ".." if self.resolves_dots => drop(segments.pop()),
-                segment => segments.push(segment.to_lowercase()),
-            }
-        }
+        let segments = self.segments(path)?;
         let (workspace, above) = segments.split_last()?;
         let (collection, above) = above.split_last()?;
         let is_there = match above {
@@ -248,9 +262,108 @@ fn no_backend_deletes_an_unapproved_workspace() {
                     let (Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why)) =
                         refusal;
                     fuzz::check_displayable(&why)?;
+                    check_recommendation(POLICY, &request, &why)?;
                     Ok("refused")
                 }
             }
         },
     );
+}
+
+/// A route that a refusal recommends must be valid at the end of the policy, and list the request.
+fn check_recommendation(
+    policy: &str,
+    request: &HttpRequest<'_>,
+    why: &str,
+) -> Result<(), TestCaseError> {
+    let Some((_, route)) = why.split_once("such as ") else { return Ok(()) };
+    let extended = file::parse(&format!("{policy}[[routes]]\nrequest = {route}\nallow = true\n"));
+    let extended = extended.map_err(|errors| TestCaseError::fail(format!("{why}: {errors:?}")))?;
+    let (treatment, _) = extended.routes().gating(request, &Settings::default());
+    prop_assert!(!matches!(treatment, Treatment::Refused(Refusal::Unlisted(_))), "{}", why);
+    Ok(())
+}
+
+/// Fields that take `%25` and `%23`, and a suffix, beside the widest routes that allow.
+const ESCAPES_POLICY: &str = r#"
+[[routes]]
+request = "POST /keys/{+name}"
+allow = true
+[[routes]]
+request = "POST /keys/{+workspace_id}:destroy"
+action = "secret_write"
+[[routes]]
+request = "POST /buckets/{workspace_id}"
+action = "deprovision_workspace"
+[[routes]]
+request = "POST /buckets/{+workspace_id}/objects/{key...}"
+action = "delete_workspace"
+context.key = "{key}"
+[[routes]]
+request = "POST /buckets/{rest...}"
+allow = true
+[[routes]]
+request = "POST /{rest...}"
+allow = true
+"#;
+
+/// The action and the workspace that a backend with the routes of [`ESCAPES_POLICY`] finds.
+fn gated_operation(segments: &[String]) -> Option<(&str, &str)> {
+    match segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["keys", key] => Some(("secret_write", key.strip_suffix(":destroy")?)),
+        ["buckets", bucket] => Some(("deprovision_workspace", bucket)),
+        ["buckets", bucket, "objects", ..] => Some(("delete_workspace", bucket)),
+        _ => None,
+    }
+}
+
+/// Ordinary paths with a few characters encoded up to four times, and a few escapes inserted.
+fn escaped_paths() -> impl Strategy<Value = String> {
+    let paths =
+        ["keys/k", "keys/k:destroy", "buckets/b", "buckets/b/tags", "buckets/b/objects/key"];
+    let inserted = ["%25", "%23", "%2523", "%23/x", "%252F", "%252f..", "%253B", "%253F", "%2520"];
+    let edit = (any::<Index>(), option::of(select(inserted.to_vec())), 0..4_usize);
+    (select(paths.to_vec()), vec(edit, 0..3)).prop_map(|(path, edits)| {
+        let mut pieces: Vec<String> = path.chars().map(String::from).collect();
+        for (at, inserted, rounds) in edits {
+            let piece = at.get_mut(&mut pieces);
+            match inserted {
+                Some(inserted) => piece.push_str(inserted),
+                // `{+name}` tells the gate that the backend keeps `%2F` in the segment.
+                None if piece.len() > 1 || piece == "/" => {}
+                None => *piece = format!("%{}{}", "25".repeat(rounds), hex::encode(&piece)),
+            }
+        }
+        format!("/{}", pieces.concat())
+    })
+}
+
+#[test]
+fn no_reading_of_an_escaped_path_runs_another_operation() {
+    let policy = file::parse(ESCAPES_POLICY).expect("a policy");
+    let outcomes = ["allowed", "allowed with escapes", "held", "held with two readings", "refused"];
+    fuzz::run("escaped paths", &outcomes, escaped_paths(), |target| {
+        let request = HttpRequest { method: "POST", target: &target, ..HttpRequest::default() };
+        let decoding = backends().filter(|one| one.decodes_early + one.decodes_late > 0);
+        let mut readings: Vec<_> = decoding.filter_map(|one| one.segments(&target)).collect();
+        readings.dedup();
+        let (approved, outcome) = match policy.routes().gating(&request, &Settings::default()).0 {
+            Treatment::Ungated if target.contains("%2") => (None, "allowed with escapes"),
+            Treatment::Ungated => (None, "allowed"),
+            Treatment::Gated(gated) if gated.unnamed.is_empty() => {
+                prop_assert_eq!(readings.len(), 1, "a case could allow {}", target);
+                (Some(gated), "held")
+            }
+            Treatment::Gated(gated) => (Some(gated), "held with two readings"),
+            Treatment::Refused(
+                Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why),
+            ) => return check_recommendation(ESCAPES_POLICY, &request, &why).map(|()| "refused"),
+        };
+        let approved =
+            approved.as_ref().map(|one| (one.action.as_str(), one.workspace_id.as_str()));
+        for found in readings.iter().filter_map(|reading| gated_operation(reading)) {
+            prop_assert_eq!(Some(found), approved, "{}", target);
+        }
+        Ok(outcome)
+    });
 }

@@ -8,7 +8,7 @@
 //! 4. An approval covers all headers that clients do not renew by themselves.
 //! 5. An approval covers the complete body, and approvers see it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -20,6 +20,7 @@ use serde::Serialize;
 pub(super) use self::path::glob_matches;
 use self::{
     body::{Body, BodyKind},
+    closed::closing_gate,
     form_fields::pairs,
     path::{Path, is_same},
     request::names_method,
@@ -27,6 +28,7 @@ use self::{
     tool_call::ToolCall,
 };
 pub use self::{
+    closed::ClosedPath,
     request::{BodySent, HttpRequest, is_cgi_alias},
     source::Source,
     template::Template,
@@ -35,6 +37,7 @@ pub use self::{
 use crate::approval::Operation;
 
 mod body;
+mod closed;
 mod covered;
 mod credentials;
 mod form_fields;
@@ -48,6 +51,8 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod tool_call;
+mod unnamed;
+mod volatile;
 
 /// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.
@@ -66,6 +71,8 @@ pub struct Settings {
     pub longest_body: usize,
     /// The key of the hashes that stand for hidden values. `None`: nothing can be hidden.
     pub hiding_key: Option<hmac::Key>,
+    /// The header in which the proxy names the user, in lower case.
+    pub user_header: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -100,6 +107,9 @@ pub struct GateRule {
     pub workspace_id: Source,
     /// Fields for approvers to read.
     pub context: BTreeMap<String, Source>,
+    /// The fields of `context` that the action declares as numbers.
+    #[serde(skip)]
+    pub numbers: BTreeSet<String>,
     /// The requester's reason. An approval does not cover it.
     pub reason: Option<Source>,
     /// Whether the action requires one.
@@ -133,8 +143,9 @@ pub struct GatedRequest {
     pub context: Context,
     /// A denial holds for all requests with this hash.
     pub denial_hash: RequestHash,
-    /// Whether the route reads or ignores all that the request says.
-    pub is_named_whole: bool,
+    /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
+    /// a request that has any. The sender chose their names, so escape them.
+    pub unnamed: Vec<String>,
     /// The request in short, for approvers.
     pub reason: Text,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
@@ -147,7 +158,7 @@ impl GatedRequest {
         let (workspace_id, action) = (self.workspace_id.clone(), self.action.clone());
         let operation =
             Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
-        let &Self { denial_hash, is_named_whole, .. } = self;
+        let (denial_hash, is_named_whole) = (self.denial_hash, self.unnamed.is_empty());
         Operation { denial_hash, is_named_whole, ..operation }
     }
 }
@@ -179,7 +190,7 @@ impl Routes {
         let gated = self.routes.iter().filter(|route| route.gate.is_some());
         let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
-        let is_for_mcp = mcp.iter().any(|mcp| mcp.matches(&path));
+        let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
         let read = ParsedRequest { policy: self, settings, gates, request, path, body, is_for_mcp };
         let (treatment, call) = match read.check() {
             Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
@@ -205,9 +216,12 @@ impl ParsedRequest<'_> {
     /// Checks that the request has one meaning. Returns its route, and its call of a tool.
     fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
         let Self { policy, request, body, .. } = self;
+        let is_transport = self.is_for_mcp
+            && request.is(&["GET", "POST", "DELETE"])
+            && self.path.escaped_segments().next().is_none();
         let route = match self.route() {
             // The transport of an MCP server needs no route.
-            Err(_) if self.is_for_mcp && request.is(&["GET", "POST", "DELETE"]) => None,
+            Err(_) if is_transport => None,
             route => Some(route?),
         };
         request.check_headers()?;
@@ -246,14 +260,17 @@ impl ParsedRequest<'_> {
         let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
         let tool = call.map(|call| self.tool(&call.name)).transpose()?;
         let two = "the request is two different operations";
-        let (rule, fields, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
+        let (rule, template, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
             (None, None) => return Ok(Treatment::Ungated),
-            (Some((rule, template)), None) => (rule, template.fields(&self.path), None),
-            (None, Some(rule)) => (rule, Vec::new(), call),
+            (Some((rule, template)), None) => (rule, Some(template), None),
+            (None, Some(rule)) => (rule, None, call),
             (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
         };
+        let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
+        let (fields, resolved) =
+            (fields_in(&self.path), self.path.other_readings.last().map(fields_in));
         let parts = RequestParts::new(self.request, &fields, &self.body, call);
-        let operation = rule.operation(&parts, call, self.settings.hiding_key.as_ref());
+        let operation = rule.operation(&parts, resolved.as_deref(), call, self.settings);
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
     }
 
@@ -263,15 +280,32 @@ impl ParsedRequest<'_> {
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
     }
 
-    /// The route of the request, whether a backend takes encoded slashes for plain ones or not.
+    /// The route of the request. Every reading of the path must be allowed, or have the same gated
+    /// route and workspace.
     fn route(&self) -> Result<&Route, Refusal> {
-        let route = self.find(&self.path)?;
+        let operation = |route: &Route, path: &Path<'_>| {
+            let workspace = route.gate.as_ref()?.workspace_id.text(&route.request.fields(path));
+            Some((route.request.clone(), workspace))
+        };
+        let route = self.route_of(&self.path)?;
+        let agrees = |other: &Path<'_>| {
+            let found = self.route_of(other);
+            found.is_ok_and(|found| operation(found, other) == operation(route, &self.path))
+        };
+        let why = "the path has another route or workspace for backends that decode it again or cut it at #";
+        let all_agree = self.path.other_readings.iter().all(agrees);
+        all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+    }
+
+    /// The route of one reading, whether a backend takes encoded slashes for plain ones or not.
+    fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
+        let route = self.find(path)?;
         let Route { request: template, gate } = route;
         let agrees = |plain: Path<'_>| {
             self.find(&plain) == Ok(route)
-                && (gate.is_none() || template.fields(&plain) == template.fields(&self.path))
+                && (gate.is_none() || template.fields(&plain) == template.fields(path))
         };
-        let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
+        let plain = path.with_plain_slashes(|at| template.has_slashes(at));
         let why = "backends disagree about the encoded slash: name it {+name} in the route";
         plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
@@ -280,21 +314,35 @@ impl ParsedRequest<'_> {
     /// segments.
     fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let method = self.request.method;
-        // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
-        let reads = self.request.is(&["GET", "HEAD"]);
-        let counts = |gate: &&&Template| !reads || gate.is_for("GET") || gate.is_for("POST");
-        let mut why = String::new();
+        let (mut too_narrow, mut closed_by) = (None, None);
         let routes = self.policy.routes.iter().filter(|route| route.request.is_for(method));
         for route in routes.filter(|route| route.request.matches(path)) {
-            let mut gates = self.gates.iter().filter(counts).filter(|_| route.gate.is_none());
-            let Some(gate) = gates.find(|gate| gate.is_hidden_from(&route.request, path)) else {
-                return Ok(route);
-            };
-            let missing = if gate.matches(path) { gate.path() } else { path.written };
-            why = format!(
-                ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{method} {missing}\""
-            );
+            match (route.request.takes_escapes_of(path), &route.gate) {
+                (true, Some(_)) => return Ok(route),
+                (true, None) => match closing_gate(&self.gates, &route.request, path) {
+                    None => return Ok(route),
+                    gate => closed_by = gate,
+                },
+                (false, None) => too_narrow = Some(&route.request),
+                // A later route must not allow what this one gates.
+                (false, Some(_)) => {
+                    too_narrow = Some(&route.request);
+                    break;
+                }
+            }
         }
+        let why = match (too_narrow, closed_by) {
+            (Some(route), _) => {
+                format!(": to take %25 or %23, write the field of {route} as {{+name}}")
+            }
+            (None, Some(gate)) => match self.policy.opener(&self.gates, method, path) {
+                Some(opener) => format!(
+                    ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{opener}\""
+                ),
+                None => format!(": some backends take it for {gate}"),
+            },
+            (None, None) => String::new(),
+        };
         Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
     }
 

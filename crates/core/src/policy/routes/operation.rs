@@ -12,12 +12,14 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
-    GateRule, GatedRequest, REQUEST_FIELD,
+    GateRule, GatedRequest, REQUEST_FIELD, Settings,
     body::BodyKind,
     covered::Covered,
-    form_fields::{count, is_covered, is_field, pairs},
-    source::{Location, RequestParts, Source},
+    form_fields::{Field, pairs},
+    source::{Location, RequestParts, Source, decimal},
     tool_call::ToolCall,
+    unnamed,
+    volatile::volatile_query_fields,
 };
 use crate::approval::case_fold::fold;
 
@@ -48,17 +50,20 @@ impl GateRule {
             .any(|(location, _)| location == Location::Body)
     }
 
-    /// The operation, in the words of the policy.
+    /// The operation, in the words of the policy. `resolved`: the fields of the path when it is
+    /// fully decoded and cut at `#`, if that is another reading.
     pub(super) fn operation(
         &self,
         parts: &RequestParts<'_>,
+        resolved: Option<&[Field]>,
         call: Option<&ToolCall<'_>>,
-        key: Option<&hmac::Key>,
+        settings: &Settings,
     ) -> Result<GatedRequest, String> {
+        let key = settings.hiding_key.as_ref();
         let mut named = Map::new();
         for (name, source) in &self.context {
             if let Some(value) = source.value(parts)? {
-                named.insert(name.clone(), value);
+                named.insert(name.clone(), self.typed(name, value));
             }
         }
         let workspace_id = match self.workspace_id.value(parts)? {
@@ -66,9 +71,9 @@ impl GateRule {
             Some(Value::Number(id)) => id.to_string(),
             Some(_) | None => return Err(format!("the request lacks {}", self.workspace_id)),
         };
-        let line = self.line(parts, key).map_err(|why| format!("the request {why}"))?;
+        let line = self.line(parts, settings).map_err(|why| format!("the request {why}"))?;
         let content = match call {
-            Some(call) => self.of_call(call, key),
+            Some(call) => self.of_call(call, &named, key),
             None => self.of_body(parts, key),
         };
         let content = content.map_err(|why| format!("the body {why}"))?;
@@ -77,9 +82,18 @@ impl GateRule {
         let tool = call.map(|call| &call.name);
         // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow another spelling of a denied request.
-        let is_content_named = self.names_content(parts, call);
-        let plain = if is_content_named { "" } else { &content.plain };
-        let denied = json!([workspace_id, self.action, parts.path, named, tool, plain]);
+        let unnamed_content = self.unnamed_content(parts, call);
+        let plain = if unnamed_content.is_empty() { "" } else { &content.plain };
+        // Nor must the spelling of the path: `a`, `%2561` or `a%23b`.
+        let path = resolved.unwrap_or(parts.path);
+        for (name, source) in &self.context {
+            named.extend(
+                source.text(path).map(|text| (name.clone(), self.typed(name, text.into()))),
+            );
+        }
+        let denied = json!([workspace_id, self.action, path, named, tool, plain]);
+        let ambiguous = resolved.map(|_| "the path, which has several readings".to_owned());
+        let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
             workspace_id: WorkspaceId::parse(workspace_id)
@@ -87,19 +101,26 @@ impl GateRule {
             action: self.action.clone(),
             context,
             denial_hash: RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))?,
-            is_named_whole: is_content_named && self.names_line(parts, key),
+            unnamed: unnamed::shortened(unnamed.chain(unnamed_content)),
             reason: self.reason(parts, call)?,
             idempotent: self.idempotent,
         })
+    }
+
+    /// The value of a context field. Forms and queries have only strings, and many APIs send
+    /// amounts as strings in JSON too.
+    fn typed(&self, name: &str, value: Value) -> Value {
+        let text = value.as_str().filter(|_| self.numbers.contains(name));
+        text.and_then(decimal).map_or(value, Value::Number)
     }
 
     /// The method, the host, the path, the query and the headers.
     fn line(
         &self,
         parts: &RequestParts<'_>,
-        key: Option<&hmac::Key>,
+        settings: &Settings,
     ) -> Result<Map<String, Value>, String> {
-        let request = parts.request;
+        let (request, key) = (parts.request, settings.hiding_key.as_ref());
         if request.target.contains(char::REPLACEMENT_CHARACTER) {
             return Err("has a path or a query that is not UTF-8".to_owned());
         }
@@ -108,9 +129,13 @@ impl GateRule {
         add("method", request.method.into());
         add("host", request.host.into());
         add("path", request.path().into());
-        let covered = self.covered(Location::Query, key);
+        let mut covered = self.covered(Location::Query, key);
+        let volatile = volatile_query_fields(&parts.query).iter();
+        covered.ignored.extend(volatile.map(|name| vec![(*name).to_owned()]));
         let query = request.query().map(|query| covered.query(query)).transpose()?;
-        let mut headers = self.covered(Location::Header, key).headers(request.headers)?;
+        let user_header = settings.user_header.as_deref();
+        let mut headers =
+            self.covered(Location::Header, key).headers(request.headers, user_header)?;
         if let Some(query) = query {
             // Some proxies copy the target into a header such as `X-Original-URI`, which would
             // reveal the values that are hidden in the query.
@@ -131,7 +156,12 @@ impl GateRule {
 
     /// The tool and its arguments. A named one stands in the context already, unless it changed
     /// there.
-    fn of_call(&self, call: &ToolCall<'_>, key: Option<&hmac::Key>) -> Result<Content, String> {
+    fn of_call(
+        &self,
+        call: &ToolCall<'_>,
+        named: &Map<String, Value>,
+        key: Option<&hmac::Key>,
+    ) -> Result<Content, String> {
         let mut bound = Map::from_iter([("tool".to_owned(), Value::from(&*call.name))]);
         let mut covered = self.covered(Location::Arguments, key);
         let mut plain = String::new();
@@ -143,8 +173,10 @@ impl GateRule {
             if !self.context.values().any(is_named) {
                 plain = covered.json(arguments)?.unwrap_or_default();
             }
-            let named = self.context.values().filter(|source| source.shows_exactly(arguments));
-            covered.ignored.extend(named.filter_map(Source::pointer).map(|(_, names)| names));
+            let shown = self.context.iter().filter(|(name, source)| {
+                named.get(*name).is_some_and(|value| source.is_written_as(value, arguments))
+            });
+            covered.ignored.extend(shown.filter_map(|(_, source)| Some(source.pointer()?.1)));
             let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
             bound.extend(rest.map(|rest| ("arguments".to_owned(), rest.into())));
         }
@@ -211,66 +243,12 @@ impl GateRule {
         Ok(Content { bound, plain })
     }
 
-    /// The sources that the rule reads or ignores.
-    fn known_sources(&self) -> impl Iterator<Item = &Source> {
-        let read = [&self.workspace_id].into_iter().chain(self.context.values());
-        read.chain(&self.ignore).chain(&self.reason)
-    }
-
-    fn known_pointers(&self, location: Location) -> Vec<Vec<String>> {
-        let all = self.known_sources().filter_map(Source::pointer);
-        all.filter(|(other, _)| *other == location).map(|(_, names)| names).collect()
-    }
-
-    fn names_fields(&self, fields: &[(String, String)], location: Location) -> bool {
-        let pointers = self.known_pointers(location);
-        fields.iter().all(|(name, _)| pointers.iter().any(|names| *names == [name.as_str()]))
-    }
-
-    /// Whether the rule reads or ignores all values of the body or the arguments, and each that it
-    /// reads occurs once.
-    fn names_content(&self, parts: &RequestParts<'_>, call: Option<&ToolCall<'_>>) -> bool {
-        let read = [&self.workspace_id].into_iter().chain(self.context.values());
-        let covers = |json, location| {
-            let mut read = read.clone().filter_map(Source::pointer);
-            let is_single = |(_, names): (Location, Vec<String>)| {
-                names.last().is_none_or(|name| count(json, name) <= 1)
-            };
-            is_covered(json, &self.known_pointers(location)) && read.all(is_single)
-        };
-        match (call, parts.body.kind) {
-            (Some(call), _) => {
-                let covers = |arguments| covers(arguments, Location::Arguments);
-                call.others.is_empty() && call.arguments.is_none_or(covers)
-            }
-            (None, BodyKind::Empty) => true,
-            (None, BodyKind::Json) => {
-                parts.body.json.is_some_and(|json| covers(json, Location::Body))
-            }
-            (None, BodyKind::Form) => {
-                str::from_utf8(parts.body.bytes).is_ok()
-                    && self.names_fields(&parts.body.form, Location::Body)
-            }
-            // Nobody here can read them.
-            (None, BodyKind::Multipart | BodyKind::Other | BodyKind::Mixed) => false,
-        }
-    }
-
-    /// Whether the rule reads or ignores all values of the path, the query and the headers.
-    fn names_line(&self, parts: &RequestParts<'_>, key: Option<&hmac::Key>) -> bool {
-        let headers = self.covered(Location::Header, key).headers(parts.request.headers);
-        let named = self.known_pointers(Location::Header);
-        let is_named = |header: &String| named.iter().any(|names| is_field(&names[0], header));
-        headers.is_ok_and(|headers| headers.keys().all(is_named))
-            && self.names_fields(&parts.query, Location::Query)
-            && parts
-                .path
-                .iter()
-                .all(|(name, _)| self.known_sources().any(|source| source.has_field(name)))
-    }
-
     /// The values that an approval leaves out or hides in one part of a request.
-    fn covered<'a>(&self, location: Location, key: Option<&'a hmac::Key>) -> Covered<'a> {
+    pub(super) fn covered<'a>(
+        &self,
+        location: Location,
+        key: Option<&'a hmac::Key>,
+    ) -> Covered<'a> {
         let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
         let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
         let hidden = self.hide.iter().filter_map(Source::pointer);

@@ -1,4 +1,5 @@
-//! Reads a path in one spelling. Backends disagree about all others.
+//! Parses a path into the readings that backends may give it. A path with any other ambiguity has
+//! no reading at all.
 
 use std::borrow::Cow;
 
@@ -12,16 +13,39 @@ const MAX_SEGMENTS: usize = 63;
 /// How often a backend and its proxies may decode a path.
 const MAX_DECODE_ROUNDS: usize = 3;
 
+type Segments<'a> = Vec<Cow<'a, str>>;
+
 /// A path, as a client has sent it.
 pub(super) struct Path<'a> {
     pub(super) written: &'a str,
-    /// The decoded segments. `None`: backends disagree about them.
-    pub(super) segments: Option<Vec<Cow<'a, str>>>,
+    /// The segments, decoded once. `None`: backends disagree about them.
+    pub(super) segments: Option<Segments<'a>>,
+    /// The path for backends that decode it again or cut it at `#`, where that makes a difference.
+    /// The last reading is fully decoded and cut.
+    pub(super) other_readings: Vec<Self>,
 }
 
 impl<'a> Path<'a> {
     pub(super) fn read(written: &'a str) -> Self {
-        Self { written, segments: segments(written) }
+        let read = segments(written).and_then(|first| Some((other_readings(&first)?, first)));
+        let (others, segments) = read.unzip();
+        let others = others.into_iter().flatten().map(|other| Self::reading(written, other));
+        Self { written, segments, other_readings: others.collect() }
+    }
+
+    fn reading(written: &'a str, segments: Segments<'a>) -> Self {
+        Self { written, segments: Some(segments), other_readings: Vec::new() }
+    }
+
+    /// The path itself, and its other readings.
+    pub(super) fn readings(&self) -> impl Iterator<Item = &Self> {
+        [self].into_iter().chain(&self.other_readings)
+    }
+
+    /// The positions of the segments that were sent with `%25` or `%23`.
+    pub(super) fn escaped_segments(&self) -> impl Iterator<Item = usize> {
+        let segments = self.segments.iter().flatten().enumerate();
+        segments.filter(|(_, segment)| has_escape(segment)).map(|(at, _)| at)
     }
 
     /// The path for a backend that takes an encoded slash for a plain one, except in the segments
@@ -31,7 +55,7 @@ impl<'a> Path<'a> {
         let all = all.iter().zip((0..).map(keeps));
         let parts = all.flat_map(|(one, is_kept)| one.split(move |c| c == '/' && !is_kept));
         let parts = parts.filter(|part| !part.is_empty()).map(|part| part.to_owned().into());
-        Some(Self { written: self.written, segments: Some(parts.collect()) })
+        Some(Self::reading(self.written, parts.collect()))
     }
 
     /// Whether a backend may find all words in the path, however it reads it.
@@ -46,20 +70,80 @@ impl<'a> Path<'a> {
     }
 }
 
-fn segments(path: &str) -> Option<Vec<Cow<'_, str>>> {
+fn segments(path: &str) -> Option<Segments<'_>> {
+    let is_escape = |rest: &str| starts_with_hex(rest, 2);
+    if path.contains('#') || !path.split('%').skip(1).all(is_escape) {
+        return None;
+    }
     let path = path.strip_prefix('/')?;
     let path = path.strip_suffix('/').unwrap_or(path);
-    let segments = path.split('/').filter(|_| !path.is_empty()).map(segment);
+    let segments = path.split('/').filter(|_| !path.is_empty()).map(decode);
     segments.collect::<Option<Vec<_>>>().filter(|segments| segments.len() <= MAX_SEGMENTS)
 }
 
-fn segment(encoded: &str) -> Option<Cow<'_, str>> {
-    let decoded = percent_decode_str(encoded).decode_utf8().ok()?;
-    let is_odd = |c| matches!(c, '\\' | '%' | ';' | '?' | '#' | char::REPLACEMENT_CHARACTER);
-    let is_plain = !decoded.contains(|c: char| is_odd(c) || c.is_control())
-        && !decoded.trim_matches([' ', '.']).is_empty()
-        && !decoded.split('/').any(|part| [".", ".."].contains(&part));
-    is_plain.then_some(decoded)
+/// Decodes a segment once. `None`: backends disagree about the result.
+fn decode(encoded: &str) -> Option<Cow<'_, str>> {
+    percent_decode_str(encoded).decode_utf8().ok().filter(|decoded| is_plain(decoded))
+}
+
+fn is_plain(segment: &str) -> bool {
+    let is_odd = |c| matches!(c, '\\' | ';' | '?' | char::REPLACEMENT_CHARACTER);
+    // IIS decodes `%u0061`.
+    let is_wide_escape =
+        |rest: &str| rest.strip_prefix(['u', 'U']).is_some_and(|rest| starts_with_hex(rest, 4));
+    !segment.contains(|c: char| is_odd(c) || c.is_control())
+        && !segment.trim_matches([' ', '.']).is_empty()
+        && !segment.split('/').any(|part| [".", ".."].contains(&part))
+        && !segment.split('%').skip(1).any(is_wide_escape)
+}
+
+fn starts_with_hex(text: &str, digits: usize) -> bool {
+    text.as_bytes().get(..digits).is_some_and(|start| start.iter().all(u8::is_ascii_hexdigit))
+}
+
+fn has_escape(segment: &str) -> bool {
+    segment.contains(['%', '#'])
+}
+
+/// The readings that differ from the first. Each proxy on the way may decode the path once more,
+/// and may take a decoded `#` for the start of a fragment. `None`: one of them is not plain, or the
+/// path is encoded more often than that.
+fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
+    if !first.iter().any(|segment| has_escape(segment)) {
+        return Some(Vec::new());
+    }
+    let decode_all = |reading: &Segments<'a>| -> Option<Segments<'a>> {
+        reading.iter().map(|segment| Some(decode(segment)?.into_owned().into())).collect()
+    };
+    let (mut all, mut round) = (Vec::new(), vec![first.clone()]);
+    for _ in 0..MAX_DECODE_ROUNDS {
+        let cut: Vec<_> = round.iter().map(without_fragment).collect::<Option<_>>()?;
+        round.extend(cut);
+        for reading in &round {
+            all.retain(|earlier| earlier != reading);
+            all.push(reading.clone());
+        }
+        round = round.iter().map(decode_all).collect::<Option<_>>()?;
+    }
+    let is_fully_decoded = round.iter().all(|reading| all.contains(reading));
+    all.retain(|reading| reading != first);
+    is_fully_decoded.then_some(all)
+}
+
+/// The segments before the first `#`. `None`: the last of them is not plain.
+fn without_fragment<'a>(reading: &Segments<'a>) -> Option<Segments<'a>> {
+    let mut kept = Vec::new();
+    for segment in reading {
+        match segment.split_once('#') {
+            None => kept.push(segment.clone()),
+            Some(("", _)) => break,
+            Some((start, _)) => {
+                kept.push(is_plain(start).then(|| start.to_owned().into())?);
+                break;
+            }
+        }
+    }
+    Some(kept)
 }
 
 /// Whether a backend may take two names for the same.
@@ -70,12 +154,23 @@ pub(super) fn is_same(one: &str, other: &str) -> bool {
 
 /// Whether a backend may find a word as the name in a segment, such as `word.json` or `word `.
 pub(super) fn is_named(word: &str, segment: &str) -> bool {
-    let is_part = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
     is_same(word, segment)
-        || !segment.chars().all(is_part) && {
+        || !segment.chars().all(is_name_char) && {
             let (word, segment) = (fold(word), fold(segment));
             segment.trim().starts_with(&word) || segment.trim().ends_with(&word)
         }
+}
+
+/// Whether a backend may find a suffix such as `:destroy` in a segment, as in `key:Destroy.json`.
+pub(super) fn may_end_with(segment: &str, suffix: &str) -> bool {
+    let (segment, suffix) = (fold(segment), fold(suffix));
+    let mut rests =
+        segment.char_indices().filter_map(|(at, _)| segment[at..].strip_prefix(&suffix));
+    rests.any(|rest| !rest.starts_with(is_name_char))
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_alphanumeric() || c == '_' || c == '-'
 }
 
 /// Whether a name matches a pattern, in which `*` stands for any text.
@@ -123,15 +218,20 @@ mod tests {
             "/a%00",
             "/a%0a",
             "/a%7f",
-            "/%2561",
-            "/100%25",
+            "/%252e%252e/b",
+            "/a%25253Bb",
+            "/%2500",
+            "/%25c0%25af",
+            "/%25u0061",
+            "/%25252561",
+            "/..%23",
+            "/a%2F..%2523",
             "/%zz",
             "/%",
             "/%u0061",
             "/%c0%af",
             "/%ff",
             "/a#b",
-            "/a%23b",
             "/a%3Fb",
             "/a;b",
             "/a%3Bb",
@@ -140,6 +240,21 @@ mod tests {
             &"/a".repeat(MAX_SEGMENTS + 1),
         ] {
             assert_eq!(read(path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn path_is_also_read_decoded_again_and_cut_at_a_hash() {
+        for (path, expected) in [
+            ("/b/50%25%20off", &["b|50% off"][..]),
+            ("/b/issue%237/x", &["b|issue#7|x", "b|issue"]),
+            ("/b/%237", &["b|#7", "b"]),
+            ("/%252561", &["%2561", "%61", "a"]),
+            ("/a%2523b%23c", &["a%23b#c", "a%23b", "a#b#c", "a#b", "a"]),
+        ] {
+            let path = Path::read(path);
+            let readings = path.readings().filter_map(|one| Some(one.segments.as_ref()?.join("|")));
+            assert_eq!(readings.collect::<Vec<_>>(), expected);
         }
     }
 

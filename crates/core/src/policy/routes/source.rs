@@ -10,7 +10,7 @@ use serde_json::{Number, Value, value::RawValue};
 use super::{
     HttpRequest,
     body::{Body, BodyKind},
-    form_fields::{at, is_field, names, pairs, plain},
+    form_fields::{Field, at, is_field, names, pairs, plain},
     template::Template,
     tool_call::ToolCall,
 };
@@ -136,16 +136,28 @@ impl Source {
         if pointer.iter().all(String::is_empty) {
             return Err("must name a member, not everything".to_owned());
         }
+        // CGI reads `x_team` as `x-team`.
+        let in_cgi =
+            |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
+        let matches = |read: &str, own: &str| match own.strip_suffix('*') {
+            Some(prefix) => in_cgi(read).starts_with(&in_cgi(prefix)),
+            None => is_field(read, own),
+        };
         let overlaps = |other: &&&Self| {
             other.pointer().is_some_and(|(other_location, other)| {
                 other_location == location
-                    && other.iter().zip(&pointer).all(|(one, two)| is_field(one, two))
+                    && other.iter().zip(&pointer).all(|(read, own)| matches(read, own))
             })
         };
         match others.iter().find(overlaps) {
             Some(other) => Err(format!("must not overlap with {other}, which approvers see")),
             None => Ok(()),
         }
+    }
+
+    /// Whether it ends with `*`, and so stands for all headers or query fields with a prefix.
+    pub fn is_pattern(&self) -> bool {
+        self.pointer().is_some() && self.text.ends_with('*')
     }
 
     /// The location and the names that lead to the value there. `None`: it cannot be left out.
@@ -177,14 +189,25 @@ impl Source {
         }
     }
 
-    /// Whether the context shows an argument just as it was written.
-    pub(super) fn shows_exactly(&self, arguments: &RawValue) -> bool {
+    /// Whether a value of the context shows an argument just as it was written.
+    pub(super) fn is_written_as(&self, shown: &Value, arguments: &RawValue) -> bool {
         let SourceKind::Arguments(pointer) = &self.kind else { return false };
-        let value = at(arguments, pointer).ok().flatten();
-        value.is_some_and(|value| {
-            let shown = serde_json::to_string(&shown(value));
-            shown.is_ok_and(|shown| shown == json::compact(value))
+        let written = at(arguments, pointer).ok().flatten();
+        written.is_some_and(|written| {
+            serde_json::to_string(shown).is_ok_and(|shown| shown == json::compact(written))
         })
+    }
+
+    /// The text with these fields of the path filled in. `None`: the value comes from elsewhere.
+    pub(super) fn text(&self, path: &[Field]) -> Option<String> {
+        let SourceKind::Text(pieces) = &self.kind else { return None };
+        let pieces = pieces.iter().map(|piece| match piece {
+            Piece::Plain(text) => text.as_str(),
+            Piece::Field(name) => {
+                path.iter().find(|(other, _)| other == name).map_or("", |(_, value)| value)
+            }
+        });
+        Some(pieces.collect())
     }
 
     /// The value in a request, if it is there. A field that stands in two places is an error: one
@@ -193,18 +216,12 @@ impl Source {
         let text = |text: &str| Value::String(text.to_owned());
         match &self.kind {
             SourceKind::Text(pieces) => {
-                let mut value = String::new();
                 for piece in pieces {
-                    value += match piece {
-                        Piece::Plain(text) => text,
-                        Piece::Field(name) => {
-                            parts.check_once(name)?;
-                            let field = parts.path.iter().find(|(other, _)| other == name);
-                            field.map_or("", |(_, value)| value)
-                        }
-                    };
+                    if let Piece::Field(name) = piece {
+                        parts.check_once(name)?;
+                    }
                 }
-                Ok(Some(Value::String(value)))
+                Ok(self.text(parts.path).map(Value::String))
             }
             SourceKind::Query(name) => {
                 parts.check_once(name)?;
@@ -322,6 +339,19 @@ fn shown(value: &RawValue) -> Value {
     }
 }
 
+/// The number in a plain decimal string, such as `5.00`, if a double holds it exactly. Backends
+/// disagree about other spellings: `010` can be 8, and `1e3` can be 1.
+pub(super) fn decimal(text: &str) -> Option<Number> {
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) {
+        return None;
+    }
+    // JSON's grammar refuses leading zeros, and a point without digits on both sides.
+    serde_json::from_str::<Number>(text).ok()?;
+    let text =
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
+    serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
+}
+
 fn is_exact(number: &Number, written: &str) -> bool {
     let value = number.as_f64().unwrap_or(f64::NAN);
     let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
@@ -353,6 +383,19 @@ impl TryFrom<String> for Source {
             }
             _ => SourceKind::Text(pieces(&text)?),
         };
+        let is_pattern = |name: &str| {
+            name.strip_suffix('*').is_some_and(|prefix| !prefix.is_empty() && !prefix.contains('*'))
+        };
+        match &kind {
+            SourceKind::Text(_) => {}
+            _ if !text.contains('*') => {}
+            SourceKind::Query(name) | SourceKind::Header(name) if is_pattern(name) => {}
+            _ => {
+                return Err("can have * only after the start of a header or a query field, as in \
+                            header:x-trace-*"
+                    .to_owned());
+            }
+        }
         Ok(Self { text, kind })
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     form_fields::Field,
-    path::{Path, is_named, is_same},
+    path::{Path, is_named, is_same, may_end_with},
 };
 
 /// A method and a path with fields.
@@ -24,6 +24,27 @@ struct Segment {
     kind: SegmentKind,
     /// The fixed segment, or the name of the field.
     name: String,
+    /// The literal text after a field, such as `:destroy`. Usually empty.
+    suffix: String,
+}
+
+impl Segment {
+    /// The value without the suffix. `None`: it lacks the suffix, or has nothing before it.
+    fn strip_suffix<'v>(&self, value: &'v str) -> Option<&'v str> {
+        let (start, end) = value.split_at_checked(value.len().checked_sub(self.suffix.len())?)?;
+        let has_start = !start.is_empty() || self.suffix.is_empty();
+        (has_start && end.eq_ignore_ascii_case(&self.suffix)).then_some(start)
+    }
+
+    /// Whether a backend may take a segment of a path for this one.
+    fn may_match(&self, segment: &str) -> bool {
+        match self.kind {
+            SegmentKind::Fixed => is_named(&self.name, segment),
+            SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => {
+                self.suffix.is_empty() || may_end_with(segment, &self.suffix)
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,9 +53,9 @@ enum SegmentKind {
     Fixed,
     /// `{name}`: any segment.
     Field,
-    /// `{+name}`: any segment. It may hold encoded slashes.
+    /// `{+name}`: any segment. It may hold `%2F`, `%25` and `%23`.
     Slashes,
-    /// `{name...}`: all further segments, if there are any.
+    /// `{name...}`: all further segments, if there are any. They may hold the same escapes.
     Rest,
 }
 
@@ -57,25 +78,35 @@ impl Template {
             // Nobody can say what such a path means, so only a template for everything matches it.
             return self.method == "GET" && min_segments(&self.path) == 0 && has_rest(&self.path);
         };
-        let part_matches = |part: &Segment, segment| {
-            part.kind != SegmentKind::Fixed || is_same(&part.name, segment)
+        let part_matches = |part: &Segment, segment: &str| match part.kind {
+            SegmentKind::Fixed => is_same(&part.name, segment),
+            SegmentKind::Field | SegmentKind::Slashes => part.strip_suffix(segment).is_some(),
+            SegmentKind::Rest => segments.last().and_then(|last| part.strip_suffix(last)).is_some(),
         };
         segments.len() >= min_segments(&self.path)
             && (segments.len() == self.path.len() || has_rest(&self.path))
             && self.path.iter().zip(segments).all(|(part, segment)| part_matches(part, segment))
     }
 
+    /// Whether a path that matches has `%25` and `%23` only in the fields that take them.
+    pub(super) fn takes_escapes_of(&self, path: &Path<'_>) -> bool {
+        let is_plain =
+            |at| self.path.get(at).is_some_and(|part: &Segment| part.kind == SegmentKind::Field);
+        !path.escaped_segments().any(is_plain)
+    }
+
     /// The values of the fields in a path that matches.
     pub(super) fn fields(&self, path: &Path<'_>) -> Vec<Field> {
-        let value = |at: usize, kind| match kind {
-            SegmentKind::Fixed => None,
-            SegmentKind::Field | SegmentKind::Slashes => {
-                Some(path.segments.as_ref()?.get(at)?.to_string())
-            }
-            SegmentKind::Rest => Some(path.segments.as_ref()?.get(at..)?.join("/")),
+        let field = |(at, part): (usize, &Segment)| {
+            let segments = path.segments.as_ref()?;
+            let value = match part.kind {
+                SegmentKind::Fixed => return None,
+                SegmentKind::Field | SegmentKind::Slashes => segments.get(at)?.to_string(),
+                SegmentKind::Rest => segments.get(at..)?.join("/"),
+            };
+            Some((part.name.clone(), part.strip_suffix(&value)?.to_owned()))
         };
-        let parts = self.path.iter().enumerate();
-        parts.filter_map(|(at, part)| Some((part.name.clone(), value(at, part.kind)?))).collect()
+        self.path.iter().enumerate().filter_map(field).collect()
     }
 
     /// Whether a segment may hold encoded slashes.
@@ -84,24 +115,43 @@ impl Template {
     }
 
     /// Whether a backend may take a path for that of this template, and `route` does not name the
-    /// fixed segments that it finds there.
+    /// fixed segments and suffixes that it finds there. `route` matches the path.
     pub(super) fn is_hidden_from(&self, route: &Self, path: &Path<'_>) -> bool {
         let is_named_there = |word| literals(&route.path).any(|name| is_named(word, name));
-        self.found_in(path)
-            .any(|form| path.segments.is_none() || !literals(form).all(is_named_there))
+        self.found_in(path).any(|form| {
+            let Some(segments) = &path.segments else { return true };
+            let is_in_a_field = |suffix| {
+                segments.iter().enumerate().any(|(at, segment)| {
+                    let literal = route.literal_at(at, at + 1 == segments.len());
+                    may_end_with(segment, suffix) && !may_end_with(literal, suffix)
+                })
+            };
+            !literals(form).all(is_named_there) || suffixes(form).any(is_in_a_field)
+        })
+    }
+
+    /// The literal text that a segment of a matching path ends with.
+    fn literal_at(&self, at: usize, is_last: bool) -> &str {
+        self.path.get(at).or(self.path.last()).map_or("", |part| match part.kind {
+            SegmentKind::Fixed => &part.name,
+            SegmentKind::Rest if !is_last => "",
+            SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => &part.suffix,
+        })
     }
 
     /// Whether a backend may take a path for that of this template.
     pub(super) fn is_in(&self, path: &Path<'_>) -> bool {
-        let plain = path.with_plain_slashes(|_| false);
-        plain.iter().chain([path]).any(|path| self.found_in(path).next().is_some())
+        path.readings().any(|path| {
+            let plain = path.with_plain_slashes(|_| false);
+            plain.iter().chain([path]).any(|path| self.found_in(path).next().is_some())
+        })
     }
 
     /// Whether a backend that takes the path from a field may find this template in its value.
     pub(super) fn is_value(&self, value: &str) -> bool {
         let segments = || value.split('/').filter(|segment| !segment.is_empty());
         value.contains('/')
-            && literals(&self.path).next().is_some()
+            && literals(&self.path).chain(suffixes(&self.path)).next().is_some()
             && self.forms().any(|form| may_be(form, segments(), false))
     }
 
@@ -109,7 +159,7 @@ impl Template {
     fn found_in(&self, path: &Path<'_>) -> impl Iterator<Item = &[Segment]> {
         self.forms().filter(move |form| match &path.segments {
             Some(found) => may_be(form, found, form.len() == self.path.len()),
-            None => path.may_hold(literals(form)),
+            None => path.may_hold(literals(form).chain(suffixes(form))),
         })
     }
 
@@ -124,13 +174,20 @@ impl Template {
         self.path.iter().any(|part| part.kind != SegmentKind::Fixed && part.name == field)
     }
 
-    /// Whether this template matches every request that the other matches, and opens its path.
-    pub fn covers(&self, other: &Self) -> bool {
+    /// Whether this template matches every request that the other matches.
+    pub(super) fn includes(&self, other: &Self) -> bool {
         self.method == other.method
             && (has_rest(&self.path) || !has_rest(&other.path))
+            && min_segments(&self.path) <= min_segments(&other.path)
             && self.matches(&Path::read(other.path()))
+    }
+
+    /// Whether this template includes the other, and opens every gated path that the other opens.
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        self.includes(other)
             && literals(&other.path)
                 .all(|word| literals(&self.path).any(|name| is_same(word, name)))
+            && suffixes(&other.path).all(|one| suffixes(&self.path).any(|own| is_same(one, own)))
     }
 }
 
@@ -139,13 +196,18 @@ fn literals(path: &[Segment]) -> impl Iterator<Item = &str> {
     path.iter().filter(|part| part.kind == SegmentKind::Fixed).map(|part| &*part.name)
 }
 
+fn suffixes(path: &[Segment]) -> impl Iterator<Item = &str> {
+    path.iter().map(|part| &*part.suffix).filter(|suffix| !suffix.is_empty())
+}
+
 fn has_rest(path: &[Segment]) -> bool {
     path.last().is_some_and(|part| part.kind == SegmentKind::Rest)
 }
 
 /// The fewest segments that match.
 fn min_segments(path: &[Segment]) -> usize {
-    path.len() - usize::from(has_rest(path))
+    let may_be_empty = |part: &Segment| part.kind == SegmentKind::Rest && part.suffix.is_empty();
+    path.len() - usize::from(path.last().is_some_and(may_be_empty))
 }
 
 /// Whether a backend may find a template's path in some segments. It may drop segments between two
@@ -156,7 +218,7 @@ fn may_be(path: &[Segment], segments: impl IntoIterator<Item: AsRef<str>>, drops
     // The positions in the template that the segments so far can lead to, as bits.
     let states = segments.into_iter().fold(1_u64, |states, segment| {
         (0..path.len()).filter(|at| states >> at & 1 == 1).fold(0, |next, at| {
-            let advances = !is_fixed(at) || is_named(&path[at].name, segment.as_ref());
+            let advances = path[at].may_match(segment.as_ref());
             let stays = path[at].kind == SegmentKind::Rest || may_drop(at);
             next | u64::from(advances) << (at + 1) | u64::from(stays) << at
         })
@@ -195,20 +257,23 @@ impl TryFrom<String> for Template {
 
 fn part(segment: &str) -> Result<Segment, &'static str> {
     if !segment.contains(['{', '}']) {
-        return Ok(Segment { kind: SegmentKind::Fixed, name: segment.to_owned() });
+        let name = segment.to_owned();
+        return Ok(Segment { kind: SegmentKind::Fixed, name, suffix: String::new() });
     }
-    let ways = [
-        ("{", "...}", SegmentKind::Rest),
-        ("{+", "}", SegmentKind::Slashes),
-        ("{", "}", SegmentKind::Field),
-    ];
-    let field = ways.into_iter().find_map(|(start, end, kind)| {
-        Some(Segment { kind, name: segment.strip_prefix(start)?.strip_suffix(end)?.to_owned() })
-    });
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let field =
-        field.filter(|Segment { name, .. }| !name.is_empty() && name.chars().all(is_allowed));
-    field.ok_or("must have each field as a whole segment, named with letters, digits and _")
+    let field = segment.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+    let (field, suffix) = field
+        .filter(|(_, suffix)| !suffix.contains(['{', '}']))
+        .ok_or("can have one field in a segment, at its start: {name} or {name}:suffix")?;
+    let (kind, name) = match (field.strip_suffix("..."), field.strip_prefix('+')) {
+        (Some(name), _) => (SegmentKind::Rest, name),
+        (None, Some(name)) => (SegmentKind::Slashes, name),
+        (None, None) => (SegmentKind::Field, field),
+    };
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err("must name each field with letters, digits, _ and -");
+    }
+    Ok(Segment { kind, name: name.to_owned(), suffix: suffix.to_owned() })
 }
 
 impl From<Template> for String {
@@ -244,7 +309,14 @@ mod tests {
         assert_eq!(fit("GET /", "/"), Some(String::new()));
         assert_eq!(fit("GET /a/{+b}/c", "/a/%2F/c"), Some("b=/ ".to_owned()));
         assert_eq!(fit("GET /{a...}", "//a;b"), Some(String::new()));
+        assert_eq!(fit("GET /{user-id}:get", "/a:b%3AGET"), Some("user-id=a:b ".to_owned()));
+        assert_eq!(fit("GET /{a...}:get", "/x/y:get"), Some("a=x/y ".to_owned()));
         for (text, path) in [
+            ("GET /{a}:get", "/:get"),
+            ("GET /{a}:get", "/x:gets"),
+            ("GET /{a}:get", "/%C3%A9%C3%A9x"),
+            ("GET /{a...}:get", "/"),
+            ("GET /{a...}:get", "/x:get/y"),
             ("GET /a/{b}", "/a"),
             ("GET /a/{b}", "/a/b/c"),
             ("GET /{a}", "//a"),
@@ -301,6 +373,9 @@ mod tests {
             "GET /a*",
             "GET /{+a...}",
             "GET /a{b}",
+            "GET /{a}.{b}",
+            "GET /{a.b}",
+            "GET /a#b",
             &format!("GET {}", "/a".repeat(64)),
         ] {
             assert!(Template::try_from(text.to_owned()).is_err(), "{text}");
@@ -316,6 +391,10 @@ mod tests {
             ("GET /a/{x}", "GET /a/{y...}", false),
             ("GET /a/b", "GET /a/{x}", false),
             ("GET /a", "GET /a/b", false),
+            ("GET /a/{x}/{y...}", "GET /a/{y...}", false),
+            ("GET /a/{x}", "GET /a/{x}:get", false),
+            ("GET /a/{x}:get", "GET /a/{x}", false),
+            ("GET /a/{x}:get", "GET /a/{y}:GET", true),
             ("PUT /{rest...}", "GET /a", false),
         ] {
             assert_eq!(template(one).covers(&template(other)), covers, "{one} {other}");

@@ -154,7 +154,7 @@ fn is_json_rpc(message: &Message<'_>) -> bool {
 }
 
 /// Whether a message answers a question that a server asks in the middle of a call (MCP 2025-06-18
-/// and older), and not with "no". It does not say which tool asks.
+/// and older), other than with "no" or a list of roots. It does not say which tool asks.
 fn chooses(message: &Message<'_>) -> bool {
     let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
     let is_empty_or_no = |answer: &RawValue| {
@@ -170,7 +170,23 @@ fn chooses(message: &Message<'_>) -> bool {
     let has_id = message.keys().any(|name| is_same(name, "id"));
     let is_answer =
         |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();
-    answers.any(|(_, answer)| is_answer(answer) && !is_empty_or_no(answer))
+    answers.any(|(name, answer)| {
+        is_answer(answer) && !is_empty_or_no(answer) && !(name == "result" && lists_roots(answer))
+    })
+}
+
+/// Whether a result is the answer to `roots/list`, and nothing more. A server cannot take it for
+/// the answer to another question.
+fn lists_roots(result: &RawValue) -> bool {
+    let is_root = |root: Message<'_>| {
+        let is_known = |name: &str| ["uri", "name"].contains(&name);
+        root.contains_key("uri")
+            && root.iter().all(|(name, value)| is_known(name) && json::text(value).is_some())
+    };
+    let members = json::members(result).filter(|members| members.len() == 1);
+    let roots = members.and_then(|members| json::items(members.get("roots")?));
+    roots
+        .is_some_and(|roots| roots.into_iter().all(|root| json::members(root).is_some_and(is_root)))
 }
 
 /// Whether any member that a server may take for the method says so.
@@ -248,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn response_to_a_server_may_only_decline() {
+    fn response_to_a_server_may_only_decline_or_list_roots() {
         let answer = |members: &str| {
             let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
             ToolCall::find(json::written(text.as_bytes()).ok(), true, true).is_ok()
@@ -257,6 +273,8 @@ mod tests {
             r#""result":{}"#,
             r#""result":{"action":"decline"}"#,
             r#""result":{"action":"cancel","content":null}"#,
+            r#""result":{"roots":[]}"#,
+            r#""result":{"roots":[{"uri":"file:///a"},{"name":"b","uri":"file:///b"}]}"#,
             r#""error":{"code":-1,"message":"no"}"#,
         ] {
             assert!(answer(members), "{members}");
@@ -267,6 +285,13 @@ mod tests {
             r#""Result":{"roots":[]}"#,
             r#""Result":{},"result":{"action":"accept"}"#,
             r#""result":7"#,
+            r#""result":{"roots":[],"action":"accept"}"#,
+            r#""result":{"roots":[{"uri":"file:///a","action":"accept"}]}"#,
+            r#""result":{"roots":[{"uri":{"action":"accept"}}]}"#,
+            r#""result":{"roots":[{"name":"a"}]}"#,
+            r#""result":{"roots":[["file:///a","a"]]}"#,
+            r#""result":{"roots":{"uri":"file:///a"}}"#,
+            r#""Result":{"action":"accept"},"result":{"roots":[]}"#,
         ] {
             assert!(!answer(members), "{members}");
         }

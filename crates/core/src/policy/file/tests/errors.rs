@@ -330,12 +330,44 @@ fn incomplete_or_contradictory_route_is_rejected() {
             &[DELETE, ACTION, "reason = \"header:x-why\"", "hide = [\"header:x-why\"]"],
             "hide must not overlap with header:x-why",
         ),
+        (&[DELETE, ACTION, "ignore = [\"*\"]"], "ignore must be in the query, the headers"),
+        (&[DELETE, ACTION, "ignore = [\"header:*\"]"], "can have * only after the start"),
+        (&[DELETE, ACTION, "ignore = [\"header:x-*-id\"]"], "can have * only after the start"),
+        (&[DELETE, ACTION, "hide = [\"body:/keys/*\"]"], "can have * only after the start"),
+        (&[DELETE, ACTION, "reason = \"header:x-*\""], "header:x-* is a pattern"),
+        (
+            &[DELETE, ACTION, "context.team = \"header:x-team\"", "ignore = [\"header:X_*\"]"],
+            "ignore must not overlap with header:x-team",
+        ),
+        (
+            &[DELETE, ACTION, "reason = \"header:x-why\"", "ignore = [\"header:x-w*\"]"],
+            "ignore must not overlap with header:x-why",
+        ),
     ] {
         let text = format!("[[routes]]\n{}\n", keys.join("\n"));
         let found = parse(&text).expect_err(&text);
         assert!(found.iter().any(|error| error.message.contains(words)), "{text}{found:?}");
         assert_eq!(found.len(), 1, "{found:?}");
     }
+}
+
+#[test]
+fn every_malformed_template_is_reported() {
+    let route = |request| format!("[[routes]]\nrequest = \"{request}\"\nallow = true\n");
+    let text = ["GET /{a}.{b}", "GET /a", "HEAD /b", "GET /{a b}"].map(route).concat();
+    let lines: Vec<usize> = parse(&text).expect_err(&text).iter().map(|error| error.line).collect();
+    assert_eq!(lines, [2, 8, 11]);
+}
+
+/// Otherwise the later route's requests would silently get the terms of the earlier action.
+#[test]
+fn route_behind_a_wider_gated_route_is_rejected() {
+    let route =
+        |request| format!("[[routes]]\nrequest = \"{request}\"\naction = \"secret_write\"\n");
+    let [plain, suffix] =
+        ["POST /keys/{workspace_id}", "POST /keys/{workspace_id}:destroy"].map(route);
+    assert_error(&format!("{plain}{suffix}"), 4, "no request reaches this route");
+    assert!(parse(&format!("{suffix}{plain}")).is_ok());
 }
 
 #[test]
@@ -379,6 +411,7 @@ fn a_route_can_satisfy_the_conditions_of_its_action() {
                 workspace_id = \"shop\"\n";
     assert_error(text, 3, "refund requires context.amount");
     assert!(parse(&format!("{text}context.amount = \"arguments:/amount\"\n")).is_ok());
-    let fixed = format!("{text}context.amount = \"20\"\n");
-    assert_error(&fixed, 3, "refund requires a number in context.amount");
+    let in_query = format!("{text}context.amount = \"query:amount\"\n");
+    assert!(parse(&in_query).is_ok());
+    assert_error(&in_query.replace("number", "boolean"), 3, "requires a boolean in context.amount");
 }

@@ -197,3 +197,60 @@ fn a_denial_holds_for_each_spelling_of_a_request() {
         assert_eq!(refund(spelling), refund(r#"{"amount":10}"#), "{spelling}");
     }
 }
+
+#[test]
+fn per_request_headers_of_cdns_and_tracers_are_not_covered() {
+    let policy = policy(ROUTES);
+    let shown =
+        |name| bound(&policy, ("DELETE /workspaces/w1", &[(name, "1")], ""))["headers"].take();
+    for name in "cdn-loop x-amz-cf-id cloudfront-viewer-address fastly-ff x-timer x-varnish \
+                 x-request-start connect-time total-route-time x-cloud-trace-context x-azure-ref \
+                 x-appgw-trace-id x-datadog-trace-id sentry-trace newrelic elastic-apm-traceparent \
+                 x-dynatrace postman-token"
+        .split(' ')
+    {
+        assert_eq!(shown(name), Value::Null, "{name}");
+    }
+    for name in ["fastly-soft-purge", "x-amz-bypass-governance-retention", "x-ms-delete-snapshots"]
+    {
+        assert!(shown(name).is_object(), "{name}");
+    }
+}
+
+#[test]
+fn signature_of_a_presigned_url_is_neither_covered_nor_stored() {
+    let policy = policy(ROUTES);
+    let signature = "X-Amz-Date=1&X-Amz-Signature=2&X-Amz-Credential=3&X-Amz-Expires=4&\
+                     X-Amz-Security-Token=5";
+    let target = format!("/workspaces/w1?{signature}&X-Amz-Algorithm=a&versionId=7");
+    let shown = bound(&policy, (&format!("DELETE {target}"), &[("x-original-url", &target)], ""));
+    assert_eq!(shown["query"], "X-Amz-Algorithm=a&versionId=7");
+    assert_eq!(shown["headers"]["x-original-url"], "/workspaces/w1?X-Amz-Algorithm=a&versionId=7");
+
+    let query = |query: &str| {
+        bound(&policy, (&format!("DELETE /workspaces/w1?{query}"), &[], ""))["query"].to_string()
+    };
+    assert!(query(signature).contains("X-Amz-Date=1&X-Amz-Signature=hidden "));
+    assert!(query("X-Amz-Algorithm=a&X-Amz-Date=1;force=true").contains("force=true"));
+}
+
+#[test]
+fn final_star_ignores_or_hides_every_name_with_the_prefix() {
+    let policy = with(&format!(
+        "{}ignore = ['header:X-Mesh-*', 'query:utm_*']\nhide = ['header:x-pin-*', 'query:pin*']\n",
+        gating("DELETE /a/{workspace_id}", "delete_workspace")
+    ));
+    let headers = [("x-mesh-id", "1"), ("x-meshes", "1"), ("x-pin-a", "hunter2")];
+    let shown = bound(&policy, ("DELETE /a/w1?utm_a=1&utm=2&pin2=hunter2", &headers, ""));
+    let names: Vec<&String> = shown["headers"].as_object().expect("headers").keys().collect();
+    assert_eq!(names, ["x-meshes", "x-pin-a"]);
+    assert!(shown["query"].to_string().starts_with("\"utm=2&pin*=hidden "), "{shown}");
+    assert!(!shown.to_string().contains("hunter2"), "{shown}");
+}
+
+#[test]
+fn user_header_is_never_hidden() {
+    let policy = policy(&ROUTES.replacen("action =", "hide = ['header:x-auth-*']\naction =", 1));
+    let shown = bound(&policy, ("DELETE /workspaces/w1", &[("x-auth-user", "sam")], ""));
+    assert_eq!(shown["headers"]["x-auth-user"], "sam");
+}

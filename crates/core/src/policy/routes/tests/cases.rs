@@ -33,6 +33,12 @@ context = { amount = "body:/amount" }
 request = "POST /restarts/{workspace_id}"
 action = "restart"
 
+[[routes]]
+request = "PUT /refunds/{workspace_id}"
+action = "refund"
+context = { amount = "query:amount" }
+ignore = ["header:x-trace-*", "query:utm_*"]
+
 [[tools]]
 tool = "refund"
 action = "refund"
@@ -65,6 +71,12 @@ fn a_case_allows_a_request_of_which_the_route_names_every_value() {
         (refund, &[JSON], r#"{"amount":10,"all":{}}"#, false),
         (refund, &[JSON], r#"{"amount":10,"client":{"note":"late","total":5000}}"#, false),
         (refund, &[JSON], r#"{"amount":50}"#, false),
+        (refund, &[JSON], r#"{"amount":"5.00"}"#, true),
+        (refund, &[JSON], r#"{"amount":"20.01"}"#, false),
+        (refund, &form, "amount=5", true),
+        (refund, &form, "amount=50", false),
+        ("PUT /refunds/w1?amount=5&utm_source=a", &[("x-trace-id", "1")], "", true),
+        (refund, &[JSON, ("x-auth-user", "sam"), ("postman-token", "1")], r#"{"amount":10}"#, true),
         ("POST /refunds/w1?total=5000", &[JSON], r#"{"amount":10}"#, false),
         ("POST /refunds/w1?5000", &[JSON], r#"{"amount":10}"#, false),
         ("POST /acme/refunds/w1", &[JSON], r#"{"amount":10}"#, false),
@@ -89,4 +101,77 @@ fn a_case_allows_a_tool_call_of_which_the_policy_names_every_argument() {
     assert!(!call(r#"{"shop":"w1","amount":10,"currency":{"shop":"w2"}}"#, ""));
     assert!(!call(r#"{"shop":"w1","amount":10,"total":5000}"#, ""));
     assert!(!call(r#"{"shop":"w1","amount":10}"#, r#","requestState":"s""#));
+}
+
+#[test]
+fn plain_decimal_string_is_read_exactly_where_a_number_is_declared() {
+    let policy = policy(REFUNDS);
+    let refund = |text: &str| {
+        let body = json!({ "amount": text, "currency": text }).to_string();
+        context(&policy, ("POST /refunds/w1", &[JSON], &body))
+    };
+    for (text, number) in [
+        ("5", json!(5)),
+        ("100", json!(100)),
+        ("100.00", json!(100)),
+        ("0.10", json!(0.1)),
+        ("-19.99", json!(-19.99)),
+        ("5.000000000000000000", json!(5)),
+    ] {
+        let context = refund(text);
+        assert_eq!((&context["amount"], &context["currency"]), (&number, &json!(text)));
+    }
+    let inexact = ["20.0000000000000001", "9007199254740993"];
+    let unusual =
+        ["", "-", "+5", "05", "-05", "5.", ".5", "1e1", " 5", "5,00", "0x10", "1.0.0", "５"];
+    for text in unusual.into_iter().chain(inexact) {
+        assert_eq!(refund(text)["amount"], text);
+    }
+}
+
+#[test]
+fn approval_covers_a_number_as_it_was_sent_and_a_denial_covers_its_value() {
+    let policy = policy(REFUNDS);
+    let in_body = |amount| format!(r#"{{"amount":{amount}}}"#);
+    let in_call = |amount| {
+        let params =
+            format!(r#"{{"name":"refund","arguments":{{"shop":"w1","amount":{amount}}}}}"#);
+        format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#)
+    };
+    let spellings = ["50", r#""50""#, r#""50.00""#];
+    for (line, bodies) in
+        [("POST /refunds/w1", spellings.map(in_body)), ("POST /mcp", spellings.map(in_call))]
+    {
+        let [a, b, c] = bodies.map(|body| gated(&policy, (line, &[JSON], &body)));
+        assert!(a.context != b.context && b.context != c.context, "{line}");
+        assert!(a.denial_hash == b.denial_hash && b.denial_hash == c.denial_hash, "{line}");
+    }
+}
+
+#[test]
+fn values_that_keep_a_case_from_matching_are_named() {
+    let policy = policy(&REFUNDS.replace("others = [\"currency\"]", ""));
+    let unread = |sent| {
+        let gated = gated(&policy, sent);
+        let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
+        policy.actions()[&gated.action].unread_values(&operation, &gated.unnamed).join(", ")
+    };
+    let (refund, small) = ("POST /refunds/w1", r#"{"amount":10}"#);
+    let many = format!("amount=1&{}=1&b&c&d&e&f", "é".repeat(99));
+    let shortened = format!("body:/{}, body:/b, body:/c, body:/d, body:/e", "é".repeat(27));
+    let with_account = [JSON, ("stripe-account", "a")];
+    for (sent, expected) in [
+        ((refund, &[JSON][..], r#"{"amount":10,"client":{"note":"","id":1}}"#), "body:/client/id"),
+        ((refund, &[JSON], r#"{"amount":10,"currency":"EUR"}"#), "context.currency"),
+        (
+            ("POST /acme/refunds/w1?all", &with_account, small),
+            "{org}, query:all, header:stripe-account",
+        ),
+        ((refund, &[FORM], &many), &shortened),
+        (("POST /restarts/sandbox", &[("content-type", "text/plain")], "x"), "the body"),
+        // Naming the value would not help: the condition is false.
+        ((refund, &[JSON], r#"{"amount":50,"id":1}"#), ""),
+    ] {
+        assert_eq!(unread(sent), expected, "{sent:?}");
+    }
 }

@@ -7,6 +7,8 @@ use crate::policy::{Policy, file};
 mod apis;
 mod approved;
 mod cases;
+mod closed;
+mod paths;
 mod tools;
 mod without_body;
 
@@ -69,6 +71,7 @@ fn full(policy: &Policy, (line, headers, body): Sent<'_>) -> (Treatment, Option<
         mcp: vec![Template::try_from("POST /mcp".to_owned()).expect("a template")],
         longest_body: 0,
         hiding_key: Some(hmac::Key::new(hmac::HMAC_SHA256, b"key")),
+        user_header: Some("x-auth-user".to_owned()),
     };
     policy.routes().gating(&request, &settings)
 }
@@ -85,10 +88,7 @@ fn brief(policy: &Policy, sent: Sent<'_>) -> String {
 }
 
 fn context(policy: &Policy, sent: Sent<'_>) -> Value {
-    match full(policy, sent).0 {
-        Treatment::Gated(gated) => serde_json::from_str(gated.context.as_str()).expect("JSON"),
-        other => panic!("{other:?}"),
-    }
+    serde_json::from_str(gated(policy, sent).context.as_str()).expect("JSON")
 }
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -102,6 +102,18 @@ fn with(routes: &str) -> Policy {
 /// A route that allows requests.
 fn allowing(request: &str) -> String {
     format!("[[routes]]\nrequest = \"{request}\"\nallow = true\n")
+}
+
+/// A route that gates requests, in the workspace of its field `{workspace_id}`.
+fn gating(request: &str, action: &str) -> String {
+    format!("[[routes]]\nrequest = \"{request}\"\naction = \"{action}\"\n")
+}
+
+fn gated(policy: &Policy, sent: Sent<'_>) -> GatedRequest {
+    match full(policy, sent).0 {
+        Treatment::Gated(gated) => *gated,
+        other => panic!("{sent:?}: {other:?}"),
+    }
 }
 
 #[test]
@@ -164,7 +176,7 @@ fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
         ("GET /reports/w1", "delete_workspace in w1"),
         ("GET /v1/reports/w1", "403"),
         ("GET //reports/w1", "403"),
-        ("GET /%2572eports/w1", "403"),
+        ("GET /%2572eports/w1", "400"),
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
@@ -176,42 +188,6 @@ fn allow_route_matches_a_gated_path_only_with_the_same_fixed_segments() {
     assert!(why.ends_with(r#"such as "GET /orgs/{org}/secrets""#), "{why}");
     let why = refused("PUT /en/orgs/o/secrets");
     assert!(why.ends_with(r#"such as "PUT /en/orgs/o/secrets""#), "{why}");
-}
-
-#[test]
-fn an_encoded_slash_is_read_both_ways() {
-    let gated = |request: &str| {
-        format!(
-            "[[routes]]\nrequest = \"{request}\"\naction = \"delete_workspace\"\nworkspace_id = \"w1\"\n"
-        )
-    };
-    let policy = with(
-        &[
-            gated("DELETE /queues/{+vhost}/{name}"),
-            gated("DELETE /topics/{name}"),
-            gated("DELETE /files/{path...}"),
-            allowing("DELETE /drafts/{name}"),
-            allowing("DELETE /projects/{+name}"),
-            allowing("DELETE /{rest...}"),
-        ]
-        .concat(),
-    );
-    for (line, expected) in [
-        ("DELETE /queues/%2F/orders", "delete_workspace in w1"),
-        ("DELETE /queues/a%2Fb/orders", "delete_workspace in w1"),
-        ("DELETE /queues/%2F/a%2Fb", "400"),
-        ("DELETE /topics/a%2Fb", "400"),
-        ("DELETE /topics%2Fa", "400"),
-        ("DELETE /topics/a%2F", "400"),
-        ("DELETE /x%2Ftopics/a", "403"),
-        ("DELETE /files/a%2Fb", "delete_workspace in w1"),
-        ("DELETE /x/a%2Fb", "allow"),
-        ("DELETE /topics/a%2F..", "403"),
-        ("DELETE /drafts/a%2Fb", "400"),
-        ("DELETE /projects/a%2Fb", "allow"),
-    ] {
-        assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
-    }
 }
 
 #[test]
@@ -309,6 +285,31 @@ fn form_on_a_gated_path_must_be_complete_and_parseable() {
         );
     }
     assert_eq!(brief(&policy, ("DELETE /workspaces/w1", &[partial], "x")), "413");
+}
+
+#[test]
+fn body_without_a_type_is_a_form_only_in_a_post() {
+    let policy = with(
+        &["POST", "PUT", "PATCH"]
+            .map(|one| allowing(&format!("{one} /workspaces/{{id}}")))
+            .concat(),
+    );
+    let (partial, blank) = (("x-envoy-auth-partial-body", "true"), ("content-type", " "));
+    for (headers, body, as_form) in [
+        (&[][..], "_method=DELETE", "400"),
+        (&[blank], "_method=DELETE", "400"),
+        (&[], r#"{"a":1}"#, "400"),
+        (&[partial], "x", "413"),
+    ] {
+        for (method, expected) in
+            [("POST", as_form), ("post", as_form), ("PUT", "allow"), ("PATCH", "allow")]
+        {
+            let line = format!("{method} /workspaces/w1");
+            assert_eq!(brief(&policy, (&line, headers, body)), expected, "{method} {body}");
+            let declared = [&[FORM], headers].concat();
+            assert_eq!(brief(&policy, (&line, &declared, body)), as_form, "{method} {body}");
+        }
+    }
 }
 
 #[test]

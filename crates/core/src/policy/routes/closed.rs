@@ -1,0 +1,104 @@
+//! Gated routes close their paths to wildcards, because many frameworks run one handler for all
+//! methods. This module finds the closed paths, and the routes that would open them.
+
+use super::{Route, Routes, Template, path::Path};
+
+/// Requests that a wildcard would allow if their path were not that of a gated route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClosedPath<'a> {
+    pub gated: &'a Template,
+    pub wildcard: &'a Template,
+    /// An `allow` route that opens the path if it is added at the end of the policy.
+    pub opener: Template,
+}
+
+impl Routes {
+    /// The methods that each gated route closes on its own path, in the order of the file.
+    pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
+        let gated = self.routes.iter().filter(|route| route.gate.is_some());
+        let gates: Vec<&Template> = gated.map(|route| &route.request).collect();
+        let mut closed: Vec<ClosedPath<'_>> = Vec::new();
+        for &gated in &gates {
+            // The names of the fields stand in for their values.
+            let path = Path::read(gated.path());
+            let matching: Vec<&Route> =
+                self.routes.iter().filter(|route| route.request.matches(&path)).collect();
+            let applies = |route: &Route| {
+                route.gate.is_some() || closing_gate(&gates, &route.request, &path).is_none()
+            };
+            for Route { request: wildcard, .. } in &matching {
+                let method = &wildcard.method;
+                if matching.iter().any(|route| route.request.is_for(method) && applies(route)) {
+                    continue;
+                }
+                let opener = self.opener(&gates, method, &path);
+                let is_new =
+                    |opener: &Template| !closed.iter().any(|one| one.opener.covers(opener));
+                closed.extend(opener.filter(is_new).map(|opener| ClosedPath {
+                    gated,
+                    wildcard,
+                    opener,
+                }));
+            }
+        }
+        closed
+    }
+
+    /// An `allow` route that would open a closed path, and that the policy accepts at its end.
+    pub(super) fn opener(
+        &self,
+        gates: &[&Template],
+        method: &str,
+        path: &Path<'_>,
+    ) -> Option<Template> {
+        let method = method.to_ascii_uppercase();
+        let method = if method == "HEAD" { "GET" } else { &method };
+        let of_gates = gates.iter().filter(|gate| gate.matches(path));
+        let paths = of_gates.map(|gate| gate.path().to_owned()).chain(literal_template(path));
+        let templates =
+            paths.filter_map(|path| Template::try_from(format!("{method} {path}")).ok());
+        let allows = |template: &Template, path: &Path<'_>| {
+            template.matches(path)
+                && template.takes_escapes_of(path)
+                && closing_gate(gates, template, path).is_none()
+        };
+        templates.filter(|template| !self.shadows(template)).find(|template| {
+            path.readings().all(|path| {
+                let plain = path.with_plain_slashes(|at| template.has_slashes(at));
+                plain.iter().chain([path]).all(|path| allows(template, path))
+            })
+        })
+    }
+
+    /// Whether no request would reach a route that is added at the end.
+    pub fn shadows(&self, later: &Template) -> bool {
+        self.routes.iter().any(|Route { request, gate }| match gate {
+            Some(_) => request.includes(later),
+            None => request.covers(later),
+        })
+    }
+}
+
+/// The gated route that closes a path to an `allow` route that matches it.
+pub(super) fn closing_gate<'a>(
+    gates: &[&'a Template],
+    route: &Template,
+    path: &Path<'_>,
+) -> Option<&'a Template> {
+    // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
+    let counts =
+        |gate: &Template| !route.is_for("GET") || gate.is_for("GET") || gate.is_for("POST");
+    gates.iter().copied().find(|gate| counts(gate) && gate.is_hidden_from(route, path))
+}
+
+/// A template for one path, with a field for each segment that a template cannot spell.
+fn literal_template(path: &Path<'_>) -> Option<String> {
+    let segments = path.segments.as_ref()?.iter().zip(1..).map(|(segment, number)| {
+        let is_literal = |c: char| c.is_ascii_graphic() && !"/%#*{}\"".contains(c);
+        match segment.chars().all(is_literal) {
+            true => format!("/{segment}"),
+            false => format!("/{{+segment{number}}}"),
+        }
+    });
+    Some(segments.collect())
+}
