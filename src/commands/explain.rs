@@ -118,7 +118,8 @@ async fn describe_gated(
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
     let operation = gated.operation(nobody, explain_operation::example_person(policy));
     let path = [workspace_id.clone()];
-    let case_explanation = explain_operation::case_explanation(policy, &operation, &path);
+    let case_explanation =
+        explain_operation::case_explanation(policy, &operation, &path, &gated.unnamed);
     let mut text = match policy.gating(&operation, &gated.reason, Some(&path)) {
         Ok(Requirement::Approval(terms)) => {
             budgets.explain(namespace, &terms.charges, &what, "until it is approved").await?

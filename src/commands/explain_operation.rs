@@ -1,6 +1,8 @@
 //! `explain --action`: prints the terms of an operation, who can approve it, and why, without a
 //! server.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow};
 use approval_api::{
     digest::Context,
@@ -11,8 +13,11 @@ use approval_api::{
 use approval_core::{
     approval::{Operation, Terms},
     error::Error,
-    policy::{CaseMatch, CaseTerms, Policy, Requirement, Role, Selector, routes::REQUEST_FIELD},
+    policy::{
+        Case, CaseMatch, CaseTerms, Policy, Requirement, Role, Selector, routes::REQUEST_FIELD,
+    },
 };
+use serde_json::Value;
 
 use super::explain_budgets::Budgets;
 
@@ -90,14 +95,16 @@ async fn explain(
     if path.len() == 1 && policy.reads_path(action) {
         text.push_str("\nif nothing is above the workspace: name what is with --below");
     }
-    Ok(text + &case_explanation(policy, operation, path))
+    Ok(text + &case_explanation(policy, operation, path, &[]))
 }
 
 /// The case that sets the terms, or why none does. Each sentence has a line of its own.
+/// `unnamed`: the values of a proxied request that its route does not name.
 pub(super) fn case_explanation(
     policy: &Policy,
     operation: &Operation,
     path: &[WorkspaceId],
+    unnamed: &[String],
 ) -> String {
     let Some(rule) = policy.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty())
     else {
@@ -109,23 +116,28 @@ pub(super) fn case_explanation(
     {
         let (number, when) = (number + 1, case.when.text());
         match (fit, &case.terms) {
-            (CaseMatch::No, _) => {}
-            (CaseMatch::Unread(members), _) => {
+            (CaseMatch::No, _) => {
+                let values = values_read(case, operation);
+                text += &format!("\ncase {number} does not match{}: {when}", Sentence(&values));
+            }
+            (CaseMatch::Unread(fields), _) => {
                 // The rest of a proxy's request.
                 let is_rest =
-                    |name: &str| name == REQUEST_FIELD && operation.own_denial_hash().is_some();
-                let named: Vec<&str> =
-                    members.iter().map(String::as_str).filter(|name| !is_rest(name)).collect();
-                let why = match named.as_slice() {
-                    [] => "but the route does not name all values of the request. Add them to its context, or ignore \
-                           them"
-                        .to_owned(),
-                    named => format!(
-                        "but does not read these members of the context: {}. If they do not matter, name them in others",
+                    |name: &&str| *name == REQUEST_FIELD && operation.own_denial_hash().is_some();
+                let (rest, named): (Vec<&str>, Vec<&str>) =
+                    fields.iter().map(String::as_str).partition(is_rest);
+                if !named.is_empty() {
+                    text += &format!(
+                        "\ncase {number} would allow it, but does not read these members of the context: {}. If they do not matter, name them in others",
                         Sentence(&named.join(", "))
-                    ),
-                };
-                text += &format!("\ncase {number} would allow it, {why}");
+                    );
+                }
+                if !rest.is_empty() {
+                    text += &format!(
+                        "\ncase {number} would allow it, but the route does not name {}. Add such values to its context, or ignore them",
+                        Sentence(&unnamed.join(", "))
+                    );
+                }
             }
             (CaseMatch::Yes, CaseTerms::Allow) if case.budget.is_some() => {
                 text += &format!("\ncase {number} allows it within a budget: {when}");
@@ -145,6 +157,16 @@ pub(super) fn case_explanation(
     }
     let count = rule.cases.len();
     format!("{text}\nbecause none of the {count} cases fits, and the action's own terms apply")
+}
+
+/// The context fields that a case reads or sums, as in ` with amount = 50`.
+fn values_read(case: &Case, operation: &Operation) -> String {
+    let context: Value = serde_json::from_str(operation.context.as_str()).unwrap_or_default();
+    let sum = case.budget.as_ref().and_then(|budget| budget.sum.as_ref());
+    let names: BTreeSet<&String> = case.when.reads.iter().chain(sum).collect();
+    let values: Vec<String> =
+        names.iter().map(|name| format!("{name} = {}", context[name])).collect();
+    if values.is_empty() { String::new() } else { format!(" with {}", values.join(", ")) }
 }
 
 /// Somebody for whom an operation may be requested.

@@ -7,7 +7,7 @@ use approval_api::names::{Action, Principal};
 use approval_cli::table::Table;
 use approval_core::policy::{
     Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, file,
-    routes::{GateRule, Routes},
+    routes::{ClosedPath, GateRule, Routes},
     severity::Severity,
 };
 use jiff::SignedDuration;
@@ -47,7 +47,13 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let warnings = warnings.map(|warning| format!("{}: {warning}", file.display()));
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
     let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
-    for warning in warnings.chain(unread) {
+    let lacks_key = config.as_ref().is_some_and(|config| config.proxy.hiding_key_file.is_none());
+    let no_key = (lacks_key && policy.routes().gate_rules().next().is_some()).then(|| {
+        "proxy.hiding_key_file is not set, so a gated request is refused if it carries a credential \
+         that must be hidden, such as ?token= or X-Shop-Token"
+            .to_owned()
+    });
+    for warning in warnings.chain(unread).chain(no_key) {
         printed += &format!("\nwarning: {warning}\n");
     }
     Ok(std::io::stdout().write_all(printed.as_bytes())?)
@@ -155,7 +161,23 @@ fn requests(routes: &Routes) -> String {
     for tool in &routes.tools {
         table.row(request_row(format!("tool {}", name(&tool.tool)), tool.gate.as_ref()));
     }
-    format!("\n{table}")
+    format!("\n{table}{}", closed_paths(routes))
+}
+
+/// The requests that gated routes close to wildcards, and the routes that would allow them.
+fn closed_paths(routes: &Routes) -> String {
+    let closed = routes.closed_paths();
+    if closed.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(["GATED ROUTE", "CLOSES ITS PATH TO", "ALLOW THIS TO OPEN IT"]);
+    for ClosedPath { gated, wildcard, opener } in &closed {
+        table.row([*gated, *wildcard, opener].map(ToString::to_string));
+    }
+    format!(
+        "\n{table}\nThese requests are refused, also with other segments before or among the fixed ones. Open a\n\
+         path only if the backend runs another handler for that method.\n"
+    )
 }
 
 fn request_row(request: String, gate: Option<&GateRule>) -> [String; 6] {

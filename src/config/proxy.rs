@@ -14,6 +14,10 @@ use super::{PolicyConfig, TokensConfig};
 /// The fewest characters of the key that hides values.
 const MIN_HIDING_KEY_BYTES: usize = 32;
 
+/// Top-level keys that a policy has and a configuration does not.
+const POLICY_KEYS: [&str; 7] =
+    ["actions", "backends", "bindings", "defaults", "routes", "tools", "unlisted_actions"];
+
 /// `[proxy]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -200,9 +204,7 @@ pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, routes: &Routes) -
                 .to_owned(),
         );
     }
-    let tools = routes.tools.iter().map(|tool| &tool.gate);
-    let mut gates = routes.routes.iter().map(|route| &route.gate).chain(tools).flatten();
-    if proxy.hiding_key_file.is_none() && gates.any(|gate| !gate.hide.is_empty()) {
+    if proxy.hiding_key_file.is_none() && routes.gate_rules().any(|gate| !gate.hide.is_empty()) {
         missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
     }
     if mcp.path.0.is_empty() && !routes.tools.is_empty() {
@@ -238,6 +240,13 @@ impl RequestsConfig {
         let with_path = |why: String| format!("{}: {why}", file.display());
         let text = std::fs::read_to_string(file);
         let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
+        let keys: toml::Table = document::parse(&text).unwrap_or_default();
+        // These parts are all optional, so a policy would pass for an empty configuration.
+        if POLICY_KEYS.iter().any(|key| keys.contains_key(*key)) {
+            let why =
+                "is a policy, but --config takes the configuration that names it in policy.file";
+            return Err(format!("{} {why}", file.display()));
+        }
         let mut read: Self =
             document::parse(&text).map_err(|error| with_path(error.to_string()))?;
         let dir = file.parent().unwrap_or(Path::new("."));

@@ -27,7 +27,7 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
     other_headers::other_headers,
-    response::{Rejection, ResponseFormat},
+    response::{Hints, Rejection, ResponseFormat},
     user::{names, user},
 };
 use crate::{
@@ -106,6 +106,8 @@ enum Step {
         has_proxy_key: bool,
         format: ResponseFormat,
         removed: Vec<String>,
+        /// The values of the request that its route does not name.
+        unnamed: Vec<String>,
     },
 }
 
@@ -153,16 +155,20 @@ impl AuthorizationService {
         drop(check);
         let response = match step {
             Step::Respond(response) => response,
-            Step::Ask { call, idempotent, has_proxy_key, format, removed } => {
+            Step::Ask { call, idempotent, has_proxy_key, format, removed, unnamed } => {
+                let policy = caller.policy.clone();
                 let (namespace, held) = (call.namespace.clone(), call.operation.clone());
                 // Boxed, so that other requests need no memory for it.
                 match Box::pin(self.approvals.run_gate(deadline, &slot, caller, *call)).await {
                     Ok(answer) => {
-                        let others = match answer.outcome() {
-                            Outcome::Pending => self.other_headers(&namespace, &held).await,
-                            _ => Vec::new(),
+                        let hints = match answer.outcome() {
+                            Outcome::Pending => Hints {
+                                other_headers: self.other_headers(&namespace, &held).await,
+                                unnamed_values: policy.unread_values(&held, &unnamed),
+                            },
+                            _ => Hints::default(),
                         };
-                        response::of(&answer, idempotent || has_proxy_key, removed, others, &format)
+                        response::of(&answer, idempotent || has_proxy_key, removed, hints, &format)
                     }
                     // The proxy checks one request twice, so the backend has not received it yet.
                     Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
@@ -224,6 +230,7 @@ impl AuthorizationService {
             Treatment::Gated(gated) => {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
+                let unnamed = gated.unnamed.clone();
                 match self.gate_call(*gated, &request, attributes, caller) {
                     Ok(mut call) => {
                         // An approval stores one key. The client's also protects its own retries.
@@ -233,7 +240,14 @@ impl AuthorizationService {
                             has_proxy_key = true;
                         }
                         let call = Box::new(ParsedRequire { consumes, ..call });
-                        Step::Ask { call, idempotent, has_proxy_key, format, removed: removed() }
+                        Step::Ask {
+                            call,
+                            idempotent,
+                            has_proxy_key,
+                            format,
+                            removed: removed(),
+                            unnamed,
+                        }
                     }
                     Err(refused) => Step::Respond(refused.response(&format)),
                 }

@@ -3,7 +3,10 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use approval_api::proto::{self, Outcome, RequireApprovalResponse};
+use approval_api::{
+    escape::Sentence,
+    proto::{self, Outcome, RequireApprovalResponse},
+};
 use approval_core::{
     error::Error,
     policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, HttpRequest, Refusal},
@@ -104,9 +107,29 @@ pub(super) struct Rejection {
     approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
     obstacle: String,
-    /// The headers that alone distinguish a pending request from another open approval.
-    other_headers: Vec<String>,
+    hints: Hints,
     retry_after: Option<u64>,
+}
+
+/// Why a request is pending although its sender may expect it to pass.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Hints {
+    /// The headers that alone distinguish it from another open approval.
+    pub(super) other_headers: Vec<String>,
+    /// The values that keep a case of the policy from allowing it.
+    pub(super) unnamed_values: Vec<String>,
+}
+
+impl Hints {
+    /// Each sentence begins with a space.
+    fn sentences(&self) -> String {
+        let hints = [
+            ("It differs from an open approval only in these headers", &self.other_headers),
+            ("The policy cannot allow it by itself because of these values", &self.unnamed_values),
+        ];
+        let hints = hints.into_iter().filter(|(_, names)| !names.is_empty());
+        hints.map(|(why, names)| format!(" {why}: {}.", Sentence(&names.join(", ")))).collect()
+    }
 }
 
 /// The headers that a request loses if it passes. Some make Envoy repeat it, and a backend could
@@ -134,12 +157,12 @@ pub(super) fn allow(approval_id: Option<&str>, mut removed: Vec<String>) -> Chec
 }
 
 /// The response for the gate's answer. `idempotent`: the backend recognises repeated requests
-/// itself. `other_headers`: see [`Rejection`].
+/// itself.
 pub(super) fn of(
     answer: &RequireApprovalResponse,
     idempotent: bool,
     removed: Vec<String>,
-    other_headers: Vec<String>,
+    hints: Hints,
     format: &ResponseFormat,
 ) -> CheckResponse {
     let outcome = answer.outcome();
@@ -165,7 +188,7 @@ pub(super) fn of(
             url: answer.url.clone(),
         })),
         obstacle: answer.obstacle.clone(),
-        other_headers: other_headers.clone(),
+        hints: hints.clone(),
         retry_after,
     };
     let answer = match outcome {
@@ -198,8 +221,7 @@ pub(super) fn of(
 impl Rejection {
     fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         let (reason, obstacle) = (reason.to_string(), String::new());
-        let other_headers = Vec::new();
-        Self { kind, reason, approval: None, obstacle, other_headers, retry_after: None }
+        Self { kind, reason, approval: None, obstacle, hints: Hints::default(), retry_after: None }
     }
 
     fn unavailable(reason: impl ToString) -> Self {
@@ -232,8 +254,11 @@ impl Rejection {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
                 }
-                if !self.other_headers.is_empty() {
-                    body["other_headers"] = self.other_headers.clone().into();
+                if !self.hints.other_headers.is_empty() {
+                    body["other_headers"] = self.hints.other_headers.clone().into();
+                }
+                if !self.hints.unnamed_values.is_empty() {
+                    body["unnamed_values"] = self.hints.unnamed_values.clone().into();
                 }
                 if !self.obstacle.is_empty() {
                     body["obstacle"] = self.obstacle.as_str().into();
@@ -307,10 +332,7 @@ impl Rejection {
             Some(seconds) => format!(" Do not call again within {seconds} seconds."),
             None => String::new(),
         };
-        let others = match self.other_headers.join(", ") {
-            names if names.is_empty() => names,
-            names => format!(" It differs from an open approval only in these headers: {names}."),
-        };
+        let others = self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.obstacle.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be given: {}. Nothing was executed.",

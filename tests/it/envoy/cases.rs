@@ -1,7 +1,13 @@
 //! A case with `allow` lets small refunds pass.
 
+use serde_json::json;
+
 use super::{Backend, Envoy};
-use crate::{database::Database, harness::TestServer, server::policy_text};
+use crate::{
+    database::Database,
+    harness::TestServer,
+    server::{Process, policy_text},
+};
 
 const REFUNDS: &str = r#"
 [actions.refund]
@@ -35,10 +41,37 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
     assert_eq!(refund("", r#"{"amount": 10, "refund": {"amount": 5000}}"#).await, 202);
     assert_eq!(refund("?total=5000", plain).await, 202);
     assert_eq!(refund("", r#"{"amount": 50, "currency": "EUR"}"#).await, 202);
-    assert_eq!(refund("", r#"{"amount": "10"}"#).await, 400);
+    assert_eq!(refund("", r#"{"amount": "1e1"}"#).await, 400);
     let executed = backend.executed();
     assert_eq!(executed.len(), 2, "{executed:?}");
     assert!(executed.iter().all(|one| one.approvals.is_empty()), "{executed:?}");
+}
+
+#[tokio::test]
+async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
+    let database = Database::new().await;
+    let budget = "allow = true\nbudget = { name = 'small', sum = 'amount', up_to = 0.3, calls = 9, within = '1h' }";
+    let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
+    // The name sounds secret, and there is no hiding key.
+    let config = "[proxy]\non_behalf_of = \"header:x-auth-request-user\"\n";
+    let server = Process::with_config(&database.url, &policy, config).await;
+    let backend = Backend::start().await;
+    let envoy = Envoy::start(server.address, backend.address).await;
+    let refund = async |body: &str| {
+        let form = ("content-type", "application/x-www-form-urlencoded");
+        let headers = [form, ("x-auth-request-user", "sam"), ("x-datadog-trace-id", "1")];
+        envoy.send("POST /refunds/w1", &headers, body).await
+    };
+    assert_eq!(
+        refund("amount=0.1&total=5000").await.json()["unnamed_values"],
+        json!(["body:/total"])
+    );
+    for _ in 0..3 {
+        assert_eq!(refund("amount=0.10&currency=EUR").await.status, 200);
+    }
+    let over = refund("amount=0.01").await.json();
+    assert_eq!((&over["status"], over.get("unnamed_values")), (&json!("pending_approval"), None));
+    assert_eq!(backend.executed().len(), 3);
 }
 
 /// The client chooses the key, and the budget counts it once.

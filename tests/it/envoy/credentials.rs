@@ -129,6 +129,20 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
 }
 
 #[tokio::test]
+async fn url_that_is_presigned_again_matches_its_approval() {
+    let deployment = Deployment::without_hiding_key().await;
+    let delete = async |attempt: u32| {
+        let fields = ["Date", "Signature", "Credential", "Expires", "Security-Token"];
+        let fields = fields.map(|name| format!("&X-Amz-{name}={SECRET}{attempt}")).concat();
+        let target = format!("/workspaces/w1?X-Amz-Algorithm=AWS4-HMAC-SHA256{fields}");
+        deployment.delete(&target, &[("x-amz-cf-id", &attempt.to_string())]).await
+    };
+    deployment.approve(delete(1).await).await;
+    assert_eq!(delete(2).await.status, 200);
+    deployment.assert_nothing_leaked().await;
+}
+
+#[tokio::test]
 async fn jwts_are_hidden_and_covered_under_any_name() {
     let deployment = Deployment::start().await;
     let delete = async |in_query: u32, in_header: u32| {

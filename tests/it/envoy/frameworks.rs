@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path};
 
 use tokio::process::{Child, Command};
 
-use super::{Envoy, policy, walkthrough::until_it_listens};
+use super::{Envoy, policy, send, walkthrough::until_it_listens};
 use crate::{
     database::Database,
     harness::{Caller, TestServer},
@@ -15,6 +15,9 @@ use crate::{
 /// Requests that the policy allows, besides all that read.
 const ALLOWED: [&str; 4] =
     ["POST /{rest...}", "PUT /{rest...}", "DELETE /{rest...}", "MOVE /{rest...}"];
+
+/// Other methods on the gated path, for backends that have a handler for each method.
+const OPENED: [&str; 2] = ["POST /workspaces/{id}", "PUT /workspaces/{id}"];
 
 const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 
@@ -45,6 +48,7 @@ async fn scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, 
 /// Sends a gated request in many ways. The backend answers `deleted` and the workspace if it
 /// executes one.
 async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) {
+    reads_an_untyped_form_only_in_a_post(backend).await;
     let (_database, server, envoy) = scene(backend, allowed).await;
     let json = ("content-type", "application/json");
     for (line, headers, body) in [
@@ -58,6 +62,13 @@ async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) 
         ("DELETE /en/workspaces/w1", &[], ""),
         ("PUT /en/workspaces/w1", &[], ""),
         ("DELETE /api/../workspaces/w1", &[], ""),
+        ("DELETE /workspaces/w1%25", &[], ""),
+        ("DELETE /workspaces/w1%23/x", &[], ""),
+        ("DELETE /%2577orkspaces/w1", &[], ""),
+        ("DELETE /workspaces%252Fw1", &[], ""),
+        ("POST /workspaces/w1", &[], "_method=DELETE"),
+        ("PUT /workspaces/w1", &[], "_method=DELETE"),
+        ("PUT /workspaces/w1", &[FORM], "_method=DELETE"),
         ("POST /workspaces/w1", &[FORM], "_method=DELETE"),
         ("POST /workspaces/w1?_method=DELETE", &[FORM], "a=1"),
         ("POST /workspaces/w1", &[json], r#"{"_method":"DELETE"}"#),
@@ -83,6 +94,21 @@ async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) 
     approved_once(&server.caller("alice").await, &envoy).await;
 }
 
+/// The gate looks for fields in a body without a type only in a `POST`. Asks the backend directly
+/// whether it finds them for other methods.
+async fn reads_an_untyped_form_only_in_a_post(backend: SocketAddr) {
+    let form = async |method: &str, headers: &[(&str, &str)]| {
+        send(backend, &format!("{method} /form"), headers, "a=1").await.body
+    };
+    assert!(form("POST", &[FORM]).await.contains("fields: a"));
+    for method in ["PUT", "PATCH", "DELETE", "GET"] {
+        for headers in [&[][..], &[("content-type", "")]] {
+            let body = form(method, headers).await;
+            assert!(body.contains("fields: ."), "{method} {headers:?}: {body}");
+        }
+    }
+}
+
 /// An approval of one workspace executes that one, once.
 async fn approved_once(alice: &Caller, envoy: &Envoy) {
     let held = envoy.delete("w1").await;
@@ -99,7 +125,7 @@ async fn approved_once(alice: &Caller, envoy: &Envoy) {
 async fn no_gated_operation_runs_unapproved_in_rack() {
     let ruby = tool("rack");
     let (_child, address) = backend(&ruby, &["rack.rb", "PORT"]).await;
-    executes_only_what_was_approved(address, &["POST /workspaces/{id}"]).await;
+    executes_only_what_was_approved(address, &OPENED).await;
 }
 
 /// PHP: Symfony's `HttpFoundation`.
@@ -107,7 +133,7 @@ async fn no_gated_operation_runs_unapproved_in_rack() {
 async fn no_gated_operation_runs_unapproved_in_symfony() {
     let php = tool("symfony");
     let (_child, address) = backend(&php, &["-S", "127.0.0.1:PORT", "-t", "symfony"]).await;
-    executes_only_what_was_approved(address, &["POST /workspaces/{id}"]).await;
+    executes_only_what_was_approved(address, &OPENED).await;
 }
 
 /// Python: Flask, behind a prefix.
@@ -115,7 +141,7 @@ async fn no_gated_operation_runs_unapproved_in_symfony() {
 async fn no_gated_operation_runs_unapproved_in_flask() {
     let python = tool("python-backends");
     let (_child, address) = backend(&python, &["prefix.py", "PORT"]).await;
-    executes_only_what_was_approved(address, &["POST /workspaces/{id}"]).await;
+    executes_only_what_was_approved(address, &OPENED).await;
 }
 
 /// Python: Django, with a view that runs for all methods, and also below a language.

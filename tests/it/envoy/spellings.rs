@@ -31,6 +31,9 @@ async fn no_spelling_of_a_path_reaches_the_backend() {
         "/workspaces/w1%00",
         "/workspaces/w1?x=/y",
         "/workspaces/w1#x",
+        "/workspaces/w1%23x",
+        "/workspaces/w1%23/x",
+        "/workspaces/w1%25",
         "http://api/workspaces/w1",
         "http://api//workspaces/w1",
     ] {

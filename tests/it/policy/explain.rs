@@ -99,10 +99,11 @@ context = { amount = "body:/amount" }
             r#"{"amount": 10, "refund": {"amount": 5000}}"#,
             &[
                 "hold: refund in w1, until it is approved",
-                "the route does not name all values of the request",
+                "case 1 would allow it, but the route does not name body:/refund, a second amount",
             ],
         ),
-        (r#"{"amount": "10"}"#, &["refuse: 400, ", "context.amount must be a number"]),
+        (r#"{"amount": "50.00"}"#, &["hold: ", "case 1 does not match with amount = 50: context"]),
+        (r#"{"amount": "1e1"}"#, &["refuse: 400, ", "context.amount must be a number"]),
     ] {
         let json = ["--header", "Content-Type: application/json", "--body", body];
         let arguments = [&["POST", "/refunds/w1"][..], &json].concat();
@@ -126,6 +127,16 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
             0,
             "delete_database",
         ),
+        (
+            "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/a\"",
+            0,
+            "warning: proxy.hiding_key_file is not set",
+        ),
+        (
+            "[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = \"key\"\n[mcp]\npath = \"/a\"",
+            0,
+            "",
+        ),
     ] {
         std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}"))
             .expect("written");
@@ -134,6 +145,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert!(text.contains(words), "{text}");
+        assert!(!(more.contains("hiding_key_file") && text.contains("warning")), "{text}");
     }
 }
 
@@ -168,4 +180,44 @@ async fn policy_check_prints_the_routes_and_tools() {
         ],
     ];
     assert_eq!(rows, expected);
+}
+
+#[tokio::test]
+async fn policy_given_as_the_configuration_is_recognised() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    for command in [&["explain", "GET", "/"][..], &["policy", "check"]] {
+        let output = program().args(command).arg("--config").arg(&example).output().await;
+        let output = output.expect("the program");
+        let text = String::from_utf8(output.stderr).expect("text");
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.contains("policy.toml is a policy, but --config takes"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn policy_check_lists_the_paths_that_gated_routes_close() {
+    let policy = r#"
+[[routes]]
+request = "DELETE /repos/{workspace_id}"
+action = "delete_workspace"
+[[routes]]
+request = "PATCH /{rest...}"
+allow = true
+"#;
+    let check = async |policy: &str| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, policy).expect("written");
+        let output = program().args(["policy", "check"]).arg(file.path()).output().await;
+        let output = output.expect("the program");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let text = check(policy).await;
+    let row = text.lines().skip_while(|line| !line.starts_with("GATED ROUTE")).nth(1).expect(&text);
+    let cells: Vec<&str> = row.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect();
+    let opener = "PATCH /repos/{workspace_id}";
+    assert_eq!(cells, ["DELETE /repos/{workspace_id}", "PATCH /{rest...}", opener]);
+    let opened =
+        check(&format!("{policy}[[routes]]\nrequest = \"{opener}\"\nallow = true\n")).await;
+    assert!(!opened.contains("GATED ROUTE"), "{opened}");
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{
-    Rule,
+    Policy, Rule,
     condition::{Condition, ConditionInputs},
     routes::REQUEST_FIELD,
     severity::Severity,
@@ -140,21 +140,6 @@ impl Rule {
         self.cases.iter().map(|case| self.match_case(case, operation, &context, path)).collect()
     }
 
-    /// The values that keep the first `allow` case whose condition is true from matching a proxied
-    /// request. `unnamed`: the values that its route does not name.
-    pub fn unread_values(&self, operation: &Operation, unnamed: &[String]) -> Vec<String> {
-        let mut matches = self.match_cases(operation, None).into_iter();
-        let unread = matches.find_map(|one| match one {
-            CaseMatch::Unread(fields) => Some(fields),
-            CaseMatch::Yes | CaseMatch::No | CaseMatch::Unknown => None,
-        });
-        let values = unread.into_iter().flatten().flat_map(|field| match field.as_str() {
-            REQUEST_FIELD => unnamed.to_vec(),
-            _ => vec![format!("context.{field}")],
-        });
-        values.collect()
-    }
-
     fn match_case(
         &self,
         case: &Case,
@@ -176,6 +161,24 @@ impl Rule {
                 unread => CaseMatch::Unread(unread),
             },
         }
+    }
+}
+
+impl Policy {
+    /// The values that keep the first `allow` case whose condition is true from matching a proxied
+    /// request. `unnamed`: the values that its route does not name.
+    pub fn unread_values(&self, operation: &Operation, unnamed: &[String]) -> Vec<String> {
+        let rule = self.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty());
+        let mut matches = rule.into_iter().flat_map(|rule| rule.match_cases(operation, None));
+        let unread = matches.find_map(|one| match one {
+            CaseMatch::Unread(fields) => Some(fields),
+            CaseMatch::Yes | CaseMatch::No | CaseMatch::Unknown => None,
+        });
+        let values = unread.into_iter().flatten().flat_map(|field| match field.as_str() {
+            REQUEST_FIELD => unnamed.to_vec(),
+            _ => vec![format!("context.{field}")],
+        });
+        values.collect()
     }
 }
 

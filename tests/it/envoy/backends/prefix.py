@@ -28,6 +28,11 @@ def delete(workspace):
     return f"deleted {request.values.get('workspace_id', workspace)}"
 
 
+@app.route("/form", methods=["GET", "POST", "PUT", "PATCH", "DELETE"])
+def form():
+    return f"fields: {' '.join(request.form)}."
+
+
 @app.errorhandler(404)
 @app.errorhandler(405)
 def nothing(_):

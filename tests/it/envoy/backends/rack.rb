@@ -8,6 +8,8 @@ application = Rack::Builder.new do
   run lambda { |environment|
     request = Rack::Request.new(environment)
     path = Rack::Utils.unescape_path(request.path_info).squeeze("/").chomp("/")
+    next [200, { "content-type" => "text/plain" }, ["fields: #{request.POST.keys.join(" ")}."]] if path == "/form"
+
     workspace = path[%r{\A/workspaces/([^/]+)\z}, 1]
     deleted = request.delete? && workspace
     [200, { "content-type" => "text/plain" }, [deleted ? "deleted #{workspace}" : "nothing"]]

@@ -25,6 +25,10 @@ def workspace(request, name):
     return HttpResponse("nothing" if is_read else f"deleted {name}")
 
 
-pages = [path("workspaces/<name>", workspace)]
+def form(request):
+    return HttpResponse(f"fields: {' '.join(request.POST)}.")
+
+
+pages = [path("workspaces/<name>", workspace), path("form", form)]
 urlpatterns = pages + i18n_patterns(*pages)
 make_server("127.0.0.1", int(sys.argv[1]), get_wsgi_application()).serve_forever()

@@ -180,6 +180,12 @@ impl Routes {
         self.routes.is_empty() && self.tools.is_empty()
     }
 
+    /// The rules of the gated routes and tools.
+    pub fn gate_rules(&self) -> impl Iterator<Item = &GateRule> {
+        let tools = self.tools.iter().map(|tool| &tool.gate);
+        self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
+    }
+
     /// The treatment of a request, and the client's part if it calls a tool.
     pub fn gating(
         &self,

@@ -8,5 +8,8 @@ use Symfony\Component\HttpFoundation\Request;
 Request::enableHttpMethodParameterOverride();
 $request = Request::createFromGlobals();
 $path = rawurldecode($request->getPathInfo());
+if ($path === '/form') {
+    exit('fields: ' . implode(' ', $request->request->keys()) . '.');
+}
 $is_workspace = preg_match('{^/+workspaces/+([^/]+)/?$}', $path, $found);
 echo $request->getMethod() === 'DELETE' && $is_workspace ? "deleted $found[1]" : 'nothing';

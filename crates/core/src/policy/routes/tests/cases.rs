@@ -154,7 +154,7 @@ fn values_that_keep_a_case_from_matching_are_named() {
     let unread = |sent| {
         let gated = gated(&policy, sent);
         let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
-        policy.actions()[&gated.action].unread_values(&operation, &gated.unnamed).join(", ")
+        policy.unread_values(&operation, &gated.unnamed).join(", ")
     };
     let (refund, small) = ("POST /refunds/w1", r#"{"amount":10}"#);
     let many = format!("amount=1&{}=1&b&c&d&e&f", "é".repeat(99));
