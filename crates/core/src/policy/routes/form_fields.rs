@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use approval_api::json;
 use serde_json::value::RawValue;
 
-use super::unnamed::MAX_REPORTED_VALUES;
 use crate::approval::case_fold::fold;
 
 /// The name of a field, and its value as text.
@@ -85,7 +84,7 @@ pub(super) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<Strin
         let name = name.replace('~', "~0").replace('/', "~1");
         rests.into_iter().map(move |rest| format!("/{name}{rest}"))
     };
-    members.into_iter().flat_map(of_member).take(MAX_REPORTED_VALUES).collect()
+    members.into_iter().flat_map(of_member).collect()
 }
 
 /// How often a field stands in a value, at any depth. Backends disagree about which one counts.

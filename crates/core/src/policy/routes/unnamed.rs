@@ -13,7 +13,7 @@ use super::{
 };
 
 /// The sender chooses the names, and nginx must fit the response into its buffer for headers.
-pub(super) const MAX_REPORTED_VALUES: usize = 5;
+const MAX_REPORTED_VALUES: usize = 5;
 
 const MAX_REPORTED_NAME_BYTES: usize = 60;
 
@@ -68,7 +68,7 @@ impl GateRule {
             (None, BodyKind::Json, Some(json)) => self.unnamed_json(json, Location::Body, "body"),
             (None, BodyKind::Form, _) if str::from_utf8(body.bytes).is_ok() => {
                 let fields = self.unnamed(body.form.iter().map(|(name, _)| name), Location::Body);
-                fields.take(MAX_REPORTED_VALUES).map(|name| format!("body:/{name}")).collect()
+                fields.map(|name| format!("body:/{name}")).collect()
             }
             // The authority cannot tell its values apart.
             (None, _, _) => vec!["the body".to_owned()],
