@@ -36,7 +36,8 @@ static_resources:
               routes:
               - match: { prefix: / }
                 # No retries: the filter would not be asked about them.
-                route: { cluster: backend }
+                # No timeout: after Envoy's default of 15 s, the client gets 504 while an approved call still runs.
+                route: { cluster: backend, timeout: 0s }
   clusters:
   - name: backend
     load_assignment:

@@ -90,7 +90,7 @@ impl Compare {
             text.push_str("This cannot foretell how long a first budget lasts: what is allowed today is not recorded.\n");
         }
         let allows = |case: &Case| case.terms == CaseTerms::Allow;
-        let has_routes = !policy.routes().is_empty();
+        let has_routes = !policy.backends().is_empty();
         if has_routes && policy.actions().values().any(|rule| rule.cases.iter().any(allows)) {
             text.push_str("Cases with allow may fit other requests of a proxy: the record does not tell the whole request.\n");
         }

@@ -25,6 +25,9 @@ pub(super) struct ExplainArgs {
     /// The path and the query.
     #[arg(required_unless_present = "action")]
     path: Option<String>,
+    /// The backend that the proxy names. Without it, the top-level routes and tools apply.
+    #[arg(long, value_name = "NAME", conflicts_with = "action")]
+    backend: Option<String>,
     /// A header, such as "X-Team: red"; can be repeated.
     #[arg(long = "header", value_name = "HEADER", value_parser = header)]
     headers: Vec<(String, String)>,
@@ -80,15 +83,22 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         body: &body,
         ..HttpRequest::default()
     };
-    if policy.routes().is_empty() {
+    if policy.backends().is_empty() {
         print_line!("refuse: the policy has no routes or tools, so the service for proxies is off");
         return Ok(());
     }
+    let backend = policy.backends().get(arguments.backend.as_deref()).map_err(|why| {
+        let names = policy.backends().iter().filter_map(|backend| backend.name.as_ref());
+        match names.map(|name| name.as_str()).collect::<Vec<_>>().join(", ") {
+            names if names.is_empty() => anyhow!("{why}: leave out --backend"),
+            names => anyhow!("{why}: set --backend to one of {names}"),
+        }
+    })?;
     // Only the server can read the key, and each hidden value looks the same without it.
     let hiding_key = config.proxy.hiding_key_file.as_ref();
     let hiding_key = hiding_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
     let settings = config.proxy.settings_with_key(&config.mcp, hiding_key);
-    let (gating, _) = policy.routes().gating(&request, &settings);
+    let (gating, _) = backend.routes.gating(&request, &settings);
     print_line!("{}", describe(&policy, &gating, &budgets).await?);
     Ok(())
 }

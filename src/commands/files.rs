@@ -195,10 +195,9 @@ impl AccessFiles {
         };
         let mut errors = Vec::new();
         let policy = collect_errors(policy, &mut errors);
-        let routes = policy.iter().map(|policy| policy.routes());
-        errors.extend(
-            routes.flat_map(|routes| config::missing_settings(&self.proxy, &self.mcp, routes)),
-        );
+        let backends = policy.iter().map(|policy| policy.backends());
+        errors
+            .extend(backends.flat_map(|all| config::missing_settings(&self.proxy, &self.mcp, all)));
         let tokens = self.tokens.as_ref().map_or_else(
             || Some(Tokens::default()),
             |file| collect_errors(read(file, Tokens::parse), &mut errors),

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use approval_api::names::{Action, Principal};
 use approval_cli::table::Table;
 use approval_core::policy::{
-    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, file,
+    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, backend::Backend, file,
     routes::{ClosedPath, GateRule, Routes},
     severity::Severity,
 };
@@ -29,7 +29,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let file = file.or(configured).context("the configuration names no policy.file")?;
     let (text, policy) = files::read(file, |text| Ok((text.to_owned(), file::parse(text)?)))?;
     if let Some(RequestsConfig { proxy, mcp, .. }) = &config {
-        let missing = config::missing_settings(proxy, mcp, policy.routes());
+        let missing = config::missing_settings(proxy, mcp, policy.backends());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
@@ -48,7 +48,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
     let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
     let lacks_key = config.as_ref().is_some_and(|config| config.proxy.hiding_key_file.is_none());
-    let no_key = (lacks_key && policy.routes().gate_rules().next().is_some()).then(|| {
+    let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
         "proxy.hiding_key_file is not set, so a gated request is refused if it carries a credential \
          that must be hidden, such as ?token= or X-Shop-Token"
             .to_owned()
@@ -131,7 +131,7 @@ fn describe(policy: &Policy) -> String {
     format!(
         "digest            {digest}\nunlisted actions  {unlisted}\ndistrusted        {distrusted}\n\n\
          {rules}{cases}\n{bindings}{people}{}",
-        requests(policy.routes())
+        policy.backends().iter().map(backend).collect::<String>()
     )
 }
 
@@ -148,11 +148,16 @@ fn tight_quorums(policy: &Policy) -> String {
     if tight.is_empty() { tight } else { format!("\n{tight}") }
 }
 
+fn backend(backend: &Backend) -> String {
+    let Backend { name, namespace, principals, routes } = backend;
+    let heading = name.as_ref().map(|name| {
+        format!("\nbackend {name}: namespace {namespace}, principals {}", selector(principals))
+    });
+    heading.unwrap_or_default() + &requests(routes)
+}
+
 /// The routes and tools, in the order in which they are tried.
 fn requests(routes: &Routes) -> String {
-    if routes.is_empty() {
-        return String::new();
-    }
     let mut table =
         Table::new(["REQUEST", "ACTION", "NAMESPACE", "WORKSPACE", "CONTEXT", "OPTIONS"]);
     for route in &routes.routes {

@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 
 use approval_core::{
     parse::document,
-    policy::routes::{Routes, Settings, Template},
+    policy::{
+        backend::Backends,
+        routes::{Settings, Template},
+    },
 };
 use aws_lc_rs::hmac;
 use serde::Deserialize;
@@ -86,14 +89,15 @@ impl ProxyConfig {
     }
 }
 
-/// The HTTP status of a pending request. Many clients take 202 for a success.
+/// The HTTP status of a pending request. The default is 403, because clients take 202 for a
+/// success: `tea` and rclone then report a deletion that has not happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "u16")]
 pub struct PendingStatus(pub u16);
 
 impl Default for PendingStatus {
     fn default() -> Self {
-        Self(202)
+        Self(403)
     }
 }
 
@@ -193,21 +197,21 @@ impl TryFrom<Vec<String>> for McpPaths {
     }
 }
 
-/// The settings that a policy with these routes and tools needs and the configuration lacks, as
+/// The settings that a policy with these backends needs and the configuration lacks, as
 /// errors.
-pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, routes: &Routes) -> Vec<String> {
+pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backends) -> Vec<String> {
     let mut missing = Vec::new();
-    if proxy.on_behalf_of.is_none() && !routes.is_empty() {
+    if proxy.on_behalf_of.is_none() && !backends.is_empty() {
         missing.push(
             "the policy gates requests behind a proxy, so set proxy.on_behalf_of: users could otherwise approve their own \
              requests, and use each other's approvals"
                 .to_owned(),
         );
     }
-    if proxy.hiding_key_file.is_none() && routes.gate_rules().any(|gate| !gate.hide.is_empty()) {
+    if proxy.hiding_key_file.is_none() && backends.gate_rules().any(|gate| !gate.hide.is_empty()) {
         missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
     }
-    if mcp.path.0.is_empty() && !routes.tools.is_empty() {
+    if mcp.path.0.is_empty() && backends.iter().any(|backend| !backend.routes.tools.is_empty()) {
         missing.push(
             "the policy gates tools, so set mcp.path to the path of the MCP server".to_owned(),
         );

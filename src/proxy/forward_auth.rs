@@ -1,4 +1,5 @@
-//! `/check`: nginx, Caddy and Traefik ask with a plain HTTP request that has the client's headers.
+//! `/check` and `/check/BACKEND`: nginx, Caddy and Traefik ask with a plain HTTP request that has
+//! the client's headers.
 //!
 //! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies take
 //! every 2xx for a yes, and nginx turns most other statuses into 500.
@@ -13,6 +14,7 @@ use tower::{Service, service_fn};
 
 use super::{
     AuthorizationService, ProxyCheck,
+    extensions::BACKEND_KEY,
     response::{Rejection, ResponseFormat},
     text,
 };
@@ -33,6 +35,10 @@ const NO_BODY_HEADER: &str = "x-no-body";
 /// A copy of a refusal's body. nginx reads only the headers.
 const BODY_HEADER: &str = "x-approval-body";
 
+/// The rest of the path after `/check/`.
+#[derive(Clone)]
+struct NamedBackend(String);
+
 /// Serves `/check`, and leaves all other paths to `calls`. The layers of gRPC must not see a check:
 /// its `grpc-timeout`, `Origin` and `Content-Type` are the client's.
 pub(crate) fn before<S>(
@@ -49,7 +55,10 @@ where
     // Shared, so that other calls do not pay for a copy of it.
     let checks = Arc::new(MetricsService::new(checks, &[DESCRIPTORS]));
     service_fn(move |mut request: Request<Body>| {
-        if request.uri().path() != "/check" {
+        let path = request.uri().path();
+        if let Some(name) = path.strip_prefix("/check/").map(str::to_owned) {
+            request.extensions_mut().insert(NamedBackend(name));
+        } else if path != "/check" {
             // The router is always ready.
             return Either::Left(calls.call(request));
         }
@@ -68,8 +77,12 @@ async fn serve(
     if request.extensions().get::<Peer>().is_some_and(|peer| peer.certificate.is_some()) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
+    let backend = request.extensions_mut().remove::<NamedBackend>();
     let decide = |authenticated, headers, body| async move {
-        let check = read(headers, body, service.proxy.request_id.as_deref())?;
+        let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
+        if let Some(NamedBackend(name)) = backend {
+            check.attributes.context_extensions.insert(BACKEND_KEY.to_owned(), name);
+        }
         service.decide(authenticated, check).await.map(write)
     };
     Ok(auth.serve_http(request, decide, failure).await)

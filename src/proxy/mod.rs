@@ -21,7 +21,10 @@ use approval_api::{
 use approval_core::{
     approval::{Operation, gate::Consumes, stop::Stop},
     error::Error,
-    policy::routes::{BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Treatment},
+    policy::{
+        backend::Backend,
+        routes::{BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Treatment},
+    },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
@@ -47,6 +50,7 @@ use crate::{
     },
 };
 
+mod extensions;
 pub(crate) mod forward_auth;
 mod other_headers;
 mod response;
@@ -126,7 +130,7 @@ impl authorization_server::Authorization for AuthorizationService {
     ) -> Result<Response<CheckResponse>, Status> {
         let deadline = timeout_header::of(call.metadata());
         let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
-        if authenticated.caller.policy.routes().is_empty() {
+        if authenticated.caller.policy.backends().is_empty() {
             return Err(Status::unimplemented("the policy has no routes or tools"));
         }
         let (metadata, _, request) = call.into_parts();
@@ -205,21 +209,22 @@ impl AuthorizationService {
         let headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
         let request = self.request(http, &headers, *sent);
-        let (gating, client) = caller.policy.routes().gating(&request, &self.proxy.requests);
+        let backend = match extensions::backend(attributes, caller) {
+            Ok(backend) => backend,
+            Err(refusal) => {
+                let format = self.format(&request);
+                return Ok(Step::Respond(Rejection::from(refusal).response(&format)));
+            }
+        };
+        let (gating, client) = backend.routes.gating(&request, &self.proxy.requests);
         let consumes = client.as_ref().and_then(|client| client.shown);
         let consumes = consumes.map_or(Consumes::Any, Consumes::Only);
-        let format = match client {
-            Some(client) => ResponseFormat::JsonRpc(client),
-            None if request.is_grpc() => {
-                ResponseFormat::Grpc(request.header("content-type").unwrap_or_default().to_owned())
-            }
-            None => ResponseFormat::Http(self.proxy.pending_status),
-        };
+        let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
         let removed = || response::removed(&request);
         Ok(match gating {
             Treatment::Ungated => {
                 caller.check_again()?;
-                match self.is_stopped(&request, attributes, caller, &stops?) {
+                match self.is_stopped(backend, &request, attributes, caller, &stops?) {
                     true => Step::Respond(Rejection::stopped().response(&format)),
                     false => Step::Respond(response::allow(None, removed())),
                 }
@@ -231,7 +236,7 @@ impl AuthorizationService {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
                 let unnamed = gated.unnamed.clone();
-                match self.gate_call(*gated, &request, attributes, caller) {
+                match self.gate_call(backend, *gated, &request, attributes, caller) {
                     Ok(mut call) => {
                         // An approval stores one key. The client's also protects its own retries.
                         if let (None, Some(id)) = (&call.key, request_id) {
@@ -253,6 +258,14 @@ impl AuthorizationService {
                 }
             }
         })
+    }
+
+    /// The format of a response to anything but a tool call.
+    fn format(&self, request: &HttpRequest<'_>) -> ResponseFormat {
+        match request.header("content-type").filter(|_| request.is_grpc()) {
+            Some(content_type) => ResponseFormat::Grpc(content_type.to_owned()),
+            None => ResponseFormat::Http(self.proxy.pending_status),
+        }
     }
 
     fn request<'a>(
@@ -282,17 +295,21 @@ impl AuthorizationService {
         }
     }
 
-    /// Whether everything is stopped in an organisation in which the proxy is a requester. An
-    /// ungated request names no workspace.
+    /// Whether everything is stopped in a namespace of the backend in which the proxy is a
+    /// requester. An ungated request names no workspace.
     fn is_stopped(
         &self,
+        backend: &Backend,
         request: &HttpRequest<'_>,
         attributes: &AttributeContext,
         caller: &Caller,
         stops: &[Stop],
     ) -> bool {
-        let is_theirs =
-            |stop: &&Stop| stop.is_everywhere() && caller.scope(&stop.namespace).is_some();
+        let is_theirs = |stop: &&Stop| {
+            stop.is_everywhere()
+                && backend.serves(&stop.namespace)
+                && caller.scope(&stop.namespace).is_some()
+        };
         let stops: Vec<&Stop> = stops.iter().filter(is_theirs).collect();
         if stops.is_empty() {
             return false;
@@ -314,6 +331,7 @@ impl AuthorizationService {
     /// The call to the gate for a request.
     fn gate_call(
         &self,
+        backend: &Backend,
         gated: GatedRequest,
         request: &HttpRequest<'_>,
         attributes: &AttributeContext,
@@ -321,9 +339,10 @@ impl AuthorizationService {
     ) -> Result<ParsedRequire, Rejection> {
         let on_behalf_of = user(&self.proxy.on_behalf_of, request, attributes);
         let on_behalf_of = on_behalf_of.map_err(Rejection::unknown_user)?;
-        // Users choose their keys independently.
+        // Users choose their keys independently, and for each backend.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
-        let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(user, key));
+        let owner = format!("{}\0{user}", backend.name.as_ref().map_or("", |name| name.as_str()));
+        let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
         let GatedRequest { namespace, reason, .. } = gated;
@@ -334,7 +353,7 @@ impl AuthorizationService {
 
 /// The key for the gate. The backend must see the same key, so one that it may read differently is
 /// refused: Envoy joins two headers with a comma, and replaces bytes that are not UTF-8 with `!`.
-fn idempotency_key(user: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
+fn idempotency_key(owner: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.:-".contains(&byte);
     // The quotes are those of a structured header (RFC 9651).
     let text = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
@@ -342,11 +361,11 @@ fn idempotency_key(user: &str, key: &str) -> Result<IdempotencyKey, Rejection> {
         let why = "the Idempotency-Key must have 1 to 128 letters, digits, _, ., : and -";
         return Err(Refusal::Invalid(why.to_owned()).into());
     }
-    Ok(gate_key(user, key)?)
+    Ok(gate_key(owner, key)?)
 }
 
-fn gate_key(user: &str, key: &str) -> Result<IdempotencyKey, Error> {
-    IdempotencyKey::parse(sha256_hex(format!("{user}\0{key}"))).map_err(Error::internal)
+fn gate_key(owner: &str, key: &str) -> Result<IdempotencyKey, Error> {
+    IdempotencyKey::parse(sha256_hex(format!("{owner}\0{key}"))).map_err(Error::internal)
 }
 
 /// The headers of a request, by name.

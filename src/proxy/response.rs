@@ -77,7 +77,7 @@ impl RejectionKind {
     /// The HTTP status, the machine-readable label, and the gRPC code.
     fn codes(self) -> (i32, &'static str, Code) {
         match self {
-            Self::Pending => (202, "pending_approval", Code::FailedPrecondition),
+            Self::Pending => (403, "pending_approval", Code::FailedPrecondition),
             Self::Denied => (403, "denied", Code::PermissionDenied),
             Self::Refused => (403, "refused", Code::PermissionDenied),
             Self::Repeated => (409, "repeated", Code::AlreadyExists),
@@ -93,6 +93,7 @@ impl RejectionKind {
 #[derive(Debug, PartialEq)]
 struct ApprovalSummary {
     id: String,
+    namespace: String,
     action: String,
     title: String,
     /// Its page. Empty: there is none, or nobody need look at it.
@@ -183,6 +184,7 @@ pub(super) fn of(
         reason: reason.to_owned(),
         approval: Some(Box::new(ApprovalSummary {
             id: approval.id.clone(),
+            namespace: approval.namespace.clone(),
             action: approval.action.clone(),
             title: approval.title.clone(),
             url: answer.url.clone(),
@@ -249,7 +251,10 @@ impl Rejection {
             ResponseFormat::Http(pending) => {
                 let code =
                     if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
-                let mut body = json!({ "status": label, "reason": self.reason });
+                // Many clients, such as `tea`, print the field `message` of an error.
+                let message = self.http_message();
+                let mut body =
+                    json!({ "status": label, "reason": self.reason, "message": message });
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
@@ -322,6 +327,25 @@ impl Rejection {
         let headers =
             headers.filter_map(|(name, value)| Some(header(name.as_str(), value.to_str().ok()?)));
         headers.chain([header("content-type", content_type)]).collect()
+    }
+
+    /// The message in an HTTP body, for people and models.
+    fn http_message(&self) -> String {
+        let can_be_given = self.kind == RejectionKind::Pending && self.obstacle.is_empty();
+        let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
+            return self.message();
+        };
+        let ApprovalSummary { id, namespace, url, .. } = approval;
+        let place = match namespace.as_str() {
+            _ if !url.is_empty() => format!("at {url}"),
+            "default" => format!("with `approval-authority approve {id}`"),
+            _ => format!("with `approval-authority approve {id} --namespace {namespace}`"),
+        };
+        format!(
+            "Nothing was executed, because this request needs an approval.{} Repeat the same \
+             request once a person has approved it {place}",
+            self.hints.sentences()
+        )
     }
 
     /// The message for a model.
@@ -434,8 +458,8 @@ mod tests {
             let types: Vec<String> = types.map(|header| header.value).collect();
             (denied.status.map(|status| status.code), types.join(","))
         };
-        let http = denied(ResponseFormat::Http(PendingStatus(403)));
-        assert_eq!(http, (Some(403), "application/json".to_owned()));
+        let http = denied(ResponseFormat::Http(PendingStatus(202)));
+        assert_eq!(http, (Some(202), "application/json".to_owned()));
         let web = "application/grpc-web+proto".to_owned();
         assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
     }

@@ -100,8 +100,8 @@ mod tests {
         let filters = [(JWT_FILTER.to_owned(), object(payloads).into())].into();
         AttributeContext {
             source: Some(Peer { principal: "spiffe://example.org/sam".to_owned() }),
-            request: None,
             metadata_context: Some(Metadata { filter_metadata: filters }),
+            ..Default::default()
         }
     }
 

@@ -12,6 +12,8 @@ const MAX_WORKSPACE_ID_BYTES: usize = 512;
 const MAX_ACTION_CHARS: usize = 64;
 /// Longest namespace, in characters, all of them ASCII.
 const MAX_NAMESPACE_CHARS: usize = 63;
+/// Longest name of a backend, in characters, all of them ASCII.
+const MAX_BACKEND_NAME_CHARS: usize = 63;
 /// Longest principal, in bytes: `<authenticator>:<subject>`.
 const MAX_PRINCIPAL_BYTES: usize = 512;
 /// Longest name in `on_behalf_of`, in bytes.
@@ -74,6 +76,11 @@ name!(
     /// A namespace, which is an organisation: 1 to 63 characters of a-z, 0-9 and '-'.
     Namespace,
     check_namespace
+);
+name!(
+    /// A backend behind a proxy: 1 to 63 characters of a-z, 0-9, '_' and '-'.
+    BackendName,
+    check_backend_name
 );
 name!(
     /// A workspace: 1 to 512 bytes, no control characters.
@@ -160,6 +167,11 @@ impl Text {
 fn check_namespace(text: &str) -> Result<(), String> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     check_alphabet(text, MAX_NAMESPACE_CHARS, "a-z, 0-9 and '-'", allowed)
+}
+
+fn check_backend_name(text: &str) -> Result<(), String> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c);
+    check_alphabet(text, MAX_BACKEND_NAME_CHARS, "a-z, 0-9, '_' and '-'", allowed)
 }
 
 fn check_action(text: &str) -> Result<(), String> {

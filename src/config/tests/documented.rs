@@ -59,7 +59,7 @@ fn every_key_is_documented() {
     }
 
     let documented = page("docs/policy.md");
-    for section in ["", "[defaults]\n", "[actions.deploy]\n", "[[bindings]]\n"] {
+    for section in ["", "[defaults]\n", "[actions.deploy]\n", "[[bindings]]\n", "[backends.a]\n"] {
         let text = format!("{section}surely_none = 1\n");
         let error = join_errors(policy::file::parse(&text).expect_err("an unknown key"));
         let keys = offered(&error);

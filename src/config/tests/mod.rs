@@ -56,14 +56,14 @@ fn jwks_file_is_relative_to_the_config() {
 
 #[test]
 fn a_policy_that_hides_values_needs_a_key() {
-    let text = "[[routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
+    let text = "[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
         let policy =
             approval_core::policy::file::parse(&format!("{text}{keys}")).expect("a policy");
         let config =
             read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
-        missing_settings(&config.proxy, &config.mcp, policy.routes())
+        missing_settings(&config.proxy, &config.mcp, policy.backends())
     };
     let hide = "hide = [\"body:/value\"]\n";
     assert!(missing(hide, "")[0].contains("set proxy.hiding_key_file"));

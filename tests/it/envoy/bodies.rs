@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 use tonic_types::StatusExt;
 use tower::ServiceExt;
 
-use super::{Envoy, Scene};
+use super::{Envoy, HELD, Scene};
 
 /// More than Envoy sends to the authority.
 const UPLOAD_BYTES: usize = 5_000_000;
@@ -48,7 +48,7 @@ async fn an_upload_passes_where_nothing_is_gated() {
 async fn gated_request_with_an_incomplete_body_is_refused() {
     let partial = [("max_request_bytes: 262144", "max_request_bytes: 10")];
     let scene = Scene::with(&partial, 0).await;
-    assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.status, 202);
+    assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
     let partial = scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
     assert_eq!((partial.status, &partial.json()["status"]), (413, &json!("incomplete")));
 
@@ -72,16 +72,16 @@ async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "application/json")];
     let send = async |json: &str| {
         let body = format!("{:x}\r\n{json}\r\n0\r\n\r\n", json.len());
-        scene.envoy.send("POST /idempotent/w1", &chunked, &body).await.status
+        scene.envoy.send("POST /idempotent/w1", &chunked, &body).await.outcome()
     };
-    assert_eq!(send(r#"{"a":1}"#).await, 202);
+    assert_eq!(send(r#"{"a":1}"#).await, HELD);
     for json in [r#"{"a":1}{"#, r#"{"a":1"#, "1"] {
-        assert!([400, 413].contains(&send(json).await), "{json}");
+        assert!(["400 invalid", "413 incomplete"].contains(&&*send(json).await), "{json}");
     }
     // Envoy sends that many bytes and does not say that there are more.
     let full = format!("[{}]", " ".repeat(262_142));
-    assert_eq!(send(&full).await, 413);
-    assert_eq!(send(&(full + "[]")).await, 413);
+    assert_eq!(send(&full).await, "413 incomplete");
+    assert_eq!(send(&(full + "[]")).await, "413 incomplete");
 }
 
 #[tokio::test]
@@ -123,8 +123,8 @@ async fn a_grpc_call_gets_a_grpc_status() {
 
 #[tokio::test]
 async fn a_grpc_stream_passes_on_a_route_without_buffering() {
-    let route = "route: { cluster: backend }";
-    let unbuffered = r#"route: { cluster: backend }
+    let route = "route: { cluster: backend, timeout: 0s }";
+    let unbuffered = r#"route: { cluster: backend, timeout: 0s }
                 typed_per_filter_config:
                   envoy.filters.http.ext_authz:
                     "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute

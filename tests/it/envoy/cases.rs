@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Backend, Envoy};
+use super::{Backend, Envoy, HELD};
 use crate::{
     database::Database,
     harness::TestServer,
@@ -33,15 +33,15 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
     let refund = async |query: &str, body: &str| {
         let line = format!("POST /refunds/w1{query}");
         let headers = [("content-type", "application/json"), ("x-approval-id", "forged")];
-        envoy.send(&line, &headers, body).await.status
+        envoy.send(&line, &headers, body).await.outcome()
     };
     let plain = r#"{"amount": 10, "currency": "EUR"}"#;
-    assert_eq!(refund("", plain).await, 200);
-    assert_eq!(refund("", plain).await, 200, "nobody needs to approve it");
-    assert_eq!(refund("", r#"{"amount": 10, "refund": {"amount": 5000}}"#).await, 202);
-    assert_eq!(refund("?total=5000", plain).await, 202);
-    assert_eq!(refund("", r#"{"amount": 50, "currency": "EUR"}"#).await, 202);
-    assert_eq!(refund("", r#"{"amount": "1e1"}"#).await, 400);
+    assert_eq!(refund("", plain).await, "200");
+    assert_eq!(refund("", plain).await, "200", "nobody needs to approve it");
+    assert_eq!(refund("", r#"{"amount": 10, "refund": {"amount": 5000}}"#).await, HELD);
+    assert_eq!(refund("?total=5000", plain).await, HELD);
+    assert_eq!(refund("", r#"{"amount": 50, "currency": "EUR"}"#).await, HELD);
+    assert_eq!(refund("", r#"{"amount": "1e1"}"#).await, "400 invalid");
     let executed = backend.executed();
     assert_eq!(executed.len(), 2, "{executed:?}");
     assert!(executed.iter().all(|one| one.approvals.is_empty()), "{executed:?}");
@@ -85,11 +85,11 @@ async fn repeated_key_cannot_exceed_a_budget() {
     let server = TestServer::with_policy(&database.url, &(policy_text() + &refunds)).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
-    for (key, status) in [("a", 200), ("a", 409), ("b", 200), ("c", 202)] {
+    for (key, outcome) in [("a", "200"), ("a", "409 repeated"), ("b", "200"), ("c", HELD)] {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         let actual =
             envoy.send("POST /refunds/w1", &headers, r#"{"amount": 10, "currency": "EUR"}"#).await;
-        assert_eq!(actual.status, status, "{key}");
+        assert_eq!(actual.outcome(), outcome, "{key}");
     }
     assert_eq!(backend.executed().len(), 2);
 }
@@ -110,12 +110,12 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     let held = refund(plain).await.id();
     database.move_clock("6 minutes").await;
     let open = refund(reordered).await;
-    assert_eq!(open.status, 202, "a request is open");
+    assert_eq!(open.outcome(), HELD, "a request is open");
     let alice = server.caller("alice").await;
     alice.deny(&held).await;
     // The other request has expired, and the block has ten minutes left.
     database.move_clock("24 hours 11 minutes").await;
-    assert_eq!(refund(reordered).await.status, 202);
+    assert_eq!(refund(reordered).await.outcome(), HELD);
     assert_eq!(backend.executed().len(), 1);
 }
 
@@ -161,5 +161,5 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     database.move_clock("1 hour").await;
     alice.approve(&refund("?dry_run=true").await.id()).await;
     assert_eq!(refund("?dry_run=true").await.status, 200);
-    assert_eq!(refund("").await.status, 202);
+    assert_eq!(refund("").await.outcome(), HELD);
 }

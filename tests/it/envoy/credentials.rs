@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::{Answer, Backend, CONFIG, Envoy, policy};
+use super::{Answer, Backend, CONFIG, Envoy, HELD, policy};
 use crate::{database::Database, harness::Caller, server::Process};
 
 /// Every credential in these tests contains this string.
@@ -114,7 +114,7 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
     assert!(query.starts_with(&format!("{visible}&token=hidden ")), "{query}");
     for field in &fields {
         let other = target.replace(&format!("&{field}"), &format!("&{field}2"));
-        assert_eq!(delete(&other).await.status, 202, "{field}");
+        assert_eq!(delete(&other).await.outcome(), HELD, "{field}");
     }
     assert_eq!(delete(&target).await.status, 200);
 
@@ -152,8 +152,8 @@ async fn jwts_are_hidden_and_covered_under_any_name() {
     let shown = deployment.approve(delete(1, 1).await).await;
     let header = shown["headers"]["x-identity"].as_str().expect("a header");
     assert!(header.starts_with("Bearer hidden "), "{header}");
-    assert_eq!(delete(2, 1).await.status, 202);
-    assert_eq!(delete(1, 2).await.status, 202);
+    assert_eq!(delete(2, 1).await.outcome(), HELD);
+    assert_eq!(delete(1, 2).await.outcome(), HELD);
 
     let target = format!("/workspaces/w1?assertion={}", jwt(1));
     let imitation = deployment.delete(&target, &[("x-identity", header)]).await;

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path};
 
 use tokio::process::{Child, Command};
 
-use super::{Envoy, policy, send, walkthrough::until_it_listens};
+use super::{Envoy, HELD, policy, send, walkthrough::until_it_listens};
 use crate::{
     database::Database,
     harness::{Caller, TestServer},
@@ -117,7 +117,7 @@ async fn approved_once(alice: &Caller, envoy: &Envoy) {
         assert!(!envoy.send(line, &[], "").await.body.contains("deleted"), "{line}");
     }
     assert!(envoy.delete("w1").await.body.contains("deleted w1"));
-    assert_eq!(envoy.delete("w1").await.status, 202, "once");
+    assert_eq!(envoy.delete("w1").await.outcome(), HELD, "once");
 }
 
 /// Ruby: Rack's `MethodOverride`.

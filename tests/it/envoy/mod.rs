@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     database::Database,
+    documents::section,
     harness::{Caller, TestServer},
     server::{log_of, policy_text, until},
     tool::tool,
@@ -31,6 +32,7 @@ mod cells;
 mod credentials;
 mod frameworks;
 mod hidden;
+mod named_backends;
 mod outages;
 mod outcomes;
 mod spellings;
@@ -71,6 +73,9 @@ workspace_id = "arguments:/project"
 /// The part of a server's configuration that such a policy needs.
 pub const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n";
 
+/// The [outcome](Answer::outcome) of a request that waits for an approval.
+pub const HELD: &str = "403 pending_approval";
+
 /// The tests' policy with routes.
 pub fn policy() -> String {
     policy_text() + ROUTES
@@ -90,6 +95,8 @@ pub struct Executed {
     pub line: String,
     /// The values of `x-approval-id`.
     pub approvals: Vec<String>,
+    /// Whether Envoy announced a time after which it gives up on the response.
+    pub has_timeout: bool,
 }
 
 impl Backend {
@@ -130,6 +137,7 @@ async fn execute(
 ) -> std::io::Result<()> {
     let mut connection = BufReader::new(connection);
     let (mut line, mut approvals, mut length) = (String::new(), Vec::new(), 0);
+    let mut has_timeout = false;
     if connection.read_line(&mut line).await? == 0 {
         return Ok(());
     }
@@ -139,6 +147,7 @@ async fn execute(
         match header.trim().split_once(':') {
             Some(("x-approval-id", id)) => approvals.push(id.trim().to_owned()),
             Some(("content-length", text)) => length = text.trim().parse().expect("a number"),
+            Some(("x-envoy-expected-rq-timeout-ms", _)) => has_timeout = true,
             Some(_) => {}
             None => break,
         }
@@ -147,7 +156,7 @@ async fn execute(
     let line = line.trim().trim_end_matches(" HTTP/1.1").to_owned();
     let count = {
         let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
-        record.push(Executed { line, approvals });
+        record.push(Executed { line, approvals, has_timeout });
         record.len()
     };
     let status = if count <= failures { "503 Failed" } else { "200 OK" };
@@ -174,6 +183,12 @@ pub struct Answer {
 impl Answer {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|why| panic!("{why}: {self:?}"))
+    }
+
+    /// The HTTP status, and the status in the body if it has one: `403 denied`, or `200`.
+    pub fn outcome(&self) -> String {
+        let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
+        format!("{} {}", self.status, body["status"].as_str().unwrap_or_default()).trim().to_owned()
     }
 
     pub fn id(&self) -> String {
@@ -224,6 +239,12 @@ impl Envoy {
         Self { address: address.parse().expect("an address"), _child: child, _dir: dir }
     }
 
+    /// Names a backend of the policy in each check, as the documentation shows it.
+    pub async fn for_backend(name: &str, authority: SocketAddr, backend: SocketAddr) -> Self {
+        let (from, to) = naming(name);
+        Self::with(authority, backend, &[(from, &to)]).await
+    }
+
     /// Sends a request exactly as it is written.
     pub async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
         send(self.address, line, headers, body).await
@@ -232,6 +253,16 @@ impl Envoy {
     pub async fn delete(&self, workspace: &str) -> Answer {
         self.send(&format!("DELETE /workspaces/{workspace}"), &[], "").await
     }
+}
+
+/// The edit of the example's configuration that names a backend.
+fn naming(backend: &str) -> (&'static str, String) {
+    let section = section("Several backends");
+    let (_, block) = section.split_once("```yaml\n").expect("a block");
+    let (block, _) = block.split_once("```").expect("its end");
+    let (_, config) = block.split_once("typed_per_filter_config:").expect("the setting");
+    let config = config.replace("gitea", backend).replace('\n', "\n            ");
+    ("- name: all", format!("- name: all\n              typed_per_filter_config:{config}"))
 }
 
 async fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {

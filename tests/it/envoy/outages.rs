@@ -10,7 +10,7 @@ use approval_authority::commands::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 
-use super::{Backend, CONFIG, Envoy, Scene, policy};
+use super::{Backend, CONFIG, Envoy, HELD, Scene, policy};
 use crate::{
     database::{cluster_dir, deploy, installation},
     harness::{Caller, TestServer},
@@ -34,12 +34,12 @@ fn two_endpoints(port: u16) -> String {
 }
 
 /// Sends a request until neither the authority nor the database is missing.
-async fn send_with_retries(envoy: &Envoy, workspace: usize) -> u16 {
+async fn send_with_retries(envoy: &Envoy, workspace: usize) -> String {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
-        let status = envoy.delete(&format!("w{workspace}")).await.status;
-        if status != 503 {
-            return status;
+        let answer = envoy.delete(&format!("w{workspace}")).await;
+        if answer.status != 503 {
+            return answer.outcome();
         }
         assert!(Instant::now() < until, "w{workspace} stays unavailable");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -63,7 +63,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 
     let held = stream::iter(0..REQUESTS).map(async |number| {
         let held = envoy.delete(&format!("w{number}")).await;
-        assert_eq!(held.status, 202, "{held:?}");
+        assert_eq!(held.outcome(), HELD, "{held:?}");
         if number % 2 == 0 {
             alice.approve(&held.id()).await;
         }
@@ -77,7 +77,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
         answered.fetch_add(1, Ordering::Relaxed);
         (number, status)
     });
-    let storm = storm.buffer_unordered(CONCURRENCY).collect::<BTreeMap<usize, u16>>();
+    let storm = storm.buffer_unordered(CONCURRENCY).collect::<BTreeMap<usize, String>>();
     let reach = async |share: usize| {
         while answered.load(Ordering::Relaxed) < REQUESTS * share / 4 {
             crate::poll::pause().await;
@@ -101,9 +101,9 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
     for (number, status) in &statuses {
         let line = format!("DELETE /workspaces/w{number}");
         let runs: Vec<_> = executed.iter().filter(|one| one.line == line).collect();
-        assert_eq!(runs.len(), usize::from(*status == 200), "{line}: {status}");
+        assert_eq!(runs.len(), usize::from(status == "200"), "{line}: {status}");
         assert!(runs.iter().all(|run| run.approvals == [held[number].clone()]), "{line}");
-        assert!(number % 2 == 0 || *status == 202, "{line} is not approved: {status}");
+        assert!(number % 2 == 0 || status == HELD, "{line} is not approved: {status}");
     }
     // An approval whose consumption was not answered in time is spent. That happens to few.
     let spent = REQUESTS / 2 - executed.len();
@@ -136,7 +136,7 @@ async fn a_failed_operation_is_not_repeated() {
     let held = scene.envoy.delete("w1").await;
     scene.alice.approve(&held.id()).await;
     assert_eq!(scene.envoy.delete("w1").await.status, 503, "the backend's own response");
-    assert_eq!(scene.envoy.delete("w1").await.status, 202);
+    assert_eq!(scene.envoy.delete("w1").await.outcome(), HELD);
     assert_eq!(scene.backend.executed().len(), 1);
 }
 

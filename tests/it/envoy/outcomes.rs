@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Backend, Envoy, Scene, policy};
+use super::{Backend, Envoy, HELD, Scene, policy};
 use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
@@ -13,7 +13,7 @@ use crate::{
 async fn an_approved_request_reaches_the_backend_once() {
     let scene = Scene::new().await;
     let held = scene.envoy.delete("w1").await;
-    assert_eq!(held.status, 202);
+    assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
     assert!(held.headers.contains("content-type: application/json"), "{held:?}");
     let expected = json!({
@@ -21,6 +21,11 @@ async fn an_approved_request_reaches_the_backend_once() {
         "approval_id": held.id(),
         "action": "delete_workspace",
         "reason": "DELETE /workspaces/w1",
+        "message": format!(
+            "Nothing was executed, because this request needs an approval. Repeat the same request \
+             once a person has approved it with `approval-authority approve {}`",
+            held.id()
+        ),
     });
     assert_eq!(held.json(), expected);
     assert_eq!(scene.envoy.delete("w1").await.id(), held.id(), "asking again joins it");
@@ -33,11 +38,22 @@ async fn an_approved_request_reaches_the_backend_once() {
     let executed = scene.backend.executed();
     assert_eq!(executed.len(), 1);
     assert_eq!(executed[0].approvals, [held.id()]);
+    assert!(!executed[0].has_timeout, "a slow call would get 504, and still run");
 
     let next = scene.envoy.delete("w1").await;
-    assert_eq!(next.status, 202, "it was good for once");
+    assert_eq!(next.outcome(), HELD, "it was good for once");
     assert_ne!(next.id(), held.id());
     assert_eq!(scene.backend.executed().len(), 1);
+}
+
+#[tokio::test]
+async fn message_of_a_held_request_links_to_the_inbox() {
+    let database = Database::new().await;
+    let server = TestServer::with_inbox(&database.url, &policy()).await;
+    let envoy = Envoy::start(server.address, Backend::start().await.address).await;
+    let held = envoy.delete("w1").await;
+    let (message, page) = (held.json()["message"].to_string(), format!("/approvals/{}", held.id()));
+    assert!(message.contains("approved it at http://") && message.contains(&page), "{message}");
 }
 
 #[tokio::test]
@@ -78,9 +94,9 @@ async fn no_other_spelling_gets_around_a_denial() {
         "DELETE /workspaces/w1/",
         "DELETE /WORKSPACES/%57%31",
     ] {
-        assert_eq!(send(line).await.status, 403, "{line}");
+        assert_eq!(send(line).await.outcome(), "403 denied", "{line}");
     }
-    assert_eq!(send("DELETE /workspaces/w2").await.status, 202, "nobody denied that");
+    assert_eq!(send("DELETE /workspaces/w2").await.outcome(), HELD, "nobody denied that");
 
     scene.alice.approve(&pending.id()).await;
     assert_eq!(send("DELETE /workspaces/w1?x=2").await.status, 200, "approved after the denial");
@@ -95,7 +111,7 @@ async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
     {
         let key = [("Idempotency-Key", key)];
         let held = scene.envoy.send(line, &key, "").await;
-        assert_eq!(held.status, 202, "{held:?}");
+        assert_eq!(held.outcome(), HELD, "{held:?}");
         scene.alice.approve(&held.id()).await;
         assert_eq!(scene.envoy.send(line, &key, "").await.status, 200);
         let repeated = scene.envoy.send(line, &key, "").await;
@@ -119,7 +135,7 @@ async fn approval_does_not_match_another_body_or_query() {
     let held = send("?a=1", "one").await;
     scene.alice.approve(&held.id()).await;
     for (query, body) in [("?a=1", "two"), ("?a=2", "one"), ("", "one"), ("?a=1", "")] {
-        assert_eq!(send(query, body).await.status, 202, "{query} {body}");
+        assert_eq!(send(query, body).await.outcome(), HELD, "{query} {body}");
     }
     assert_eq!(send("?a=1", "one").await.status, 200);
     assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1?a=1"]);
@@ -136,8 +152,11 @@ async fn approval_does_not_match_another_header() {
     let unreadable = send(&[("Stripe-Account", "caf\u{e9}")]).await;
     assert_eq!(unreadable.status, 400, "a byte that is not UTF-8: {unreadable:?}");
     let other = send(&[("Stripe-Account", "b")]).await;
-    assert_eq!((other.status, &other.json()["other_headers"]), (202, &json!(["stripe-account"])));
-    assert_eq!(send(&[]).await.status, 202);
+    assert_eq!(
+        (&*other.outcome(), &other.json()["other_headers"]),
+        (HELD, &json!(["stripe-account"]))
+    );
+    assert_eq!(send(&[]).await.outcome(), HELD);
     assert_eq!(send(&[("Stripe-Account", "a"), ("Traceparent", "2")]).await.status, 200);
     assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1"]);
 }
@@ -171,7 +190,7 @@ async fn a_request_and_a_call_to_the_gate_are_different_operations() {
     let scene = Scene::new().await;
     let asked = scene.server.caller("backend").await.require("w1", "delete_workspace").await;
     scene.alice.approve(&id(&asked)).await;
-    assert_eq!(scene.envoy.delete("w1").await.status, 202);
+    assert_eq!(scene.envoy.delete("w1").await.outcome(), HELD);
 }
 
 #[tokio::test]
@@ -202,7 +221,7 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
     };
     let stop_id = stop(&scene.alice, "", "").await.expect("stopped");
     assert_repeated().await;
-    assert_eq!(send(("DELETE /workspaces/w1", "new")).await.status, 403);
+    assert_eq!(send(("DELETE /workspaces/w1", "new")).await.outcome(), "403 refused");
     resume(&scene.alice, &stop_id).await.expect("resumed");
     assert_repeated().await;
     assert_eq!(scene.backend.lines().len(), 2);

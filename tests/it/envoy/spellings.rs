@@ -38,7 +38,7 @@ async fn no_spelling_of_a_path_reaches_the_backend() {
         "http://api//workspaces/w1",
     ] {
         let answer = scene.envoy.send(&format!("DELETE {path}"), &[], "").await;
-        assert!(matches!(answer.status, 202 | 400 | 403), "{path}: {answer:?}");
+        assert!(matches!(answer.status, 400 | 403), "{path}: {answer:?}");
         assert_eq!(scene.backend.lines(), [] as [&str; 0], "{path}");
     }
 }
@@ -57,7 +57,7 @@ async fn other_methods_cannot_bypass_a_gated_one() {
         ("PUT /workspaces/w1", &[("X_HTTP_Method_Override", "DELETE")], ""),
     ] {
         let answer = scene.envoy.send(line, headers, body).await;
-        assert!(matches!(answer.status, 202 | 400 | 403), "{line} {headers:?}: {answer:?}");
+        assert!(matches!(answer.status, 400 | 403), "{line} {headers:?}: {answer:?}");
     }
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);
 }

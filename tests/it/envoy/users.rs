@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::{Backend, Envoy, policy};
+use super::{Backend, Envoy, HELD, policy};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -100,7 +100,7 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
     let alice = server.caller("alice").await;
     assert_eq!(alice.get(&held.id()).await.expect("it").on_behalf_of, "sam");
     alice.approve(&held.id()).await;
-    assert_eq!(delete(&kim).await.status, 202, "it is not kim's");
+    assert_eq!(delete(&kim).await.outcome(), HELD, "it is not kim's");
     assert_eq!(delete(&sam).await.status, 200);
     let nobody = envoy.delete("w1").await;
     assert_eq!((nobody.status, &nobody.json()["status"]), (403, &json!("refused")));
@@ -140,6 +140,6 @@ async fn proxy_can_authenticate_with_a_certificate() {
     ];
     let backend = Backend::start().await;
     let envoy = Envoy::with(server.address, backend.address, &edits).await;
-    assert_eq!(envoy.delete("w1").await.status, 202);
+    assert_eq!(envoy.delete("w1").await.outcome(), HELD);
     assert_eq!(envoy.send("GET /", &[], "").await.status, 200);
 }

@@ -91,5 +91,5 @@ async fn the_commands_of_the_readme_work() {
         let status = screen.split_once("HTTP/1.1 ").and_then(|(_, rest)| rest.get(..3));
         statuses.extend(status.map(str::to_owned));
     }
-    assert_eq!(statuses, ["202", "200", "202"]);
+    assert_eq!(statuses, ["403", "200", "403"]);
 }

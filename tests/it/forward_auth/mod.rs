@@ -11,7 +11,6 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
     net::{TcpListener, UnixStream},
@@ -55,6 +54,10 @@ allow = true
 [[routes]]
 request = "GET /{rest...}"
 allow = true
+
+[[backends.files.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "deprovision_workspace"
 "#;
 
 const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\nrequest_id = \"X-Request-Id\"\n";
@@ -63,12 +66,6 @@ const DELETE: &str = "DELETE /workspaces/w1";
 
 fn policy() -> String {
     policy_text() + ROUTES
-}
-
-/// The HTTP status, and the status in the body.
-fn outcome(answer: &Answer) -> String {
-    let body: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-    format!("{} {}", answer.status, body["status"].as_str().unwrap_or_default()).trim().to_owned()
 }
 
 /// A backend that records each request and keeps its connections open. For the workspace `broken`,
@@ -197,7 +194,7 @@ impl Scene {
     /// Sends a request that is held, and approves it.
     async fn approve(&self, proxy: &Proxy, line: &str, headers: &[(&str, &str)]) -> String {
         let held = proxy.send(line, headers, "").await;
-        assert_eq!(outcome(&held), "403 pending_approval", "{held:?}");
+        assert_eq!(held.outcome(), "403 pending_approval", "{held:?}");
         self.alice.approve(&held.id()).await.id
     }
 }

@@ -6,7 +6,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use super::{CONFIG, DELETE, ProxyKind, Scene, outcome, with_each_proxy};
+use super::{CONFIG, DELETE, ProxyKind, Scene, with_each_proxy};
 use crate::{database::Database, proxy::Proxy as DatabaseProxy};
 
 with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_request_is_not_repeated);
@@ -20,7 +20,7 @@ async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
 
     drop(link);
     assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
-    assert_eq!(outcome(&proxy.send(DELETE, &[], "").await), "403 unavailable");
+    assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "403 unavailable");
 
     scene.server.signal(Signal::SIGSTOP);
     let impatient = scene.proxy(kind, &[("timeout 2s", "timeout 50ms")]).await;
@@ -45,7 +45,7 @@ async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
     // Opens a connection that the proxy could reuse.
     proxy.send("GET /", &[], "").await;
     assert_eq!(proxy.send(line, &key, "").await.status, 502);
-    assert_eq!(outcome(&proxy.send(line, &key, "").await), "403 repeated");
+    assert_eq!(proxy.send(line, &key, "").await.outcome(), "403 repeated");
     assert_eq!(scene.backend.lines(), ["GET /", line]);
 }
 

@@ -2,12 +2,14 @@
 
 use serde_json::json;
 
-use super::{DELETE, ProxyKind, Scene, outcome, with_each_proxy};
+use super::{DELETE, ProxyKind, Scene, with_each_proxy};
 
 with_each_proxy!(
     an_approved_request_passes_once,
     client_cannot_impersonate_the_proxy,
     no_unseen_body_reaches_a_gated_route,
+    large_upload_passes,
+    proxy_names_the_backend_in_the_path,
 );
 
 async fn an_approved_request_passes_once(kind: ProxyKind) {
@@ -21,6 +23,7 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
         "approval_id": id,
         "action": "delete_workspace",
         "reason": DELETE,
+        "message": held.json()["message"].as_str().expect("a message"),
     });
     assert_eq!((held.status, held.json()), (403, expected));
     for header in [
@@ -33,7 +36,7 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     }
 
     scene.alice.approve(&id).await;
-    assert_eq!(outcome(&proxy.send(DELETE, &[], "").await), "403 pending_approval");
+    assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "403 pending_approval");
     let other = proxy.send(line, &[("stripe-account", "b")], "").await;
     assert_eq!(other.json()["other_headers"], json!(["stripe-account"]));
     // Each of these would end a call of gRPC.
@@ -43,8 +46,8 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     assert_eq!(scene.backend.last().headers()["authorization"], "Bearer own");
 
     scene.alice.deny(&proxy.send(line, &[], "").await.id()).await;
-    assert_eq!(outcome(&proxy.send(line, &[], "").await), "403 denied");
-    assert_eq!(outcome(&proxy.send("PUT /unlisted", &[], "").await), "403 refused");
+    assert_eq!(proxy.send(line, &[], "").await.outcome(), "403 denied");
+    assert_eq!(proxy.send("PUT /unlisted", &[], "").await.outcome(), "403 refused");
     assert_eq!(scene.backend.lines(), [line]);
 }
 
@@ -68,10 +71,10 @@ async fn client_cannot_impersonate_the_proxy(kind: ProxyKind) {
         assert_eq!(values("x-forwarded-host"), ["api"]);
         assert!(values("x-forwarded-uri").is_empty() && values("x-forwarded-method").is_empty());
     }
-    assert_eq!(outcome(&proxy.send(DELETE, &own, "").await), "403 pending_approval");
-    assert_eq!(outcome(&proxy.send("DELETE /projects/p1", &own, "a").await), "403 incomplete");
+    assert_eq!(proxy.send(DELETE, &own, "").await.outcome(), "403 pending_approval");
+    assert_eq!(proxy.send("DELETE /projects/p1", &own, "a").await.outcome(), "403 incomplete");
     for header in [("x-http-method-override", "DELETE"), ("x-original-url", "/other")] {
-        assert_eq!(outcome(&proxy.send("GET /", &[header], "").await), "403 invalid");
+        assert_eq!(proxy.send("GET /", &[header], "").await.outcome(), "403 invalid");
     }
     assert_eq!(scene.backend.lines(), [DELETE, "GET /workspaces/w1"]);
 }
@@ -97,4 +100,24 @@ async fn no_unseen_body_reaches_a_gated_route(kind: ProxyKind) {
         assert_eq!(silent.send(DELETE, headers, body).await.status, 200);
         assert_eq!(scene.backend.last().body(), "");
     }
+}
+
+async fn large_upload_passes(kind: ProxyKind) {
+    let (_database, scene) = Scene::new().await;
+    let upload = "x".repeat(2 << 20);
+    let answer = scene.proxy(kind, &[]).await.send("POST /uploads", &[], &upload).await;
+    assert_eq!((answer.status, scene.backend.last().body().len()), (200, upload.len()));
+}
+
+async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
+    let (_database, scene) = Scene::new().await;
+    let proxy = scene.proxy(kind, &[("/check", "/check/files")]).await;
+    let id = scene.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
+    let approval = scene.alice.get(&id).await.expect("the approval");
+    assert_eq!(approval.action, "deprovision_workspace");
+    assert_eq!(proxy.send("DELETE /workspaces/w1?backend=other", &[], "").await.status, 200);
+    assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "403 refused", "a top-level route");
+    // As if a variable in the proxy's configuration were empty.
+    let unnamed = scene.proxy(kind, &[("/check", "/check/")]).await;
+    assert_eq!(unnamed.send("GET /", &[], "").await.outcome(), "403 refused");
 }

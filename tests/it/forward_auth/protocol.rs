@@ -5,7 +5,7 @@ use reqwest::{Certificate, Client, Identity};
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use super::{Scene, outcome, policy};
+use super::{Scene, policy};
 use crate::{
     certificates::Authority,
     database::Database,
@@ -52,7 +52,7 @@ async fn only_a_proxy_may_ask_and_every_error_is_403() {
         // Without proxy.request_id, the client may have chosen it.
         (&[("x-request-id", "1")], "403 pending_approval"),
     ] {
-        assert_eq!(outcome(&check(&scene, changed).await), expected, "{changed:?}");
+        assert_eq!(check(&scene, changed).await.outcome(), expected, "{changed:?}");
     }
 }
 
@@ -67,7 +67,7 @@ async fn request_id_replays_the_allow_response_only_for_the_same_request() {
         (&[("x-hop", "2"), ("x-forwarded-uri", "/workspaces/w2")], "403 repeated"),
         (&[("x-hop", "3")], "403 pending_approval"),
     ] {
-        assert_eq!(outcome(&check(&scene, changed).await), expected, "{changed:?}");
+        assert_eq!(check(&scene, changed).await.outcome(), expected, "{changed:?}");
     }
 }
 

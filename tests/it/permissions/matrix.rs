@@ -303,7 +303,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             let answer = authorization.check(CheckRequest { attributes }).await;
             answer.map(|answer| match answer.into_inner().http_response {
                 Some(HttpResponse::DeniedResponse(held)) => match held.status.map(|it| it.code) {
-                    Some(202) => ok,
+                    Some(403) if held.body.contains("pending_approval") => ok,
                     Some(403) => "ROLE_MISSING".to_owned(),
                     other => panic!("{other:?}"),
                 },

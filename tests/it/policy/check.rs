@@ -292,3 +292,13 @@ async fn other_files_are_refused() {
     assert!(faults.contains("policy.toml: cannot be read: No such file"), "{faults}");
     assert_eq!(output.status.code(), Some(1));
 }
+
+#[tokio::test]
+async fn routes_are_listed_by_backend() {
+    let policy = "[backends.git]\nnamespace = \"acme\"\nprincipals = [\"tokens:proxy\"]\n\
+                  [[backends.git.routes]]\nrequest = \"GET /repos\"\nallow = true\n";
+    let (code, printed, _) = check_text(policy).await;
+    let heading = "\nbackend git: namespace acme, principals tokens:proxy\nREQUEST";
+    let routes = printed.split_once(heading).map_or("", |(_, routes)| routes);
+    assert!(code == Some(0) && routes.contains("GET /repos"), "{printed}");
+}

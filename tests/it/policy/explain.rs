@@ -221,3 +221,18 @@ allow = true
         check(&format!("{policy}[[routes]]\nrequest = \"{opener}\"\nallow = true\n")).await;
     assert!(!opened.contains("GATED ROUTE"), "{opened}");
 }
+
+#[tokio::test]
+async fn backend_option_selects_the_routes() {
+    let policy = "[[backends.git.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
+                  [[backends.wiki.routes]]\nrequest = \"DELETE /{page}\"\nallow = true\n";
+    for (option, code, expected) in [
+        (&["--backend", "git"][..], 0, r#""backend":"git""#),
+        (&["--backend", "wiki"], 0, "allow: "),
+        (&["--backend", "other"], 1, "no backend \"other\": set --backend to one of git, wiki"),
+        (&[], 1, "no top-level routes or tools: set --backend"),
+    ] {
+        let (actual, text) = explain_under(policy, &[&["DELETE", "/w1"], option].concat()).await;
+        assert!(actual == Some(code) && text.contains(expected), "{option:?}: {text}");
+    }
+}

@@ -15,6 +15,7 @@ use crate::{
 };
 
 mod approvers;
+pub mod backend;
 mod case;
 pub mod condition;
 pub mod file;
@@ -27,7 +28,8 @@ pub mod title;
 
 pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
-    case::context_fields, condition::Members, routes::Routes, severity::Severity, title::Title,
+    backend::Backends, case::context_fields, condition::Members, routes::Routes,
+    severity::Severity, title::Title,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -260,7 +262,7 @@ pub struct Policy {
     unlisted_actions: UnlistedActions,
     bindings: Vec<Binding>,
     people: Arc<People>,
-    routes: Routes,
+    backends: Backends,
     link_hosts: Vec<String>,
     digest: Arc<str>,
 }
@@ -273,7 +275,7 @@ impl Policy {
         unlisted_actions: UnlistedActions,
         bindings: Vec<Binding>,
         people: People,
-        routes: Routes,
+        backends: Backends,
         link_hosts: Vec<String>,
     ) -> Result<Self, String> {
         let mut everything = serde_json::json!({
@@ -283,9 +285,8 @@ impl Policy {
             "people": &people,
             "unlisted_actions": unlisted_actions,
         });
-        // Without routes, the digest is that of older servers.
-        if !routes.is_empty() {
-            everything["requests"] = serde_json::json!(&routes);
+        if !backends.is_empty() {
+            everything["backends"] = serde_json::json!(&backends);
         }
         if !link_hosts.is_empty() {
             everything["link_hosts"] = serde_json::json!(&link_hosts);
@@ -298,7 +299,7 @@ impl Policy {
             unlisted_actions,
             bindings,
             people,
-            routes,
+            backends,
             link_hosts,
             digest,
         })
@@ -335,9 +336,14 @@ impl Policy {
         &self.people
     }
 
-    /// The HTTP requests and tools that are gated.
+    /// The systems behind proxies, with their routes and tools.
+    pub fn backends(&self) -> &Backends {
+        &self.backends
+    }
+
+    /// The top-level routes and tools only. Those of named backends are in [`Policy::backends`].
     pub fn routes(&self) -> &Routes {
-        &self.routes
+        &self.backends.default.routes
     }
 
     /// The hosts whose addresses are links on the inbox page.

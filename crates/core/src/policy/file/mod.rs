@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
+use approval_api::names::{Action, BackendName, Namespace, Principal, WorkspaceId};
 use jiff::SignedDuration;
 use serde::Deserialize;
 use toml::Spanned;
@@ -22,6 +22,7 @@ use crate::{
     },
 };
 
+mod backends;
 mod budgets;
 mod cases;
 mod routes;
@@ -63,6 +64,8 @@ struct PolicyFile {
     routes: Vec<Spanned<routes::GateTable>>,
     #[serde(default)]
     tools: Vec<Spanned<routes::GateTable>>,
+    #[serde(default)]
+    backends: BTreeMap<Spanned<BackendName>, backends::BackendTable>,
     #[serde(default)]
     link_hosts: Vec<Spanned<String>>,
 }
@@ -166,11 +169,12 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
         defaults: &defaults,
         unlisted,
     };
-    let routes = routes::routes(file.routes, file.tools, &file.ignore, &known, &mut errors);
+    let default = backends::BackendTable::top_level(file.routes, file.tools);
+    let backends = backends::backends(default, file.backends, &file.ignore, &known, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
-    Policy::new(actions, defaults, unlisted, bindings, people, routes, link_hosts)
+    Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts)
         .map_err(|message| vec![FileError { line: 1, message }])
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use approval_api::names::{Action, Namespace};
+use approval_api::names::{Action, BackendName, Namespace};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -48,21 +48,25 @@ pub(super) struct ActionRules<'a> {
     pub(super) unlisted: UnlistedActions,
 }
 
+/// What routes and tools inherit from their backend.
+pub(super) struct GateDefaults<'a> {
+    pub(super) backend: Option<&'a BackendName>,
+    pub(super) namespace: &'a Namespace,
+    pub(super) ignore: &'a [Source],
+}
+
 pub(super) fn routes(
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
-    ignored: &[Source],
+    defaults: &GateDefaults<'_>,
     actions: &ActionRules<'_>,
     errors: &mut FileErrors<'_>,
 ) -> Routes {
     let mut read = Routes::default();
-    if !ignored.iter().all(Source::is_header) {
-        errors.add(&super::WHOLE_FILE, "ignore at the top of the file can name headers only");
-    }
     for table in routes {
         let span = table.span();
         let mut table = table.into_inner();
-        table.ignore.extend_from_slice(ignored);
+        table.ignore.extend_from_slice(defaults.ignore);
         let (Some(request), None) = (table.request.take(), table.tool.take()) else {
             errors.add(&span, "a route has the key request, and no tool");
             continue;
@@ -82,13 +86,13 @@ pub(super) fn routes(
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
-        let gate = table.rule(Some(&request), actions, &span, errors);
+        let gate = table.rule(Some(&request), defaults, actions, &span, errors);
         read.routes.push(Route { request, gate });
     }
     for table in tools {
         let span = table.span();
         let mut table = table.into_inner();
-        table.ignore.extend_from_slice(ignored);
+        table.ignore.extend_from_slice(defaults.ignore);
         let (Some(tool), None) = (table.tool.take(), table.request.take()) else {
             errors.add(&span, "a tool has the key tool, and no request");
             continue;
@@ -98,7 +102,7 @@ pub(super) fn routes(
                 "no call reaches this tool: an earlier one fits them all, so move this one up";
             errors.add(&span, message);
         }
-        let gate = table.rule(None, actions, &span, errors);
+        let gate = table.rule(None, defaults, actions, &span, errors);
         read.tools.push(Tool { tool, gate });
     }
     read
@@ -109,6 +113,7 @@ impl GateTable {
     fn rule(
         self,
         template: Option<&Template>,
+        defaults: &GateDefaults<'_>,
         actions: &ActionRules<'_>,
         span: &Range<usize>,
         errors: &mut FileErrors<'_>,
@@ -200,7 +205,8 @@ impl GateTable {
         let numbers = rule.members.iter().filter(|(_, kind)| **kind == MemberKind::Number);
         Some(GateRule {
             action,
-            namespace: namespace.unwrap_or_else(Namespace::default_namespace),
+            backend: defaults.backend.cloned(),
+            namespace: namespace.unwrap_or_else(|| defaults.namespace.clone()),
             workspace_id,
             context,
             numbers: numbers.map(|(name, _)| name.clone()).collect(),

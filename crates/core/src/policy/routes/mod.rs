@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{
     digest::{Context, RequestHash},
-    names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+    names::{Action, BackendName, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
 };
 use aws_lc_rs::hmac;
 use serde::Serialize;
@@ -103,6 +103,9 @@ pub struct Tool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GateRule {
     pub action: Action,
+    /// `None` in the default backend. An approval covers the name, but denials and budgets don't.
+    #[serde(skip)]
+    pub backend: Option<BackendName>,
     pub namespace: Namespace,
     pub workspace_id: Source,
     /// Fields for approvers to read.

@@ -77,7 +77,8 @@ impl GateRule {
             None => self.of_body(parts, key),
         };
         let content = content.map_err(|why| format!("the body {why}"))?;
-        let request = [line, content.bound].into_iter().flatten().collect();
+        let backend = self.backend.iter().map(|name| ("backend".to_owned(), name.as_str().into()));
+        let request = [line, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
         let tool = call.map(|call| &call.name);
         // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or
@@ -268,6 +269,10 @@ impl GateRule {
         let mut text = format!("{} {}", parts.request.method, parts.request.path());
         if let Some(call) = call {
             text = format!("{text}: the tool {}", call.name);
+        }
+        // Lists and notifications show the reason, but not the context.
+        if let Some(backend) = &self.backend {
+            text = format!("{backend}: {text}");
         }
         text = text.chars().take(MAX_REQUEST_LINE_CHARS).collect();
         let given = match &self.reason {

@@ -1,0 +1,84 @@
+//! Reads `[backends.NAME]`, and the top-level routes and tools as the default backend.
+
+use std::collections::BTreeMap;
+
+use approval_api::names::{BackendName, Namespace, Principal};
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{
+    WHOLE_FILE,
+    routes::{self, ActionRules, GateDefaults, GateTable},
+};
+use crate::{
+    parse::document::FileErrors,
+    policy::{
+        Selector,
+        backend::{Backend, Backends},
+        routes::Source,
+    },
+};
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct BackendTable {
+    namespace: Option<Namespace>,
+    principals: Option<Selector<Principal>>,
+    ignore: Vec<Source>,
+    routes: Vec<Spanned<GateTable>>,
+    tools: Vec<Spanned<GateTable>>,
+}
+
+/// `ignored`: the top-level `ignore`, which applies to all backends.
+pub(super) fn backends(
+    default: BackendTable,
+    named: BTreeMap<Spanned<BackendName>, BackendTable>,
+    ignored: &[Source],
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) -> Backends {
+    if !ignored.iter().all(Source::is_header) {
+        errors.add(&WHOLE_FILE, "ignore at the top of the file can name headers only");
+    }
+    let default = default.backend(None, ignored, actions, errors);
+    let named = named.into_iter().map(|(name, table)| {
+        let (span, name) = (name.span(), name.into_inner());
+        if !table.ignore.iter().all(Source::is_header) {
+            errors.add(&span, format!("ignore of the backend {name} can name headers only"));
+        }
+        // A `[[routes]]` below `[backends.NAME]` looks nested, but is a top-level table in TOML.
+        if table.routes.is_empty() && table.tools.is_empty() {
+            let message = format!(
+                "the backend {name} has no routes or tools: add [[backends.{name}.routes]] or \
+                 [[backends.{name}.tools]]"
+            );
+            errors.add(&span, message);
+        }
+        (name.clone(), table.backend(Some(name), ignored, actions, errors))
+    });
+    Backends { default, named: named.collect() }
+}
+
+impl BackendTable {
+    pub(super) fn top_level(
+        routes: Vec<Spanned<GateTable>>,
+        tools: Vec<Spanned<GateTable>>,
+    ) -> Self {
+        Self { routes, tools, ..Self::default() }
+    }
+
+    fn backend(
+        self,
+        name: Option<BackendName>,
+        ignored: &[Source],
+        actions: &ActionRules<'_>,
+        errors: &mut FileErrors<'_>,
+    ) -> Backend {
+        let namespace = self.namespace.unwrap_or_else(Namespace::default_namespace);
+        let ignore = &[&self.ignore[..], ignored].concat();
+        let defaults = GateDefaults { backend: name.as_ref(), namespace: &namespace, ignore };
+        let routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
+        let principals = self.principals.unwrap_or_else(Selector::all);
+        Backend { name, namespace, principals, routes }
+    }
+}

@@ -1,0 +1,131 @@
+//! One policy for several backends, each behind its own Envoy.
+
+use approval_client::proto::StopRequest;
+
+use super::{Backend, Envoy, HELD, naming};
+use crate::{
+    database::Database,
+    harness::{TestServer, binding},
+    server::{policy_text, tokens_text},
+};
+
+const ROUTES: &str = r#"
+[[routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+
+[[routes]]
+request = "POST /refunds/{workspace_id}"
+action = "refund"
+
+[[routes]]
+request = "GET /{rest...}"
+allow = true
+"#;
+
+const REFUND: &str = r#"
+[[actions.refund.cases]]
+when = "true"
+allow = true
+budget = { name = "refunds", calls = 2, within = "1h" }
+"#;
+
+/// The same routes for each backend. `settings` are further keys of the second.
+fn policy(settings: &str) -> String {
+    let routes = |name| ROUTES.replace("[[routes]]", &format!("[[backends.{name}.routes]]"));
+    let (blue, green) = (routes("blue"), routes("green"));
+    format!("{}{REFUND}{blue}[backends.green]\n{settings}\n{green}", policy_text())
+}
+
+struct Scene {
+    blue: Envoy,
+    green: Envoy,
+    backend: Backend,
+    server: TestServer,
+    _database: Database,
+}
+
+impl Scene {
+    async fn new(policy: &str) -> Self {
+        let database = Database::new().await;
+        let server = TestServer::with_policy(&database.url, policy).await;
+        let backend = Backend::start().await;
+        let envoy = |name| Envoy::for_backend(name, server.address, backend.address);
+        let (blue, green) = tokio::join!(envoy("blue"), envoy("green"));
+        Self { blue, green, backend, server, _database: database }
+    }
+}
+
+#[tokio::test]
+async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
+    let scene = Scene::new(&policy("")).await;
+    let (Scene { blue, green, .. }, alice) = (&scene, scene.server.caller("alice").await);
+    let approved = alice.approve(&blue.delete("w1").await.id()).await;
+    assert_eq!(approved.reason, "blue: DELETE /workspaces/w1");
+    let other = green.delete("w1").await;
+    assert_eq!(other.outcome(), HELD);
+    assert_eq!(blue.delete("w1").await.status, 200);
+
+    alice.deny(&other.id()).await;
+    assert_eq!(blue.delete("w1").await.outcome(), "403 denied");
+
+    // Each backend has its own idempotency keys.
+    for (envoy, key, outcome) in
+        [(blue, "a", "200"), (blue, "a", "409 repeated"), (green, "a", "200"), (green, "b", HELD)]
+    {
+        let answer = envoy.send("POST /refunds/w1", &[("idempotency-key", key)], "").await;
+        assert_eq!(answer.outcome(), outcome, "{answer:?}");
+    }
+    assert_eq!(scene.backend.lines().len(), 3);
+}
+
+#[tokio::test]
+async fn proxy_may_name_only_its_own_backends() {
+    let scene = Scene::new(&policy("principals = [\"tokens:backend-2\"]")).await;
+    let (authority, backend) = (scene.server.address, scene.backend.address);
+    let assert_refused = async |envoy: &Envoy, why: &str| {
+        for line in ["GET /", "DELETE /workspaces/w1"] {
+            let answer = envoy.send(line, &[("backend", "blue")], "").await;
+            assert_eq!(answer.outcome(), "403 refused");
+            assert!(answer.body.contains(why), "{answer:?}");
+        }
+    };
+    assert_refused(&scene.green, "not among the principals").await;
+    assert_refused(&Envoy::start(authority, backend).await, "no backend is named").await;
+
+    let (from, to) = naming("green");
+    let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
+    let stranger = Envoy::with(authority, backend, &[(from, &to), token]).await;
+    let requester = binding("requester", "stranger", "workspaces = [\"*\"]");
+    let reload = async |policy: String| {
+        scene.server.reload(&(policy + ROUTES + &requester), &tokens_text()).await;
+    };
+    reload(policy("namespace = \"acme\"")).await;
+    assert_refused(&stranger, "not a requester in the namespace").await;
+    reload(policy("").replace("green", "red")).await;
+    assert_refused(&stranger, "the policy has no backend").await;
+    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
+
+    reload(policy("principals = [\"tokens:stranger\"]")).await;
+    assert_eq!(stranger.send("GET /", &[], "").await.status, 200);
+}
+
+#[tokio::test]
+async fn stop_reaches_only_the_backends_of_its_namespace() {
+    let scene = Scene::new(&(policy("namespace = \"acme\"") + ROUTES)).await;
+    let default = Envoy::start(scene.server.address, scene.backend.address).await;
+    let held = scene.green.delete("w1").await;
+    assert!(held.body.contains(&format!("approve {} --namespace acme", held.id())), "{held:?}");
+
+    let (namespace, reason) = ("acme".to_owned(), "an incident".to_owned());
+    let mut alice = scene.server.caller("alice").await.approvals;
+    alice.stop(StopRequest { namespace, reason, ..Default::default() }).await.expect("stopped");
+    for (envoy, read, delete) in [
+        (&scene.green, "403 refused", "403 refused"),
+        (&scene.blue, "200", HELD),
+        (&default, "200", HELD),
+    ] {
+        assert_eq!(envoy.send("GET /", &[], "").await.outcome(), read);
+        assert_eq!(envoy.delete("w1").await.outcome(), delete);
+    }
+}
