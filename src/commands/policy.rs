@@ -6,7 +6,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use approval_api::names::{Action, Principal};
 use approval_cli::table::Table;
 use approval_core::policy::{
-    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector, backend::Backend, file,
+    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
+    backend::Backend,
+    file,
     routes::{ClosedPath, GateRule, Routes},
     severity::Severity,
 };

@@ -78,7 +78,11 @@ fn warnings(text: &str) -> Vec<FileError> {
 
 #[test]
 fn example_policies_have_no_warnings() {
-    for file in ["examples/envoy/policy.toml", "deploy/compose/config/policy.toml"] {
+    for file in [
+        "examples/envoy/policy.toml",
+        "examples/backends/policy.toml",
+        "deploy/compose/config/policy.toml",
+    ] {
         let text = page(file);
         assert!(policy::file::parse(&text).is_ok(), "{file}");
         assert_eq!(warnings(&text), [], "{file}");

@@ -35,6 +35,7 @@ mod hidden;
 mod named_backends;
 mod outages;
 mod outcomes;
+mod real_clients;
 mod spellings;
 mod tools;
 mod users;
@@ -203,7 +204,6 @@ impl Envoy {
 
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).expect("the example");
         let ports = [
@@ -216,8 +216,14 @@ impl Envoy {
             assert!(config.contains(from), "{from}");
             config = config.replacen(from, &to, 1);
         }
+        Self::with_config(&config).await
+    }
+
+    /// With a configuration of the test's own. Requests go to its first listener.
+    pub async fn with_config(config: &str) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
         // A busy machine takes longer.
-        config = config.replace("timeout: 2s", "timeout: 30s");
+        let mut config = config.replace("timeout: 2s", "timeout: 30s");
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
         let file = dir.path().join("envoy.yaml");
         std::fs::write(&file, config).expect("written");

@@ -127,7 +127,7 @@ async fn proxy_that_times_out_first_executes_nothing() {
     holder.rollback().await.expect("unlocked");
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);
     let again = send_with_retries(&scene.envoy, 1).await;
-    assert_eq!(scene.backend.executed().len(), usize::from(again == 200), "{again}");
+    assert_eq!(scene.backend.executed().len(), usize::from(again == "200"), "{again}");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::{DELETE, ProxyKind, Scene, with_each_proxy};
+use crate::{database::Database, documents::section, port::unused_address};
 
 with_each_proxy!(
     an_approved_request_passes_once,
@@ -120,4 +121,32 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
     // As if a variable in the proxy's configuration were empty.
     let unnamed = scene.proxy(kind, &[("/check", "/check/")]).await;
     assert_eq!(unnamed.send("GET /", &[], "").await.outcome(), "403 refused");
+}
+
+#[tokio::test]
+async fn documented_sign_in_server_names_the_user() {
+    let database = Database::new().await;
+    let scene = Scene::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
+    let (gate, sign_in) = (unused_address(), unused_address());
+    let section = section("nginx");
+    let (_, block) = section.split_once("```nginx").expect("a block");
+    let (outer, _) = block.split_once("```").expect("its end");
+    let outer = outer
+        .replace("127.0.0.1:10000", &gate.to_string())
+        .replace("127.0.0.1:4180", &sign_in.to_string())
+        .replace("listen 8080", "listen 127.0.0.1:10000");
+    let servers = format!(
+        "{outer} server {{ listen {sign_in}; if ($cookie_user = '') {{ return 401; }}
+         add_header X-Auth-Request-User $cookie_user; return 200; }} upstream backend"
+    );
+    let gate = gate.to_string();
+    let edits = [("127.0.0.1:10000", &*gate), ("upstream backend", &servers)];
+    let proxy = scene.proxy(ProxyKind::Nginx, &edits).await;
+
+    assert_eq!(proxy.send(DELETE, &[("x-user", "sam")], "").await.status, 401);
+    let headers = [("cookie", "user=sam"), ("x-user", "kim")];
+    let id = scene.approve(&proxy, DELETE, &headers).await;
+    assert_eq!(scene.alice.get(&id).await.expect("the approval").on_behalf_of, "sam");
+    assert_eq!(proxy.send(DELETE, &headers, "").await.status, 200);
+    assert_eq!(scene.backend.lines(), [DELETE]);
 }

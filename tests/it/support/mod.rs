@@ -2,6 +2,7 @@
 
 pub mod certificates;
 pub mod database;
+pub mod gitea;
 pub mod issuer;
 pub mod poll;
 pub mod port;

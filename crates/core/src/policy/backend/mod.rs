@@ -26,7 +26,8 @@ impl Backend {
     /// Whether the stops of a namespace apply to its ungated requests. If a route sets another
     /// namespace than the backend's, an ungated request could belong to either.
     pub fn serves(&self, namespace: &Namespace) -> bool {
-        self.namespace == *namespace || self.routes.gate_rules().any(|gate| gate.namespace == *namespace)
+        self.namespace == *namespace
+            || self.routes.gate_rules().any(|gate| gate.namespace == *namespace)
     }
 }
 
