@@ -437,6 +437,67 @@ COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for pe
 CREATE INDEX workspaces_children ON approval_authority.workspaces (namespace, parent_id);
 COMMENT ON INDEX approval_authority.workspaces_children IS 'Finds the children of a workspace';
 
+CREATE TABLE approval_authority.passkeys (
+    id              uuid        NOT NULL,
+    principal       text        NOT NULL,
+    user_handle     uuid        NOT NULL,
+    invitation_hash bytea       NOT NULL,
+    invite_time     timestamptz NOT NULL,
+    expire_time     timestamptz NOT NULL,
+    credential_id   bytea,
+    credential      jsonb,
+    register_time   timestamptz,
+    sign_count      bigint      NOT NULL DEFAULT 0,
+    use_time        timestamptz,
+    remove_time     timestamptz,
+    CONSTRAINT passkeys_pkey PRIMARY KEY (id),
+    CONSTRAINT passkeys_credential_id_is_unique UNIQUE (credential_id),
+    CONSTRAINT passkeys_invitation_hash_is_sha256 CHECK (octet_length(invitation_hash) = 32),
+    CONSTRAINT passkeys_registration_is_complete CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
+);
+COMMENT ON TABLE approval_authority.passkeys IS
+    'Invitations, and the passkeys that were registered with them. Only the schema''s owner adds or removes one';
+COMMENT ON COLUMN approval_authority.passkeys.id IS 'Names the invitation in its link, and later the passkey. Not a secret';
+COMMENT ON COLUMN approval_authority.passkeys.principal IS 'Who signs in with it';
+COMMENT ON COLUMN approval_authority.passkeys.user_handle IS 'WebAuthn''s id of the person, shared by all their passkeys';
+COMMENT ON COLUMN approval_authority.passkeys.invitation_hash IS 'SHA-256 of the secret in the invitation''s link';
+COMMENT ON COLUMN approval_authority.passkeys.invite_time IS 'When the invitation was created';
+COMMENT ON COLUMN approval_authority.passkeys.expire_time IS 'When the invitation expires. A passkey does not expire';
+COMMENT ON COLUMN approval_authority.passkeys.credential_id IS 'WebAuthn''s id of the passkey; null: the invitation is unused';
+COMMENT ON COLUMN approval_authority.passkeys.credential IS 'The public key and its flags, as webauthn-rs serialises them';
+COMMENT ON COLUMN approval_authority.passkeys.register_time IS 'When the invitation was used';
+COMMENT ON COLUMN approval_authority.passkeys.sign_count IS 'The last signature counter. Synced passkeys always send 0';
+COMMENT ON COLUMN approval_authority.passkeys.use_time IS 'The last accepted signature; null: none';
+COMMENT ON COLUMN approval_authority.passkeys.remove_time IS 'When the passkey or invitation was removed; null: it was not';
+
+CREATE TABLE approval_authority.passkey_announcements (
+    passkey  uuid NOT NULL,
+    endpoint text COLLATE "C" NOT NULL,
+    CONSTRAINT passkey_announcements_pkey PRIMARY KEY (passkey, endpoint),
+    CONSTRAINT passkey_announcements_of_a_passkey FOREIGN KEY (passkey) REFERENCES approval_authority.passkeys (id)
+);
+COMMENT ON TABLE approval_authority.passkey_announcements IS 'Which endpoints were notified of which new passkeys';
+COMMENT ON COLUMN approval_authority.passkey_announcements.passkey IS 'The new passkey';
+COMMENT ON COLUMN approval_authority.passkey_announcements.endpoint IS 'As in the configuration';
+
+CREATE TABLE approval_authority.challenge_key (
+    secret bytea NOT NULL,
+    CONSTRAINT challenge_key_pkey PRIMARY KEY (secret)
+);
+COMMENT ON TABLE approval_authority.challenge_key IS
+    'One row. Servers sign passkey challenges with it instead of storing them, so a visitor causes no write';
+COMMENT ON COLUMN approval_authority.challenge_key.secret IS 'An HMAC key. It makes challenges, but cannot answer them';
+INSERT INTO approval_authority.challenge_key (secret) VALUES (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()));
+
+CREATE TABLE approval_authority.used_challenges (
+    hash        bytea       NOT NULL,
+    expire_time timestamptz NOT NULL,
+    CONSTRAINT used_challenges_pkey PRIMARY KEY (hash)
+);
+COMMENT ON TABLE approval_authority.used_challenges IS 'Challenges that a passkey has answered, so that no answer is accepted twice';
+COMMENT ON COLUMN approval_authority.used_challenges.hash IS 'SHA-256 of the challenge';
+COMMENT ON COLUMN approval_authority.used_challenges.expire_time IS 'When the challenge expires. The row is deleted some time later';
+
 CREATE TABLE approval_authority.sessions (
     key_hash    bytea       NOT NULL,
     principal   text        NOT NULL,
@@ -445,10 +506,14 @@ CREATE TABLE approval_authority.sessions (
     may_approve boolean     NOT NULL,
     login_time  timestamptz,
     login_for   text,
+    passkey     uuid,
     create_time timestamptz NOT NULL,
     use_time    timestamptz NOT NULL,
     CONSTRAINT sessions_pkey PRIMARY KEY (key_hash),
-    CONSTRAINT sessions_key_hash_is_sha256 CHECK (octet_length(key_hash) = 32)
+    CONSTRAINT sessions_key_hash_is_sha256 CHECK (octet_length(key_hash) = 32),
+    CONSTRAINT sessions_of_passkeys_name_their_key CHECK ((passkey IS NOT NULL) = starts_with(principal, 'passkeys:')),
+    -- Otherwise a forged session could stand in for the passkey prompt of confirm = "login".
+    CONSTRAINT sessions_of_passkeys_confirm_nothing CHECK (passkey IS NULL OR login_time IS NULL)
 );
 COMMENT ON TABLE approval_authority.sessions IS 'People who are signed in to the inbox page';
 COMMENT ON COLUMN approval_authority.sessions.key_hash IS 'SHA-256 of the key in the browser''s cookie';
@@ -460,6 +525,7 @@ COMMENT ON COLUMN approval_authority.sessions.may_approve IS
 COMMENT ON COLUMN approval_authority.sessions.login_time IS 'When the person logged in; null: unknown';
 COMMENT ON COLUMN approval_authority.sessions.login_for IS
     'The page for whose decision the person logged in again; null: none';
+COMMENT ON COLUMN approval_authority.sessions.passkey IS 'The passkey of the login. The session ends when it is removed; null: another login';
 COMMENT ON COLUMN approval_authority.sessions.create_time IS 'When the session began';
 COMMENT ON COLUMN approval_authority.sessions.use_time IS 'The last request, to the minute';
 
@@ -579,6 +645,24 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
     AS 'SELECT clock_timestamp()';
 COMMENT ON FUNCTION approval_authority.clock() IS
     'The time. A transaction reads it once, after it has its locks';
+
+-- The service cannot set this time, so a thief of its password cannot leave a session behind that never expires.
+ALTER TABLE approval_authority.sessions ALTER COLUMN create_time SET DEFAULT approval_authority.clock();
+
+CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, credential_id_ bytea, credential_ jsonb) RETURNS boolean
+    LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    time_ timestamptz := approval_authority.clock();
+BEGIN
+    UPDATE approval_authority.passkeys AS p SET credential_id = credential_id_, credential = credential_, register_time = time_
+    WHERE p.id = id_ AND p.invitation_hash = sha256(convert_to(secret, 'UTF8'))
+        AND p.register_time IS NULL AND p.remove_time IS NULL AND p.expire_time > time_;
+    RETURN FOUND;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) IS
+    'Uses an invitation; false if it is not open. It takes the secret, not the hash, which a thief of the service''s password can read';
 
 -- Retention. The service deletes events and approvals through one function only.
 

@@ -43,7 +43,15 @@ GRANT SELECT, INSERT (id, namespace, workspace_id, requester, aliases, reason, s
     ON approval_authority.stops TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.used_aliases TO approval_authority_service;
 
-GRANT SELECT, INSERT, UPDATE (use_time), DELETE ON approval_authority.sessions TO approval_authority_service;
+GRANT SELECT, INSERT (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey, use_time), UPDATE (use_time), DELETE
+    ON approval_authority.sessions TO approval_authority_service;
+
+-- The service cannot invite anybody, replace a public key or restore a removed one. It adds a key only with an invitation's secret.
+GRANT SELECT, UPDATE (sign_count, use_time) ON approval_authority.passkeys TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) TO approval_authority_service;
+GRANT SELECT, INSERT ON approval_authority.passkey_announcements TO approval_authority_service;
+GRANT SELECT ON approval_authority.challenge_key TO approval_authority_service;
+GRANT SELECT, INSERT, DELETE ON approval_authority.used_challenges TO approval_authority_service;
 
 GRANT SELECT, INSERT, UPDATE (holder, lease_end) ON approval_authority.endpoints TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (revision, tag) ON approval_authority.endpoint_cursors TO approval_authority_service;

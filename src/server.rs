@@ -93,7 +93,15 @@ impl Server {
         let executor = Executor::new(self.store.clone());
         let jobs = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
         let public_url = self.inbox.as_ref().map(|settings| &settings.public_url);
-        let notifier = Notifier::new(self.notify, &self.store, &self.access, public_url, &draining);
+        let has_passkeys = self.inbox.as_ref().is_some_and(inbox::Settings::has_passkeys);
+        let notifier = Notifier::new(
+            self.notify,
+            &self.store,
+            &self.access,
+            public_url,
+            has_passkeys,
+            &draining,
+        );
         let approvals = Arc::new(ApprovalService {
             store: self.store.clone(),
             executor: executor.clone(),

@@ -1,5 +1,9 @@
 -- Reverts V1. All approvals and events are lost.
 DROP TABLE approval_authority.sessions;
+DROP TABLE approval_authority.used_challenges;
+DROP TABLE approval_authority.challenge_key;
+DROP TABLE approval_authority.passkey_announcements;
+DROP TABLE approval_authority.passkeys;
 DROP TABLE approval_authority.endpoint_cursors;
 DROP TABLE approval_authority.endpoints;
 DROP TABLE approval_authority.tree_tiles;
@@ -33,6 +37,7 @@ DROP FUNCTION approval_authority.add_open_approvals();
 DROP FUNCTION approval_authority.cut_log(text, bigint, integer);
 DROP FUNCTION approval_authority.tag(uuid);
 DROP FUNCTION approval_authority.check_age(bigint);
+DROP FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb);
 DROP FUNCTION approval_authority.clock();
 DROP TABLE approval_authority.new_history;
 DROP TABLE approval_authority.schema_compatibility;

@@ -28,6 +28,10 @@ pub mod mtls;
 pub mod permissions;
 pub mod tokens;
 
+/// The authenticator of people who sign in to the inbox page with a passkey. Its principals have no
+/// credential for the API.
+pub const PASSKEYS: &str = "passkeys";
+
 /// Oldest login for a decision on an action with `confirm = "login"`.
 pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);
 
@@ -161,7 +165,11 @@ impl Access {
     /// A session ends when it expires, and when the source of its principal is removed.
     fn still_signed_in(&self, identity: &Identity, now: Timestamp) -> Result<Identity, Error> {
         let principal = &identity.principal;
-        let is_known = self.issuers.has(principal.authenticator()) || self.tokens.has(principal);
+        let authenticator = principal.authenticator();
+        // Passkeys are in the database, which checks them whenever a session is read.
+        let is_known = authenticator == PASSKEYS
+            || self.issuers.has(authenticator)
+            || self.tokens.has(principal);
         if is_known && identity.expires.is_some_and(|expires| now < expires) {
             Ok(identity.clone())
         } else {

@@ -145,11 +145,17 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     for namespace in to_stop {
         owner_stops::stop_after_restore(&begun.store, namespace).await?;
     }
+    begun.store.end_restored_logins().await?;
     begun.end().await?;
     print_line!("Stops and denials made since the backup are lost. Approvers must repeat them.");
     print_line!(
         "Series have forgotten their runs since the backup, so an outdated request gets no warning."
     );
+    if !store.passkeys(None).await?.is_empty() {
+        print_line!(
+            "Passkeys that were removed since the backup work again: check `passkeys list`. Open invitations were cancelled."
+        );
+    }
     print_line!("{}", owner_stops::list(&store.stops_in_force().await?));
     if stopped {
         print_line!("A namespace that is not listed here is not stopped.");

@@ -32,6 +32,7 @@ mod migrate;
 mod notify;
 mod open_store;
 mod owner_stops;
+mod passkeys;
 mod policy;
 pub mod postgres;
 mod serve;
@@ -82,6 +83,13 @@ Examples:
   approval-authority migrate --config approval-authority.toml --status
   approval-authority migrate --new-history --stopped")]
     Migrate(migrate::MigrateArgs),
+    /// Print a link and a QR code with which a person creates a passkey. It works once, for 24
+    /// hours. Needs the login of the schema's owner.
+    #[command(after_help = "Examples:\n  approval-authority invite alice")]
+    Invite(passkeys::InviteArgs),
+    /// List and remove passkeys and invitations.
+    #[command(subcommand)]
+    Passkeys(passkeys::PasskeysCommand),
     /// Lift a stop that no approver or admin can lift, as the schema's owner. The event log records
     /// it.
     #[command(
@@ -251,6 +259,8 @@ pub fn main() -> ExitCode {
         Command::Init(arguments) => in_runtime(init::run(arguments)),
         Command::Serve { config } => in_runtime(serve::run(config)),
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
+        Command::Invite(arguments) => in_runtime(passkeys::invite(arguments)),
+        Command::Passkeys(command) => in_runtime(passkeys::run(command)),
         Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),
         Command::Health { config, timeout } => in_runtime(health::run(config, timeout)),
         Command::Policy(PolicyCommand::Check { file, config }) => {

@@ -10,6 +10,7 @@ use reqwest::Url;
 use serde::Deserialize;
 
 use super::jwt::{JwtConfig, is_loopback};
+use crate::auth::PASSKEYS;
 
 /// `[inbox]`
 #[derive(Clone, Debug, Deserialize)]
@@ -23,9 +24,10 @@ pub struct InboxConfig {
     pub allow_plaintext: bool,
     /// The page's address for browsers, and for links in messages.
     pub public_url: PublicUrl,
-    /// The issuer of `[auth.jwt]` at which people log in.
+    /// `passkeys`, or the issuer of `[auth.jwt]` at which people log in.
     pub login: String,
-    /// The page's client id at that issuer.
+    /// The page's client id at that issuer. Empty with passkeys.
+    #[serde(default)]
     pub client_id: String,
     /// A file with the client's secret. `None`: the issuer asks for none.
     pub client_secret_file: Option<PathBuf>,
@@ -51,6 +53,14 @@ impl PublicUrl {
 
     pub fn url(&self) -> &Url {
         &self.0
+    }
+
+    /// The host name to which passkeys are bound. The error says why the URL cannot have passkeys.
+    pub fn passkey_host(&self) -> Result<&str, &'static str> {
+        self.0.domain().ok_or(
+            "must have a host name, because browsers do not create passkeys for an IP address; \
+             on this machine, use http://localhost",
+        )
     }
 }
 
@@ -80,6 +90,11 @@ pub fn is_secure_url(url: &Url) -> bool {
 }
 
 impl InboxConfig {
+    /// Whether people sign in with passkeys instead of an OpenID provider.
+    pub fn has_passkeys(&self) -> bool {
+        self.login == PASSKEYS
+    }
+
     /// Makes the path of the secret relative to a directory.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let client_secret_file = self.client_secret_file.map(|file| dir.join(file));
@@ -95,8 +110,13 @@ impl InboxConfig {
                  on this machine, or set inbox.allow_plaintext = true where the network between them is private"
             ));
         }
+        if self.has_passkeys() {
+            return self.check_passkeys();
+        }
         let Some(JwtConfig { issuer, .. }) = issuers.get(login) else {
-            return Err(format!("inbox.login = {login:?} is no issuer of auth.jwt"));
+            return Err(format!(
+                "inbox.login = {login:?} is neither {PASSKEYS:?} nor an issuer of auth.jwt"
+            ));
         };
         if !Url::parse(issuer).is_ok_and(|issuer| is_secure_url(&issuer)) {
             return Err(format!(
@@ -104,18 +124,50 @@ impl InboxConfig {
             ));
         }
         if client_id.is_empty() {
-            return Err("inbox.client_id must not be empty".to_owned());
+            return Err("inbox.client_id is required with an OpenID provider".to_owned());
         }
         if !scopes.iter().any(|scope| scope == "openid") {
             return Err("inbox.scopes must contain \"openid\"".to_owned());
         }
         Ok(())
     }
+
+    fn check_passkeys(&self) -> Result<(), String> {
+        self.public_url.passkey_host().map_err(|why| format!("inbox.public_url {why}"))?;
+        let provider_keys = [
+            ("inbox.client_id", !self.client_id.is_empty()),
+            ("inbox.client_secret_file", self.client_secret_file.is_some()),
+            ("inbox.scopes", self.scopes != default_scopes()),
+        ];
+        let set: Vec<&str> =
+            provider_keys.into_iter().filter_map(|(key, is_set)| is_set.then_some(key)).collect();
+        if set.is_empty() {
+            return Ok(());
+        }
+        Err(format!("remove {}: passkeys need no OpenID provider", set.join(" and ")))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passkeys_need_a_host_name_and_no_provider() {
+        let check = |url: &str, more: &str| {
+            let text = format!(
+                "listen = '127.0.0.1:8080'\nlogin = 'passkeys'\npublic_url = '{url}'\n{more}"
+            );
+            toml::from_str::<InboxConfig>(&text).expect("a section").check(&BTreeMap::new())
+        };
+        assert_eq!(check("https://approvals.example.com", ""), Ok(()));
+        assert_eq!(check("http://localhost:8080", ""), Ok(()));
+        for address in ["http://127.0.0.1:8080", "https://192.0.2.1", "https://[2001:db8::1]"] {
+            assert!(check(address, "").expect_err(address).contains("IP address"));
+        }
+        let why = check("http://localhost", "client_id = 'a'\nscopes = []").expect_err("unused");
+        assert!(why.contains("inbox.client_id and inbox.scopes"), "{why}");
+    }
 
     #[test]
     fn the_public_url_is_an_origin_over_tls() {

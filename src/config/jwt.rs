@@ -13,8 +13,8 @@ use serde::Deserialize;
 const MAX_NAME_CHARS: usize = 63;
 
 /// The names of other authenticators.
-const RESERVED_NAMES: [&str; 3] =
-    ["tokens", "mtls", approval_core::approval::stop::OWNER_AUTHENTICATOR];
+const RESERVED_NAMES: [&str; 4] =
+    ["tokens", "mtls", crate::auth::PASSKEYS, approval_core::approval::stop::OWNER_AUTHENTICATOR];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]
@@ -179,7 +179,9 @@ mod tests {
         assert_eq!(checked(&[("corp", &one), ("partner_2-b", &other)]), Ok(()));
         let same = checked(&[("corp", &one), ("partner", &one)]).expect_err("the same issuer");
         assert!(same.contains("corp") && same.contains("partner"), "{same}");
-        for name in ["tokens", "mtls", "database", "", "Corp", "a:b", "a b", &"a".repeat(64)] {
+        for name in
+            ["tokens", "mtls", "passkeys", "database", "", "Corp", "a:b", "a b", &"a".repeat(64)]
+        {
             assert!(checked(&[(name, &one)]).is_err(), "{name:?}");
         }
         for empty in [

@@ -100,6 +100,8 @@ impl Inbox {
         let earlier = self.last_approved_before(user, &approval).await?;
         let now = user.now;
         let buttons = Buttons::of(&caller, &approval, &path, now);
+        let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
+        let buttons = if needs_passkey { buttons.after_login() } else { buttons };
         let card = Card::new(&approval, buttons, &caller.policy, now);
         let earlier = earlier.as_ref();
         let mut details = OperationDetails::new(
@@ -112,6 +114,7 @@ impl Inbox {
         );
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         details.stop = stop_link(&caller, &approval, &path);
+        details.needs_passkey = needs_passkey;
         Ok((card, details))
     }
 

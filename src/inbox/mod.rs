@@ -2,11 +2,11 @@
 //!
 //! The pages come from a listener of their own. They make the calls of the gRPC services with the
 //! rights of the person who is signed in, so no rule has a second copy here. They work without
-//! JavaScript, which only keeps them up to date.
+//! JavaScript, which only keeps them up to date and opens the passkey prompt.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`auth`] | OpenID Connect login, sessions, host and CSRF checks, security headers |
+//! | [`auth`] | OpenID Connect and passkey login, sessions, host and CSRF checks, security headers |
 //! | [`pages`] | the handlers of pages and forms |
 //! | [`view`] | the parts that several pages show |
 //! | [`lookup`] | reads approvals with the rights of the current user |
@@ -22,12 +22,11 @@ use approval_api::names::Principal;
 use axum::{
     Router,
     http::header,
-    response::IntoResponse,
     routing::{get, post},
 };
 use tokio::{net::TcpListener, sync::Semaphore};
 
-use self::auth::login::LoginMethod;
+use self::auth::{login::LoginMethod, passkeys::Passkeys};
 use crate::{
     config::PublicUrl,
     rpc::ApprovalService,
@@ -65,6 +64,12 @@ pub struct Settings {
     pub login: LoginMethod,
 }
 
+impl Settings {
+    pub(crate) fn has_passkeys(&self) -> bool {
+        matches!(self.login, LoginMethod::Passkeys(_))
+    }
+}
+
 struct Inbox {
     service: Arc<ApprovalService>,
     public_url: PublicUrl,
@@ -75,6 +80,16 @@ struct Inbox {
     refresh_streams: Mutex<HashMap<Principal, Weak<Semaphore>>>,
     /// For the sessions. Requests without one must not delay readers.
     sessions: Store,
+}
+
+impl Inbox {
+    /// `None`: people sign in another way.
+    fn passkeys(&self) -> Option<&Passkeys> {
+        match &self.login {
+            LoginMethod::Passkeys(passkeys) => Some(passkeys),
+            LoginMethod::OidcProvider(_) | LoginMethod::OneTimeLink(_) => None,
+        }
+    }
 }
 
 /// Answers browsers until it is dropped.
@@ -101,6 +116,12 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/callback", get(auth::login::callback))
         .route("/open", get(auth::login::open_link))
         .route("/terminal", get(auth::login::start_terminal_login))
+        .route("/login", post(pages::passkeys::sign_in))
+        .route("/invite/{id}", get(pages::passkeys::invitation))
+        .route("/register", post(pages::passkeys::register))
+        .route("/challenge/login", post(pages::passkeys::sign_in_challenge))
+        .route("/challenge/register", post(pages::passkeys::registration_challenge))
+        .route("/challenge/{form}", post(pages::passkeys::confirmation_challenge))
         .route("/decide", post(pages::decide::decide))
         .route("/change", post(pages::decide::change))
         .route(pages::stop::CONFIRM_PATH, post(pages::stop::check))
@@ -110,18 +131,27 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/token", post(auth::login::issue_terminal_token));
     let app = auth::request_checks::with_limits(pages, others, &inbox)
         .route("/changes", get(pages::refresh::stream))
-        .route("/inbox.css", get(async || asset("text/css", include_str!("templates/inbox.css"))))
-        .route(
-            "/inbox.js",
-            get(async || asset("text/javascript", include_str!("templates/inbox.js"))),
-        )
-        .route(
-            "/icon.svg",
-            get(async || asset("image/svg+xml", include_str!("templates/icon.svg"))),
-        );
+        .merge(assets());
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
 }
 
-fn asset(kind: &'static str, text: &'static str) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, kind)], text)
+/// The static files. Anybody may read them.
+fn assets() -> Router<Arc<Inbox>> {
+    macro_rules! asset {
+        ($name:literal, $kind:literal) => {
+            (concat!("/", $name), $kind, &include_bytes!(concat!("templates/", $name))[..])
+        };
+    }
+    let assets = [
+        asset!("inbox.css", "text/css"),
+        asset!("inbox.js", "text/javascript"),
+        asset!("passkeys.js", "text/javascript"),
+        asset!("manifest.webmanifest", "application/manifest+json"),
+        asset!("icon.svg", "image/svg+xml"),
+        asset!("icon-192.png", "image/png"),
+        asset!("icon-512.png", "image/png"),
+    ];
+    assets.into_iter().fold(Router::new(), |router, (path, kind, content)| {
+        router.route(path, get(move || async move { ([(header::CONTENT_TYPE, kind)], content) }))
+    })
 }

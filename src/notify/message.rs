@@ -19,6 +19,7 @@ use crate::{
         convert,
         links::{link, page_of},
     },
+    store::passkeys::PasskeyRecord,
 };
 
 /// A request that escalates later than this was not decided by those who were asked first.
@@ -242,6 +243,23 @@ impl Message {
             subject,
             fixed_subject,
             details: Vec::new(),
+            notices: Vec::new(),
+            link: None,
+            is_severe: false,
+        }
+    }
+
+    /// Somebody has used an invitation.
+    pub(super) fn of_passkey(key: &PasskeyRecord) -> Self {
+        let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
+        let details = vec![
+            ("Registered", time.to_string()),
+            ("If this is unexpected", format!("approval-authority passkeys remove {}", key.id)),
+        ];
+        Self {
+            subject: format!("New passkey for {}", escape(key.principal.subject())),
+            fixed_subject: "New passkey".to_owned(),
+            details,
             notices: Vec::new(),
             link: None,
             is_severe: false,

@@ -11,6 +11,7 @@
 //! | [`worker`] | the lease of an endpoint, attempts and delays |
 //! | [`webhook_worker`] | sends every event to a webhook |
 //! | [`digest`] | few messages, for people |
+//! | [`new_passkeys`] | announces each new passkey |
 //! | [`message`], [`escape`] | the texts for people |
 //! | [`webhook`], [`slack`], [`ntfy`], [`email`] | the kinds of receivers |
 //! | [`delivery`] | HTTP requests and retry backoff |
@@ -32,6 +33,7 @@ mod email;
 mod endpoint;
 mod escape;
 mod message;
+mod new_passkeys;
 mod ntfy;
 mod slack;
 mod webhook;
@@ -52,6 +54,7 @@ impl Notifier {
         store: &Store,
         access: &watch::Receiver<Arc<Access>>,
         public_url: Option<&PublicUrl>,
+        has_passkeys: bool,
         draining: &CancellationToken,
     ) -> Self {
         // Endpoints that are far behind must not delay other readers.
@@ -63,6 +66,7 @@ impl Notifier {
             store: store.clone(),
             access: access.clone(),
             public_url: public_url.cloned(),
+            has_passkeys,
             draining: draining.clone(),
         });
         Self(workers.collect())

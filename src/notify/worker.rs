@@ -38,6 +38,8 @@ pub(super) struct EndpointWorker {
     pub(super) store: Store,
     pub(super) access: watch::Receiver<Arc<Access>>,
     pub(super) public_url: Option<PublicUrl>,
+    /// Whether people sign in with passkeys, so that there can be new ones to announce.
+    pub(super) has_passkeys: bool,
     pub(super) metrics: EndpointMetrics,
     pub(super) outage: Outage,
     pub(super) draining: CancellationToken,
@@ -92,6 +94,7 @@ impl EndpointWorker {
         };
         let done = tokio::select! {
             done = deliver => done,
+            never = self.announce_passkeys(), if self.has_passkeys => match never {},
             () = self.renew_lease(&lease) => {
                 tracing::info!(endpoint = endpoint.name, "another server notifies this endpoint");
                 return Ok(());

@@ -171,7 +171,7 @@ impl Store {
     }
 
     /// Runs one statement in a transaction of its own, and returns how many rows it has changed.
-    async fn write(
+    pub(super) async fn write(
         &self,
         statement: &str,
         parameters: &[&(dyn ToSql + Sync)],

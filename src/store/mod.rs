@@ -24,6 +24,7 @@ pub mod endpoints;
 mod error;
 pub mod evidence;
 pub mod log;
+pub mod passkeys;
 pub mod schema;
 pub mod sessions;
 mod stops;

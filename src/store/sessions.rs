@@ -5,6 +5,7 @@ use std::time::Duration;
 use approval_api::names::{Alias, Principal};
 use jiff::Timestamp;
 use tokio_postgres::types::{Json, ToSql};
+use uuid::Uuid;
 
 use super::{
     Store, StoreError,
@@ -34,24 +35,29 @@ pub struct Session {
     pub login_time: Option<Timestamp>,
     /// The page for whose decision the person logged in again.
     pub login_for: Option<String>,
+    /// The passkey of the login. The session ends when it is removed.
+    pub passkey: Option<Uuid>,
     /// When the session ends.
     pub expire_time: Timestamp,
 }
 
 const FIND: &str = "-- find_session(): and whether its last use was a minute ago
-SELECT s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for,
+SELECT s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for, s.passkey,
     s.create_time + $3 * interval '1 millisecond', s.use_time < c.now - interval '1 minute', c.now
 FROM (SELECT approval_authority.clock() AS now) AS c
 JOIN approval_authority.sessions AS s ON s.key_hash = $1
-WHERE s.use_time > c.now - $2 * interval '1 millisecond' AND s.create_time > c.now - $3 * interval '1 millisecond'";
+WHERE s.use_time > c.now - $2 * interval '1 millisecond' AND s.create_time > c.now - $3 * interval '1 millisecond'
+    AND (s.passkey IS NULL OR EXISTS (
+        SELECT p.id FROM approval_authority.passkeys AS p
+        WHERE p.id = s.passkey AND p.principal = s.principal AND p.register_time IS NOT NULL AND p.remove_time IS NULL))";
 
 const USE: &str = "-- use_session()
 UPDATE approval_authority.sessions SET use_time = approval_authority.clock() WHERE key_hash = $1";
 
 const INSERT: &str = "-- insert_session()
 INSERT INTO approval_authority.sessions (key_hash, principal, groups, alias, may_approve, login_time, login_for,
-    create_time, use_time)
-SELECT $1, $2, $3, $4, $5, $6, $7, c.now, c.now FROM (SELECT approval_authority.clock() AS now) AS c";
+    passkey, use_time)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, approval_authority.clock())";
 
 const DELETE: &str = "-- delete_session()
 DELETE FROM approval_authority.sessions WHERE key_hash = $1";
@@ -82,6 +88,7 @@ impl Store {
             may_approve: columns.next()?,
             login_time: columns.next()?,
             login_for: columns.next()?,
+            passkey: columns.next()?,
             expire_time: columns.next()?,
         };
         let (is_stale, now): (bool, Timestamp) = (columns.next()?, columns.next()?);
@@ -103,8 +110,16 @@ impl Store {
         let alias = alias.as_ref().map(Alias::as_str);
         let groups = Json(groups);
         let (key, principal) = (key.as_slice(), principal.as_str());
-        let parameters: [&(dyn ToSql + Sync); 7] =
-            [&key, &principal, &groups, &alias, may_approve, login_time, login_for];
+        let parameters: [&(dyn ToSql + Sync); 8] = [
+            &key,
+            &principal,
+            &groups,
+            &alias,
+            may_approve,
+            login_time,
+            login_for,
+            &session.passkey,
+        ];
         tx.with_timeout(tx.execute(INSERT, &parameters)).await?;
         tx.commit().await
     }

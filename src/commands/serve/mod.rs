@@ -21,7 +21,7 @@ use crate::{
     config::{Config, InboxConfig, LimitsConfig, UserSource},
     inbox::{
         self,
-        auth::{login::LoginMethod, oidc::OidcProvider},
+        auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
     },
     notify::Endpoint,
     proxy::Proxy,
@@ -220,16 +220,16 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
     let listen = inbox.listen;
     let listener = TcpListener::bind(listen).await;
     let listener = listener.with_context(|| format!("cannot listen on inbox.listen = {listen}"))?;
-    // The configuration was checked: the issuer exists.
-    let issuer = config.auth.jwt.get(&inbox.login).context("inbox.login is no issuer")?;
-    let provider = OidcProvider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
+    let login = if inbox.has_passkeys() {
+        LoginMethod::Passkeys(Box::new(Passkeys::new(&inbox.public_url)?))
+    } else {
+        // The configuration was checked: the issuer exists.
+        let issuer = config.auth.jwt.get(&inbox.login).context("inbox.login is no issuer")?;
+        let provider = OidcProvider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
+        LoginMethod::OidcProvider(Box::new(provider))
+    };
     tracing::info!("the inbox page is on {}", inbox.public_url.join("/"));
-    let public_url = inbox.public_url.clone();
-    Ok(inbox::Settings {
-        listener,
-        public_url,
-        login: LoginMethod::OidcProvider(Box::new(provider)),
-    })
+    Ok(inbox::Settings { listener, public_url: inbox.public_url.clone(), login })
 }
 
 /// The configured limits, or less if the process has too few files or too little memory.

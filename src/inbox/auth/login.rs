@@ -17,9 +17,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
 
 use super::{
     oidc::{LoginError, OidcProvider, challenge},
+    passkeys::Passkeys,
     session::{SESSION_COOKIE, database_problem, key_hash, new_key, no_role},
 };
 use crate::{
@@ -53,6 +55,8 @@ const MAX_RETURN_PATH_BYTES: usize = 1_300;
 pub enum LoginMethod {
     /// At an OpenID provider.
     OidcProvider(Box<OidcProvider>),
+    /// With a passkey that an invitation has registered.
+    Passkeys(Box<Passkeys>),
     /// By a link that `dev` prints.
     OneTimeLink(OneTimeLink),
 }
@@ -109,6 +113,14 @@ impl<'a> PendingLogin<'a> {
 /// Starts the verifier's part of the cookie if a terminal has the verifier.
 const TERMINAL_PREFIX: &str = "port-";
 
+#[derive(Template)]
+#[template(path = "sign_in.html")]
+struct PasskeyLoginPage<'a> {
+    layout: Layout,
+    /// The page to show after the login.
+    next: &'a str,
+}
+
 pub(in crate::inbox) async fn start_login(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
@@ -118,6 +130,10 @@ pub(in crate::inbox) async fn start_login(
     let force_login = !query.get("again").is_empty();
     if !force_login && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
+    }
+    if inbox.passkeys().is_some() {
+        let page = PasskeyLoginPage { layout: Layout::signed_out("Sign in"), next };
+        return Ok(render(StatusCode::OK, &page));
     }
     inbox.redirect_to_provider(&headers, &verifier, &challenge(&verifier), next, force_login).await
 }
@@ -181,15 +197,21 @@ impl Inbox {
             .collect()
     }
 
-    async fn is_signed_in(&self, headers: &HeaderMap) -> Result<bool, Problem> {
+    pub(in crate::inbox) async fn is_signed_in(
+        &self,
+        headers: &HeaderMap,
+    ) -> Result<bool, Problem> {
         let Some(key) = self.cookie(headers, SESSION_COOKIE) else { return Ok(false) };
-        let session = self.sessions.session(&key_hash(key), false).await;
-        Ok(session.map_err(database_problem)?.is_some())
+        Ok(self.session(&key_hash(key), false).await.map_err(database_problem)?.is_some())
     }
 
     fn provider(&self) -> Result<&OidcProvider, Problem> {
         match &self.login {
             LoginMethod::OidcProvider(provider) => Ok(provider),
+            LoginMethod::Passkeys(_) => {
+                let text = "People sign in here with a passkey, which works only on this page.";
+                Err(Problem::new(StatusCode::NOT_FOUND, "Terminals cannot sign in here", text))
+            }
             LoginMethod::OneTimeLink(_) => Err(link_required()),
         }
     }
@@ -263,7 +285,7 @@ pub(in crate::inbox) async fn callback(
     let is_fresh =
         logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
     let mut response =
-        inbox.sign_in(logged_in.identity, local_path(&next), is_fresh, &headers).await?;
+        inbox.sign_in(logged_in.identity, None, local_path(&next), is_fresh, &headers).await?;
     add_cookies(&mut response, &[inbox.set_cookie(&login_cookie_name(pending.state), "", 0)]);
     Ok(response)
 }
@@ -312,7 +334,7 @@ pub(in crate::inbox) async fn open_link(
         login_time: Some(now),
         ..Identity::new(caller.principal, None)
     };
-    inbox.sign_in(identity, "/", false, &headers).await
+    inbox.sign_in(identity, None, "/", false, &headers).await
 }
 
 pub(in crate::inbox) async fn logout(
@@ -330,9 +352,10 @@ pub(in crate::inbox) async fn logout(
 impl Inbox {
     /// Begins a session with a new key, and shows a page. `is_fresh`: the person has logged in for
     /// this page.
-    async fn sign_in(
+    pub(in crate::inbox) async fn sign_in(
         &self,
         identity: Identity,
+        passkey: Option<Uuid>,
         next: &str,
         is_fresh: bool,
         headers: &HeaderMap,
@@ -351,8 +374,16 @@ impl Inbox {
         let key = new_key();
         let login_for = is_fresh.then(|| next.to_owned());
         let expire_time = Timestamp::now() + LIFETIME;
-        let session =
-            Session { principal, groups, alias, may_approve, login_time, login_for, expire_time };
+        let session = Session {
+            principal,
+            groups,
+            alias,
+            may_approve,
+            login_time,
+            login_for,
+            passkey,
+            expire_time,
+        };
         self.sessions.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
         let Session { principal, groups, .. } = &session;
         tracing::info!(%principal, groups = groups.len(), no_groups, "signed in to the inbox page");
@@ -372,7 +403,7 @@ impl Inbox {
 
 /// A path of this page that the login can remember. Others could lead people from the login to
 /// another site.
-fn local_path(next: &str) -> &str {
+pub(in crate::inbox) fn local_path(next: &str) -> &str {
     let is_local = next.len() <= MAX_RETURN_PATH_BYTES
         && next.starts_with('/')
         && !next.starts_with("//")

@@ -2,6 +2,7 @@
 
 pub mod login;
 pub mod oidc;
+pub mod passkeys;
 pub(super) mod request_checks;
 pub(super) mod session;
 pub(super) mod token_response;

@@ -49,6 +49,8 @@ pub(in crate::inbox) struct CurrentUser {
     pub(in crate::inbox) namespace: Namespace,
     /// The database's time, by which requests expire. The clock of this server may differ.
     pub(in crate::inbox) now: Timestamp,
+    /// The hash of the session's key.
+    pub(in crate::inbox) session_hash: KeyHash,
     session: Session,
     /// What is stopped in any organisation, as far as the person may know.
     stops: Vec<proto::Stop>,
@@ -114,6 +116,11 @@ impl CurrentUser {
         alias.unwrap_or_else(|| self.caller.principal.subject())
     }
 
+    /// Whether the person confirms decisions with a passkey, instead of signing in again.
+    pub(in crate::inbox) fn has_passkey(&self) -> bool {
+        self.session.passkey.is_some()
+    }
+
     /// The person, as far as a decision on these approvals is concerned. A login counts for the
     /// page from which it was made, and for no other.
     pub(in crate::inbox) fn deciding_on(&self, ids: &[Uuid]) -> Caller {
@@ -162,7 +169,7 @@ impl CurrentUser {
         // A page that refreshes itself does not show that somebody is there.
         let is_use = is_navigation(parts);
         let session = match key {
-            Some(key) => inbox.sessions.session(&key, is_use).await.map_err(failed)?,
+            Some(key) => inbox.session(&key, is_use).await.map_err(failed)?,
             None => None,
         };
         let (Some(key), Some((session, now))) = (key, session) else {
@@ -189,7 +196,14 @@ impl CurrentUser {
         // Without the database, the page itself says what is wrong.
         let stops = inbox.service.stops.in_force().await.unwrap_or_default();
         let seen = inbox.service.visible_stops(&caller.calling(Rpc::ListStops), &stops).await;
-        Ok(Self { caller, namespace, now, session, stops: seen.unwrap_or_default() })
+        Ok(Self {
+            caller,
+            namespace,
+            now,
+            session_hash: key,
+            session,
+            stops: seen.unwrap_or_default(),
+        })
     }
 }
 
@@ -212,7 +226,7 @@ fn identity(session: &Session) -> Identity {
 }
 
 /// The page for a failure of the database.
-pub(super) fn database_problem(failure: StoreError) -> Problem {
+pub(in crate::inbox) fn database_problem(failure: StoreError) -> Problem {
     let text = grpc_status::message(&failure.into());
     let next = ("Show what is waiting", "/".to_owned());
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "This did not work", text) }
@@ -282,6 +296,17 @@ pub(super) fn key_hash(key: &str) -> KeyHash {
 }
 
 impl Inbox {
+    /// The session of a key, and the database's time. Where people sign in with passkeys, no other
+    /// session counts, and the other way round.
+    pub(super) async fn session(
+        &self,
+        key: &KeyHash,
+        is_use: bool,
+    ) -> Result<Option<(Session, Timestamp)>, StoreError> {
+        let found = self.sessions.session(key, is_use).await?;
+        Ok(found.filter(|(session, _)| session.passkey.is_some() == self.passkeys().is_some()))
+    }
+
     /// Browsers accept a cookie with the prefix `__Host-` only from this host, over TLS, and for
     /// all paths (RFC 6265bis, section 4.1.3.2). On plaintext loopback, not all of them do.
     fn cookie_name(&self, name: &str) -> String {

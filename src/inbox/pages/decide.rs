@@ -12,7 +12,7 @@ use axum::{
 };
 use uuid::Uuid;
 
-use super::{approval, review};
+use super::{approval, passkeys, review};
 use crate::{
     auth::permissions::Rpc,
     inbox::{
@@ -63,14 +63,14 @@ pub(in crate::inbox) async fn decide(
     let reason = form.get("reason");
     let ids: Vec<Uuid> = selected.iter().map(|one| one.id).collect();
     if decision == Decision::Deny && reason.is_empty() {
-        let notice = "Say why, to deny.".to_owned();
-        return match ids[..] {
-            [id] => approval::render_page(&inbox, &user, id, notice, String::new()).await,
-            _ => review::render_page(&inbox, &user, &ids, notice).await,
-        };
+        return not_decided(&inbox, &user, &ids, "Say why, to deny.".to_owned(), reason).await;
     }
     let page = page_of(&user.namespace, &ids);
     let caller = user.deciding_on(&ids).calling(Rpc::Decide);
+    let caller = match passkeys::confirm(&inbox, &user, caller, "/decide", &form).await {
+        Ok(caller) => caller,
+        Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
+    };
     let mut refusals = Vec::new();
     for SelectedApproval { id, hash, last_run_id } in selected {
         let request = DecideRequest {
@@ -82,7 +82,7 @@ pub(in crate::inbox) async fn decide(
             last_run_id,
         };
         let decided = inbox.service.clone().decide(caller.clone(), request).await;
-        refusals.push(decided.err().map(|error| refusal(&error)).unwrap_or_default());
+        refusals.push(decided.err().map(|error| refusal(&user, &error)).unwrap_or_default());
     }
     let response = match (&ids[..], &refusals[..]) {
         ([id], [refusal]) if !refusal.is_empty() => {
@@ -93,6 +93,23 @@ pub(in crate::inbox) async fn decide(
         _ => outcomes(&inbox, &user, &ids, refusals).await,
     };
     response.map_err(|problem| after_decisions(&user, problem))
+}
+
+/// The page of the approvals again, with the reason why nothing was decided.
+async fn not_decided(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    ids: &[Uuid],
+    notice: String,
+    reason: &str,
+) -> Result<Response, Problem> {
+    match ids {
+        [id] => approval::render_page(inbox, user, *id, notice, reason.to_owned()).await,
+        _ => {
+            let page = review::render_page(inbox, user, ids, notice, reason.to_owned()).await?;
+            Ok((StatusCode::CONFLICT, page).into_response())
+        }
+    }
 }
 
 /// The page for a problem that came after the decisions. A failure of the database says nothing
@@ -120,10 +137,16 @@ pub(in crate::inbox) async fn change(
     };
     let (namespace, reason) = (&user.namespace, form.get("reason").to_owned());
     let (service, caller) = (inbox.service.clone(), user.deciding_on(&[id]));
+    let caller = match passkeys::confirm(&inbox, &user, caller, "/change", &form).await {
+        Ok(caller) => caller,
+        Err(notice) => return not_decided(&inbox, &user, &[id], notice, &reason).await,
+    };
     let call = change::call(service, &caller, form.get("change"), (namespace, id), reason.clone());
     match call.await.ok_or_else(incomplete)? {
         Ok(()) => Ok(redirect(&page_of(namespace, &[id]))),
-        Err(error) => approval::render_page(&inbox, &user, id, refusal(&error), reason).await,
+        Err(error) => {
+            approval::render_page(&inbox, &user, id, refusal(&user, &error), reason).await
+        }
     }
 }
 
@@ -154,7 +177,7 @@ fn decision(form: &FormFields) -> Option<Decision> {
 }
 
 /// Why a decision was not recorded, for the person who made it.
-fn refusal(error: &Error) -> String {
+fn refusal(user: &CurrentUser, error: &Error) -> String {
     match error {
         Error::NotPending(ApprovalState::Expired) => {
             "The time to decide is over. Nothing was changed.".to_owned()
@@ -175,6 +198,9 @@ fn refusal(error: &Error) -> String {
         Error::Stale => {
             "Another operation of this series ran after you opened the page. Your decision was not recorded. Review the request again."
                 .to_owned()
+        }
+        Error::LoginRequired if user.has_passkey() => {
+            "Nothing was changed. Confirm this with your passkey.".to_owned()
         }
         Error::LoginRequired => {
             "This needs a fresh login for each decision. Sign in again.".to_owned()

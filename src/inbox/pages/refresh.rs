@@ -59,11 +59,13 @@ pub(in crate::inbox) async fn stream(
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
     };
     let draining = service.draining.clone();
-    let messages =
-        stream::unfold((watch, draining, permit), async |(mut watch, draining, permit)| {
-            let message = next(&mut watch, &draining).await?;
-            Some((Ok::<_, Infallible>(message), (watch, draining, permit)))
-        });
+    let state = (inbox.clone(), headers, watch, draining, permit);
+    let messages = stream::unfold(state, async |(inbox, headers, mut watch, draining, permit)| {
+        let message = next(&mut watch, &draining).await?;
+        // The person may have signed out, or their passkey may have been removed.
+        inbox.is_signed_in(&headers).await.ok().filter(|is_signed_in| *is_signed_in)?;
+        Some((Ok::<_, Infallible>(message), (inbox, headers, watch, draining, permit)))
+    });
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     (kind, Body::from_stream(messages)).into_response()
 }

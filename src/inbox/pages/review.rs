@@ -31,7 +31,11 @@ struct ReviewPage {
     left_out: Vec<Card>,
     /// Whether the person must log in again first.
     must_log_in: bool,
+    /// Whether the decision opens the passkey prompt.
+    needs_passkey: bool,
     notice: String,
+    /// What the person typed before.
+    reason: String,
     login: String,
 }
 
@@ -49,7 +53,7 @@ pub(in crate::inbox) async fn page(
             )
         }
     };
-    render_page(&inbox, &user, &ids, notice).await
+    render_page(&inbox, &user, &ids, notice, String::new()).await
 }
 
 /// The page, with a notice if the form lacked something or selected too many.
@@ -58,6 +62,7 @@ pub(in crate::inbox) async fn render_page(
     user: &CurrentUser,
     ids: &[Uuid],
     notice: String,
+    reason: String,
 ) -> Result<Response, Problem> {
     let namespace = &user.namespace;
     let ids = &ids[..ids.len().min(MAX_REVIEW_REQUESTS)];
@@ -77,9 +82,11 @@ pub(in crate::inbox) async fn render_page(
     let page = ReviewPage {
         layout: user.layout(format!("Decide {} requests together", open.len()), ""),
         must_log_in: open.iter().any(|(card, _)| card.buttons == Buttons::Login),
+        needs_passkey: open.iter().any(|(_, details)| details.needs_passkey),
         open,
         left_out,
         notice,
+        reason,
         login: login_again_path(&this),
     };
     Ok(render(StatusCode::OK, &page))

@@ -12,6 +12,7 @@ use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::Timestamp;
 
+use super::passkeys;
 use crate::{
     auth::permissions::Rpc,
     inbox::{
@@ -47,6 +48,8 @@ struct StopPage {
     impact: String,
     /// The link that logs the person in again. Empty: they can lift stops without it.
     login: String,
+    /// Whether lifting a stop opens the passkey prompt.
+    needs_passkey: bool,
 }
 
 /// The form that lifts a stop.
@@ -130,6 +133,10 @@ pub(in crate::inbox) async fn resume(
         reason: fields.get("reason").to_owned(),
     };
     let caller = user.lifting_stops().calling(Rpc::Resume);
+    let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
+        Ok(caller) => caller,
+        Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
+    };
     match inbox.service.clone().resume(caller, request).await {
         Ok(_) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
         Err(error) => Ok(render_form(&inbox, &user, &fields, refusal(&error)).await),
@@ -179,6 +186,7 @@ async fn render_form(
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
         }
     };
+    let must_confirm = user.lifting_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
         layout,
@@ -190,10 +198,11 @@ async fn render_form(
         },
         notice,
         impact: impact.unwrap_or_default(),
-        login: match user.lifting_stops().confirm_all(Timestamp::now()) {
-            Ok(()) => String::new(),
-            Err(_) => login_again_path(&link("/stop", &user.namespace, &[])),
+        login: match must_confirm && !user.has_passkey() {
+            true => login_again_path(&link("/stop", &user.namespace, &[])),
+            false => String::new(),
         },
+        needs_passkey: must_confirm && user.has_passkey(),
     };
     render(status(&page.notice), &page)
 }

@@ -95,6 +95,16 @@ impl Buttons {
         }
     }
 
+    /// The buttons that a fresh login would give. With passkeys, the button itself asks for it.
+    pub(in crate::inbox) fn after_login(self) -> Self {
+        match self {
+            Self::Login => Self::Decide,
+            Self::LoginToDeny(why) => Self::Deny(why),
+            Self::LoginToChange(change) => Self::Change(change),
+            Self::Decide | Self::Deny(_) | Self::Change(_) | Self::Nothing(_) => self,
+        }
+    }
+
     /// Whether the request waits for this person.
     pub(in crate::inbox) fn is_mine(self) -> bool {
         match self {

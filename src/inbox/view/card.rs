@@ -193,6 +193,8 @@ pub(in crate::inbox) struct OperationDetails {
     pub(in crate::inbox) visible_workspaces: Option<Vec<WorkspaceId>>,
     /// Whom the person can stop from here, and the page that does.
     pub(in crate::inbox) stop: Option<(Html, String)>,
+    /// Whether its buttons open the passkey prompt.
+    pub(in crate::inbox) needs_passkey: bool,
     /// The result of an earlier approval for exactly the same, if that was used.
     pub(in crate::inbox) repeats: Option<Line>,
 }
@@ -244,6 +246,7 @@ impl OperationDetails {
             has_receipt,
             visible_workspaces: None,
             stop: None,
+            needs_passkey: false,
             repeats: earlier.filter(is_repeated).map(state),
         }
     }

@@ -73,6 +73,12 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "UPDATE approval_authority.workspaces SET namespace = 'another'",
     "INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) VALUES (99, '0.1.0')",
     "DELETE FROM approval_authority.new_history",
+    "INSERT INTO approval_authority.passkeys SELECT * FROM approval_authority.passkeys",
+    "UPDATE approval_authority.passkeys SET credential = '{}'",
+    "UPDATE approval_authority.passkeys SET invitation_hash = sha256('')",
+    "UPDATE approval_authority.passkeys SET remove_time = NULL",
+    "DELETE FROM approval_authority.passkeys",
+    "INSERT INTO approval_authority.sessions (create_time) VALUES ('2999-01-01')",
     "SELECT version FROM approval_authority.schema_history",
     "INSERT INTO approval_authority.schema_history (version) VALUES (99)",
     "DELETE FROM approval_authority.schema_history",
@@ -104,21 +110,26 @@ const GRANTED: &str = "
     approvals.state INSERT; approvals.state UPDATE; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
     budget_blocks DELETE; budget_blocks INSERT; budget_blocks SELECT; budget_blocks.start_time UPDATE; budget_uses SELECT;
-    clock() EXECUTE;
+    challenge_key SELECT; clock() EXECUTE;
     cut_log() EXECUTE; denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.revision UPDATE;
     endpoint_cursors.tag UPDATE; endpoints INSERT; endpoints SELECT; endpoints.holder UPDATE;
     endpoints.lease_end UPDATE; events INSERT; events SELECT;
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;
     first_requests.request_hash UPDATE; first_requests.request_time UPDATE; first_requests.update_time UPDATE; log_locks SELECT; log_locks.lockable UPDATE;
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
-    open_approvals SELECT; open_approvals.wake_time UPDATE; restores SELECT; schema USAGE;
+    open_approvals SELECT; open_approvals.wake_time UPDATE;
+    passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;
+    register_passkey() EXECUTE; restores SELECT; schema USAGE;
     schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE;
-    sessions DELETE; sessions INSERT; sessions SELECT; sessions.use_time UPDATE;
+    sessions DELETE; sessions SELECT; sessions.alias INSERT; sessions.groups INSERT; sessions.key_hash INSERT;
+    sessions.login_for INSERT; sessions.login_time INSERT; sessions.may_approve INSERT; sessions.passkey INSERT;
+    sessions.principal INSERT; sessions.use_time INSERT; sessions.use_time UPDATE;
     stops SELECT; stops.aliases INSERT; stops.id INSERT; stops.is_swept UPDATE; stops.namespace INSERT; stops.reason INSERT; stops.requester INSERT;
     stops.resume_time UPDATE; stops.stop_time INSERT; stops.stopped_by INSERT; stops.workspace_id INSERT;
     tree_tiles INSERT; tree_tiles SELECT; tree_tiles.hashes UPDATE; trees INSERT; trees SELECT; trees.root UPDATE;
     trees.signed_head UPDATE; trees.signed_size UPDATE; trees.size UPDATE;
-    used_aliases INSERT; used_aliases SELECT; workspaces DELETE; workspaces INSERT; workspaces SELECT;
+    used_aliases INSERT; used_aliases SELECT; used_challenges DELETE; used_challenges INSERT; used_challenges SELECT;
+    workspaces DELETE; workspaces INSERT; workspaces SELECT;
     workspaces.display_name UPDATE; workspaces.parent_id UPDATE";
 
 /// All privileges of others than the owner, with the grantor.
@@ -255,7 +266,7 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
     let query = "SELECT count(*) FROM pg_proc AS p WHERE p.pronamespace = 'approval_authority'::regnamespace
         AND p.prosecdef AND p.proconfig IS DISTINCT FROM ARRAY['search_path=pg_catalog, pg_temp']";
     assert_eq!(database.count(query).await, 0);
-    assert_eq!(database.count(&query.replace("IS DISTINCT FROM", "=")).await, 7);
+    assert_eq!(database.count(&query.replace("IS DISTINCT FROM", "=")).await, 8);
 }
 
 #[tokio::test]

@@ -89,7 +89,7 @@ async fn inbox_checks_the_host_and_sets_security_headers() {
         (
             "content-security-policy",
             "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
-             form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+             manifest-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
         ),
         ("referrer-policy", "same-origin"),
         ("cache-control", "no-store"),

@@ -123,6 +123,42 @@ impl Browser {
         self.run("await page.waitForLoadState()").await;
     }
 
+    /// Gives the page a phone's authenticator, which verifies its user at every prompt.
+    pub async fn add_authenticator(&mut self) {
+        self.run(
+            "page.cdp = await context.newCDPSession(page);
+            await page.cdp.send('WebAuthn.enable');
+            const options = { protocol: 'ctap2', transport: 'internal', hasResidentKey: true, hasUserVerification: true, isUserVerified: true };
+            page.authenticator = await page.cdp.send('WebAuthn.addVirtualAuthenticator', { options });",
+        )
+        .await;
+    }
+
+    /// Calls a method of the DevTools protocol's `WebAuthn` domain for the authenticator.
+    pub async fn authenticator(&mut self, method: &str, parameters: Value) -> Value {
+        let parameters = format!("{{ ...page.authenticator, ...{parameters} }}");
+        self.run(&format!("return await page.cdp.send('WebAuthn.{method}', {parameters})")).await
+    }
+
+    /// Creates a passkey with an invitation's link, which also signs in. Needs an authenticator.
+    pub async fn register_passkey(&mut self, link: &str) {
+        self.open(link).await;
+        self.press("button", "Create passkey").await;
+        self.see("Sign out").await;
+    }
+
+    /// Opens a page without a session, and passes the passkey prompt that opens by itself.
+    pub async fn sign_in_with_passkey(&mut self, url: &str) {
+        let url = Value::from(url);
+        // The page leads to the login at once, which would interrupt a wait for its load.
+        self.run(&format!(
+            "await context.clearCookies(); await page.goto({url}, {{ waitUntil: 'commit' }})"
+        ))
+        .await;
+        self.see("Sign out").await;
+        self.run("await page.waitForLoadState()").await;
+    }
+
     /// The text of the page.
     pub async fn text(&mut self) -> String {
         let text = self.run("return await page.locator('body').innerText()").await;

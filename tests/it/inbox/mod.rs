@@ -1,10 +1,11 @@
 //! The inbox page, in a real browser, with people who log in at a real provider.
 
 mod attacks;
-mod browser;
+pub mod browser;
 mod night;
 mod openid;
 mod pages;
+mod passkeys;
 pub mod provider;
 mod reading;
 mod recipes;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
-use approval_authority::store::{Store, endpoints::LEASE, sessions::Session};
+use approval_authority::store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
 use approval_client::proto::{
     ApprovalState, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
     ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
@@ -86,6 +86,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     notifications(&database.store()).await;
     proofs(&database.store(), held.parse().expect("an id")).await;
     sessions(database).await;
+    passkeys(database).await;
 
     let lapsed = "-- the test's own
         SELECT count(*) FROM approval_authority.approvals
@@ -165,6 +166,7 @@ async fn sessions(database: &Database) {
         may_approve: true,
         login_time: None,
         login_for: None,
+        passkey: None,
         expire_time: jiff::Timestamp::MAX,
     };
     store.begin_session(&key, &session).await.expect("begun");
@@ -174,6 +176,31 @@ async fn sessions(database: &Database) {
     assert!(store.session(&key, true).await.expect("looked up").is_some());
     store.end_session(&key).await.expect("ended");
     assert!(!store.namespaces_with_pending().await.expect("some").is_empty());
+}
+
+/// A passkey is registered, announced, used and removed.
+async fn passkeys(database: &Database) {
+    use sha2::{Digest, Sha256};
+    let (owner, store) = (database.owners_store(), database.store());
+    let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
+    let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
+    let credential = serde_json::json!({});
+    assert!(store.register_passkey(id, "secret", id.as_bytes(), &credential).await.expect("done"));
+    assert!(store.passkey(id).await.expect("read").is_some());
+    assert!(store.passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
+    assert!(!store.passkeys(Some(&alice)).await.expect("read").is_empty());
+    assert!(store.unannounced_passkey("phone").await.expect("read").is_some());
+    store.mark_passkey_announced(id, "phone").await.expect("marked");
+    let (_, now) = store.challenge_key().await.expect("a key");
+    let used = PasskeyUse {
+        passkey: id,
+        sign_count: 0,
+        challenge_hash: Sha256::digest(id).into(),
+        challenge_expire_time: now + Duration::from_mins(5),
+    };
+    store.use_passkey(&used).await.expect("used");
+    owner.remove_passkeys(&[id]).await.expect("removed");
+    owner.end_restored_logins().await.expect("ended");
 }
 
 async fn lists(viewer: &Caller) {

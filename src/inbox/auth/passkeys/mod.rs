@@ -1,0 +1,241 @@
+//! Passkeys: invitations, registration, and the check of a signature.
+//!
+//! `webauthn-rs` verifies what the browser sends. This module adds what WebAuthn leaves to the
+//! server: who may register, whose key it is, and that a [`challenge`] expires and works once.
+
+use anyhow::anyhow;
+use approval_api::names::Principal;
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+use uuid::Uuid;
+use webauthn_rs::prelude::{
+    DiscoverableAuthentication, Passkey, PasskeyRegistration, PublicKeyCredential,
+    RegisterPublicKeyCredential, Webauthn, WebauthnBuilder,
+};
+
+use self::challenge::{CHALLENGE_TTL, Challenge, Signer};
+pub(in crate::inbox) use self::{challenge::Purpose, error::PasskeyError};
+use super::session::{key_hash, new_key};
+use crate::{
+    config::PublicUrl,
+    store::{
+        Store, StoreError,
+        passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
+    },
+};
+
+mod challenge;
+mod error;
+
+/// Creates an invitation and returns its link. `owner` must have the login of the schema's owner.
+///
+/// The secret is in the link's fragment, which browsers and link previews do not send. So it stays
+/// out of the logs of proxies.
+pub async fn invite(
+    owner: &Store,
+    public_url: &PublicUrl,
+    principal: &Principal,
+) -> Result<String, StoreError> {
+    let secret = new_key();
+    let id = owner.invite(principal, &key_hash(&secret)).await?;
+    Ok(public_url.join(&format!("/invite/{}#{secret}", id.simple())))
+}
+
+/// An invitation that can still be used. Its secret is not checked.
+pub(in crate::inbox) async fn open_invitation(
+    store: &Store,
+    id: &str,
+) -> Result<PasskeyRecord, PasskeyError> {
+    let id = Uuid::try_parse(id).or(Err(PasskeyError::InvitationUnknown))?;
+    let invitation = store.passkey(id).await?.ok_or(PasskeyError::InvitationUnknown)?;
+    match invitation.state {
+        PasskeyState::Invited => Ok(invitation),
+        PasskeyState::Expired => Err(PasskeyError::InvitationExpired),
+        PasskeyState::Registered => Err(PasskeyError::InvitationUsed),
+        PasskeyState::Removed => Err(PasskeyError::InvitationRemoved),
+    }
+}
+
+/// An open invitation whose secret the visitor has shown.
+pub(in crate::inbox) struct Invitation<'a> {
+    pub(in crate::inbox) record: PasskeyRecord,
+    secret: &'a str,
+}
+
+impl<'a> Invitation<'a> {
+    pub(in crate::inbox) async fn check(
+        store: &Store,
+        id: &str,
+        secret: &'a str,
+    ) -> Result<Self, PasskeyError> {
+        let record = open_invitation(store, id).await?;
+        if record.invitation_hash != key_hash(secret) {
+            return Err(PasskeyError::InvitationUnknown);
+        }
+        Ok(Self { record, secret })
+    }
+}
+
+/// What the page's script needs to open the browser's prompt.
+#[derive(Serialize)]
+pub(in crate::inbox) struct Prompt {
+    /// WebAuthn's options for `navigator.credentials`, with bytes in base64url.
+    options: Value,
+    /// The script sends it back with the answer.
+    challenge: String,
+}
+
+/// The answer to a [`Prompt`].
+#[derive(Clone, Copy)]
+pub(in crate::inbox) struct Answer<'a> {
+    pub(in crate::inbox) challenge: &'a str,
+    /// The browser's `PublicKeyCredential` as JSON.
+    pub(in crate::inbox) credential: &'a str,
+}
+
+impl Answer<'_> {
+    fn parse<Credential: DeserializeOwned>(self) -> Result<Credential, PasskeyError> {
+        serde_json::from_str(self.credential).or(Err(PasskeyError::InvalidResponse))
+    }
+}
+
+/// The page as a WebAuthn relying party. It accepts one origin, without subdomains or other ports.
+pub struct Passkeys(Webauthn);
+
+impl Passkeys {
+    /// Fails if the URL has no host name.
+    pub fn new(public_url: &PublicUrl) -> anyhow::Result<Self> {
+        let host = public_url.passkey_host().map_err(|why| anyhow!("inbox.public_url {why}"))?;
+        let builder = WebauthnBuilder::new(host, public_url.url())?;
+        Ok(Self(builder.rp_name("Approvals").timeout(CHALLENGE_TTL.unsigned_abs()).build()?))
+    }
+
+    /// Asks for a new passkey. A device that already has one of this person refuses.
+    pub(in crate::inbox) async fn start_registration(
+        &self,
+        store: &Store,
+        invitation: &Invitation<'_>,
+    ) -> Result<Prompt, PasskeyError> {
+        let PasskeyRecord { id, principal, user_handle, .. } = &invitation.record;
+        let (name, known) = (principal.subject(), credential_ids(store, principal).await?);
+        let (request, state) =
+            self.0.start_passkey_registration(*user_handle, name, name, Some(known))?;
+        let mut options =
+            serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
+        // The library discourages discoverable keys, but only those can sign in without a name.
+        options["authenticatorSelection"]["residentKey"] = json!("required");
+        options["authenticatorSelection"]["requireResidentKey"] = json!(true);
+        let purpose = Purpose::Register { invitation: *id };
+        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(&purpose, &state)? })
+    }
+
+    /// Stores the new passkey. This uses up the invitation, and with it the challenge.
+    pub(in crate::inbox) async fn register(
+        &self,
+        store: &Store,
+        invitation: &Invitation<'_>,
+        answer: Answer<'_>,
+    ) -> Result<(), PasskeyError> {
+        let PasskeyRecord { id, principal, .. } = &invitation.record;
+        let purpose = Purpose::Register { invitation: *id };
+        let challenge: Challenge<PasskeyRegistration> =
+            Signer::load(store).await?.verify(&purpose, answer.challenge)?;
+        let credential: RegisterPublicKeyCredential = answer.parse()?;
+        let key = self.0.finish_passkey_registration(&credential, &challenge.state)?;
+        let stored = serde_json::to_value(&key).map_err(PasskeyError::internal)?;
+        if !store.register_passkey(*id, invitation.secret, key.cred_id(), &stored).await? {
+            open_invitation(store, &id.to_string()).await?;
+            return Err(PasskeyError::AlreadyRegistered);
+        }
+        tracing::info!(%principal, passkey = %id, "registered a new passkey");
+        Ok(())
+    }
+
+    /// Asks for a signature of one person's passkeys, or of anybody's.
+    pub(in crate::inbox) async fn start_authentication(
+        &self,
+        store: &Store,
+        purpose: &Purpose<'_>,
+        person: Option<&Principal>,
+    ) -> Result<Prompt, PasskeyError> {
+        // Also for a known person: the state of the library's other ceremony contains the public
+        // keys, and those must come from the database when the answer arrives.
+        let (request, state) = self.0.start_discoverable_authentication()?;
+        let mut options =
+            serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
+        if let Some(person) = person {
+            let allow =
+                |id| json!({"type": "public-key", "id": URL_SAFE_NO_PAD.encode::<Vec<u8>>(id)});
+            options["allowCredentials"] =
+                credential_ids(store, person).await?.into_iter().map(allow).collect();
+        }
+        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(purpose, &state)? })
+    }
+
+    /// Verifies a signature and uses up its challenge. Returns the passkey that made it.
+    pub(in crate::inbox) async fn authenticate(
+        &self,
+        store: &Store,
+        purpose: &Purpose<'_>,
+        person: Option<&Principal>,
+        answer: Answer<'_>,
+    ) -> Result<PasskeyRecord, PasskeyError> {
+        let challenge: Challenge<DiscoverableAuthentication> =
+            Signer::load(store).await?.verify(purpose, answer.challenge)?;
+        let credential: PublicKeyCredential = answer.parse()?;
+        let record = store.passkey_by_credential(credential.get_credential_id()).await?;
+        let record = record.ok_or(PasskeyError::UnknownKey)?;
+        check_owner(&record, person, credential.get_user_unique_id())?;
+        let key: Passkey = serde_json::from_value(record.credential.clone().unwrap_or_default())
+            .map_err(PasskeyError::internal)?;
+        let (principal, passkey) = (&record.principal, record.id);
+        let signed = self
+            .0
+            .finish_discoverable_authentication_v2(&credential, challenge.state, &key)
+            .inspect_err(
+                |error| tracing::warn!(%principal, %passkey, ?error, "refused a passkey"),
+            )?;
+        if record.state != PasskeyState::Registered {
+            tracing::warn!(%principal, %passkey, "refused a removed passkey");
+            return Err(PasskeyError::RemovedKey);
+        }
+        let used = PasskeyUse {
+            passkey,
+            sign_count: signed.counter(),
+            challenge_hash: challenge.hash,
+            challenge_expire_time: challenge.expire_time,
+        };
+        match store.use_passkey(&used).await? {
+            UseOutcome::Accepted => Ok(record),
+            UseOutcome::ChallengeUsed => Err(PasskeyError::ChallengeUsed),
+            UseOutcome::KeyRefused => {
+                tracing::warn!(%principal, %passkey, "refused a passkey whose counter did not increase");
+                Err(PasskeyError::PossibleCopy)
+            }
+        }
+    }
+}
+
+/// Step 6 of WebAuthn Level 3, section 7.2. An authenticator may omit the user handle only if the
+/// person was known before.
+fn check_owner(
+    record: &PasskeyRecord,
+    person: Option<&Principal>,
+    user_handle: Option<&[u8]>,
+) -> Result<(), PasskeyError> {
+    if person.is_some_and(|person| *person != record.principal) {
+        return Err(PasskeyError::OtherPerson);
+    }
+    match user_handle {
+        Some(handle) if handle == record.user_handle.as_bytes() => Ok(()),
+        None if person.is_some() => Ok(()),
+        Some(_) | None => Err(PasskeyError::InvalidResponse),
+    }
+}
+
+async fn credential_ids(store: &Store, person: &Principal) -> Result<Vec<Vec<u8>>, StoreError> {
+    let keys = store.passkeys(Some(person)).await?.into_iter();
+    let registered = keys.filter(|key| key.state == PasskeyState::Registered);
+    Ok(registered.filter_map(|key| key.credential_id).collect())
+}

@@ -1,0 +1,195 @@
+//! The forms that need a passkey: registration, sign-in, and the confirmation of a decision.
+//!
+//! Before `passkeys.js` submits such a form to `/PATH`, it posts the same fields to
+//! `/challenge/PATH`, opens the browser's prompt, and adds the answer to the form.
+
+use std::sync::Arc;
+
+use approval_api::names::Principal;
+use askama::Template;
+use axum::{
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use jiff::Timestamp;
+
+use crate::{
+    auth::{Caller, Identity},
+    inbox::{
+        Inbox,
+        auth::{
+            login::local_path,
+            passkeys::{
+                Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation,
+            },
+            session::{CurrentUser, database_problem, login_again_path},
+        },
+        form::{FormFields, PostedForm},
+        view::layout::{Layout, Problem, render},
+    },
+    store::sessions::LIFETIME,
+};
+
+/// The fields that say what a form does. `approval` has the id and the request's hash.
+const CONFIRMED_FIELDS: [&str; 5] = ["namespace", "approval", "decision", "change", "stop"];
+
+#[derive(Template)]
+#[template(path = "invitation.html")]
+struct InvitationPage<'a> {
+    layout: Layout,
+    id: &'a str,
+    name: &'a str,
+}
+
+/// The page of an invitation's link. It changes nothing, because chat programs fetch links.
+pub(in crate::inbox) async fn invitation(
+    State(inbox): State<Arc<Inbox>>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    enabled(&inbox)?;
+    let invitation = open_invitation(&inbox.sessions, &id).await.map_err(not_registered)?;
+    let layout = Layout::signed_out("Create your passkey");
+    let page = InvitationPage { layout, id: &id, name: invitation.principal.subject() };
+    Ok(render(StatusCode::OK, &page))
+}
+
+pub(in crate::inbox) async fn registration_challenge(
+    State(inbox): State<Arc<Inbox>>,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let invitation = check_invitation(&inbox, &form).await?;
+    let prompt = passkeys.start_registration(&inbox.sessions, &invitation).await;
+    prompt.and_then(json).map_err(not_registered)
+}
+
+/// Registers a passkey, and signs its owner in.
+pub(in crate::inbox) async fn register(
+    State(inbox): State<Arc<Inbox>>,
+    headers: HeaderMap,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let invitation = check_invitation(&inbox, &form).await?;
+    passkeys.register(&inbox.sessions, &invitation, answer(&form)).await.map_err(not_registered)?;
+    let record = invitation.record;
+    inbox.sign_in(identity(record.principal), Some(record.id), "/", false, &headers).await
+}
+
+/// The invitation of a form. A name without a role gets no passkey, which would come to life if the
+/// name were given to somebody else later.
+async fn check_invitation<'a>(
+    inbox: &Inbox,
+    form: &'a FormFields,
+) -> Result<Invitation<'a>, Problem> {
+    let invitation = Invitation::check(&inbox.sessions, form.get("invitation"), form.get("secret"));
+    let invitation = invitation.await.map_err(not_registered)?;
+    let principal = &invitation.record.principal;
+    let access = inbox.service.access.borrow().clone();
+    let caller = access.signed_in(identity(principal.clone()), Timestamp::now());
+    if caller.is_ok_and(|caller| caller.has_any_role()) {
+        return Ok(invitation);
+    }
+    let text = format!(
+        "The server's policy gives {principal} no role. Ask whoever invited you to reload the policy, and then try again."
+    );
+    Err(Problem::new(StatusCode::FORBIDDEN, "Cannot create a passkey", text))
+}
+
+pub(in crate::inbox) async fn sign_in_challenge(
+    State(inbox): State<Arc<Inbox>>,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let prompt = passkeys.start_authentication(&inbox.sessions, &Purpose::SignIn, None).await;
+    prompt.and_then(json).map_err(|error| problem("You are not signed in", error))
+}
+
+pub(in crate::inbox) async fn sign_in(
+    State(inbox): State<Arc<Inbox>>,
+    headers: HeaderMap,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let (passkeys, next) = (enabled(&inbox)?, local_path(form.get("next")));
+    let key = passkeys.authenticate(&inbox.sessions, &Purpose::SignIn, None, answer(&form)).await;
+    let key = key.map_err(|error| Problem {
+        next: ("Sign in", login_again_path(next)),
+        ..problem("You are not signed in", error)
+    })?;
+    inbox.sign_in(identity(key.principal), Some(key.id), next, false, &headers).await
+}
+
+pub(in crate::inbox) async fn confirmation_challenge(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    Path(path): Path<String>,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let (passkeys, path) = (enabled(&inbox)?, format!("/{path}"));
+    let (purpose, person) = (confirmation(&user, &path, &form), Some(&user.caller.principal));
+    let prompt = passkeys.start_authentication(&inbox.sessions, &purpose, person).await;
+    prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
+}
+
+/// Gives a caller a fresh login for this one form, if the form has the signature of their passkey.
+/// Without a signature the caller is unchanged, and the call refuses if it needs a confirmation.
+/// The error is a notice for the person.
+pub(super) async fn confirm(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    caller: Caller,
+    path: &str,
+    form: &FormFields,
+) -> Result<Caller, String> {
+    let answer = answer(form);
+    let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
+        return Ok(caller);
+    };
+    let (purpose, person) = (confirmation(user, path, form), Some(&user.caller.principal));
+    match passkeys.authenticate(&inbox.sessions, &purpose, person, answer).await {
+        Ok(_) => Ok(caller.logged_in_at(Some(Timestamp::now()))),
+        Err(error) => {
+            if let PasskeyError::Store(failure) = &error {
+                failure.log("cannot check a passkey");
+            }
+            Err(format!("Nothing was changed. {error}"))
+        }
+    }
+}
+
+fn confirmation<'a>(user: &CurrentUser, path: &'a str, form: &'a FormFields) -> Purpose<'a> {
+    let fields = CONFIRMED_FIELDS.iter().map(|name| form.all(name).collect()).collect();
+    Purpose::Confirm { session: user.session_hash, path, fields }
+}
+
+fn answer(form: &FormFields) -> Answer<'_> {
+    Answer { challenge: form.get("challenge"), credential: form.get("credential") }
+}
+
+/// It has no login time, because signing in confirms no decision.
+fn identity(principal: Principal) -> Identity {
+    Identity::new(principal, Some(Timestamp::now() + LIFETIME))
+}
+
+fn enabled(inbox: &Inbox) -> Result<&Passkeys, Problem> {
+    let text = "This server does not use passkeys.";
+    inbox
+        .passkeys()
+        .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "There is no such page", text))
+}
+
+fn json(prompt: Prompt) -> Result<Response, PasskeyError> {
+    let body = serde_json::to_vec(&prompt).map_err(PasskeyError::internal)?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+fn not_registered(error: PasskeyError) -> Problem {
+    problem("Cannot create a passkey", error)
+}
+
+fn problem(title: &str, error: PasskeyError) -> Problem {
+    match error {
+        PasskeyError::Store(failure) => database_problem(failure),
+        refusal => Problem::new(StatusCode::FORBIDDEN, title, refusal.to_string()),
+    }
+}

@@ -1,0 +1,60 @@
+//! Announces each new passkey, so that people notice one that was made with a stolen invitation.
+//!
+//! A passkey belongs to no namespace and is in no log. Every endpoint gets it, whatever its filters.
+
+use std::{convert::Infallible, time::Duration};
+
+use approval_api::proto::ApprovalEvent;
+use tokio::time::sleep;
+
+use super::{
+    delivery::{Backoff, SendError},
+    endpoint::Receiver,
+    message::Message,
+    worker::EndpointWorker,
+};
+use crate::store::{StoreError, passkeys::PasskeyRecord};
+
+const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+impl EndpointWorker {
+    /// Runs beside the delivery of events, while this server has the endpoint's lease.
+    pub(super) async fn announce_passkeys(&self) -> Infallible {
+        let mut backoff = Backoff::default();
+        loop {
+            let delay = self.announce_next_passkey(&mut backoff).await.unwrap_or_else(|failure| {
+                failure.log("cannot announce new passkeys yet");
+                PASSKEY_POLL_INTERVAL
+            });
+            sleep(delay).await;
+        }
+    }
+
+    /// Returns the delay before the next attempt.
+    async fn announce_next_passkey(&self, backoff: &mut Backoff) -> Result<Duration, StoreError> {
+        let endpoint = &self.endpoint.name;
+        let Some(key) = self.store.unannounced_passkey(endpoint).await? else {
+            return Ok(PASSKEY_POLL_INTERVAL);
+        };
+        if let Err(delay) = self.attempt(backoff, self.send_passkey(&key)).await {
+            return Ok(delay);
+        }
+        self.store.mark_passkey_announced(key.id, endpoint).await?;
+        Ok(Duration::ZERO)
+    }
+
+    async fn send_passkey(&self, key: &PasskeyRecord) -> Result<(), SendError> {
+        match &self.endpoint.receiver {
+            Receiver::People(channel) => channel.send(&Message::of_passkey(key)).await,
+            Receiver::Webhook(webhook) => {
+                // Without a type, so that no program takes it for the event of an approval.
+                let event = ApprovalEvent {
+                    actor: key.principal.to_string(),
+                    note: format!("new passkey {}", key.id),
+                    ..Default::default()
+                };
+                webhook.send(&format!("passkey-{}", key.id), &event).await
+            }
+        }
+    }
+}

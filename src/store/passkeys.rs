@@ -1,0 +1,269 @@
+//! Passkeys, their invitations, and the challenges that they have answered.
+
+use std::time::Duration;
+
+use approval_api::names::Principal;
+use jiff::Timestamp;
+use serde_json::Value;
+use tokio_postgres::{Row, error::SqlState, types::ToSql};
+use uuid::Uuid;
+
+use super::{
+    Store, StoreError,
+    client::rows::{Columns, interval_milliseconds},
+    sessions::KeyHash,
+};
+
+/// How long an invitation can be used.
+pub const INVITATION_TTL: Duration = Duration::from_hours(24);
+
+/// An invitation, and the passkey that was registered with it.
+#[derive(Clone, Debug)]
+pub struct PasskeyRecord {
+    /// Names the invitation, and later the passkey. It is not a secret.
+    pub id: Uuid,
+    pub principal: Principal,
+    /// WebAuthn's id of the person.
+    pub user_handle: Uuid,
+    pub invitation_hash: Vec<u8>,
+    pub invite_time: Timestamp,
+    /// When the invitation expires.
+    pub expire_time: Timestamp,
+    /// WebAuthn's id of the passkey. `None` until the invitation is used, like the next two.
+    pub credential_id: Option<Vec<u8>>,
+    /// The public key and its flags.
+    pub credential: Option<Value>,
+    pub register_time: Option<Timestamp>,
+    /// The last accepted signature.
+    pub use_time: Option<Timestamp>,
+    /// The state when it was read, by the database's clock.
+    pub state: PasskeyState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PasskeyState {
+    /// The invitation can be used.
+    Invited,
+    /// The invitation was not used in time.
+    Expired,
+    /// The passkey can sign in.
+    Registered,
+    /// The owner has removed the passkey, or cancelled the invitation.
+    Removed,
+}
+
+/// A verified signature of a passkey.
+pub struct PasskeyUse {
+    pub passkey: Uuid,
+    pub sign_count: u32,
+    pub challenge_hash: KeyHash,
+    pub challenge_expire_time: Timestamp,
+}
+
+/// Whether the database accepts a signature. Only `Accepted` changes anything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UseOutcome {
+    Accepted,
+    /// The challenge was answered before, or has just expired.
+    ChallengeUsed,
+    /// The counter has not increased, or the passkey has just been removed.
+    KeyRefused,
+}
+
+macro_rules! select_passkeys {
+    ($label:literal, $rest:literal) => {
+        concat!(
+            $label,
+            "
+SELECT p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time, p.credential_id, p.credential,
+    p.register_time, p.use_time, p.remove_time IS NOT NULL, p.expire_time <= approval_authority.clock()
+FROM approval_authority.passkeys AS p ",
+            $rest
+        )
+    };
+}
+
+const BY_ID: &str = select_passkeys!("-- passkey()", "WHERE p.id = $1");
+
+const BY_CREDENTIAL: &str =
+    select_passkeys!("-- passkey_by_credential()", "WHERE p.credential_id = $1");
+
+const LIST: &str = select_passkeys!(
+    "-- passkeys(): of one principal, or of all",
+    "WHERE $1::text IS NULL OR p.principal = $1 ORDER BY p.principal, p.invite_time"
+);
+
+const UNANNOUNCED: &str = select_passkeys!(
+    "-- unannounced_passkey(): of the last week, so that a new endpoint does not get them all",
+    "WHERE p.register_time > approval_authority.clock() - interval '7 days' AND NOT EXISTS (
+    SELECT a.passkey FROM approval_authority.passkey_announcements AS a WHERE a.passkey = p.id AND a.endpoint = $1)
+ORDER BY p.register_time LIMIT 1"
+);
+
+const MARK_ANNOUNCED: &str = "-- mark_passkey_announced()
+INSERT INTO approval_authority.passkey_announcements (passkey, endpoint) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+
+const INVITE: &str = "-- invite(): a person keeps their user handle
+INSERT INTO approval_authority.passkeys (id, principal, user_handle, invitation_hash, invite_time, expire_time)
+SELECT $1, $2,
+    coalesce((SELECT p.user_handle FROM approval_authority.passkeys AS p WHERE p.principal = $2 LIMIT 1), gen_random_uuid()),
+    $3, c.now, c.now + $4 * interval '1 millisecond'
+FROM (SELECT approval_authority.clock() AS now) AS c";
+
+const REGISTER: &str = "-- register_passkey()
+SELECT approval_authority.register_passkey($1, $2, $3, $4)";
+
+const REMOVE: &str = "-- remove_passkeys(): their sessions end with them, see find_session()
+UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
+
+const END_RESTORED_LOGINS: &str =
+    "-- end_restored_logins(): they may have been used or ended since the backup
+WITH ended AS (DELETE FROM approval_authority.sessions),
+    rotated AS (UPDATE approval_authority.challenge_key SET secret = uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()))
+UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock()
+WHERE register_time IS NULL AND remove_time IS NULL";
+
+const CHALLENGE_KEY: &str = "-- challenge_key()
+SELECT k.secret, approval_authority.clock() FROM approval_authority.challenge_key AS k";
+
+const DELETE_OLD_CHALLENGES: &str = "-- delete_old_challenges(): with a margin, in case the clock is set back
+DELETE FROM approval_authority.used_challenges WHERE expire_time < approval_authority.clock() - interval '1 day'";
+
+const USE_CHALLENGE: &str = "-- use_challenge()
+INSERT INTO approval_authority.used_challenges (hash, expire_time)
+SELECT $1, $2::timestamptz WHERE $2::timestamptz > approval_authority.clock() ON CONFLICT DO NOTHING";
+
+const USE_PASSKEY: &str = "-- use_passkey(): a counter must increase, unless it is always 0 (WebAuthn Level 3, section 6.1.1)
+UPDATE approval_authority.passkeys SET sign_count = $2, use_time = approval_authority.clock()
+WHERE id = $1 AND remove_time IS NULL AND (sign_count < $2 OR sign_count = 0)";
+
+impl Store {
+    /// The invitation or passkey with this id, in any state.
+    pub async fn passkey(&self, id: Uuid) -> Result<Option<PasskeyRecord>, StoreError> {
+        Ok(self.read_passkeys(BY_ID, &id).await?.pop())
+    }
+
+    /// The passkey that an authenticator names, also a removed one.
+    pub async fn passkey_by_credential(
+        &self,
+        credential_id: &[u8],
+    ) -> Result<Option<PasskeyRecord>, StoreError> {
+        Ok(self.read_passkeys(BY_CREDENTIAL, &credential_id).await?.pop())
+    }
+
+    /// The invitations and passkeys of one principal or of all, in any state.
+    pub async fn passkeys(&self, of: Option<&Principal>) -> Result<Vec<PasskeyRecord>, StoreError> {
+        self.read_passkeys(LIST, &of.map(Principal::as_str)).await
+    }
+
+    /// The oldest passkey of the last week that an endpoint was not notified of.
+    pub async fn unannounced_passkey(
+        &self,
+        endpoint: &str,
+    ) -> Result<Option<PasskeyRecord>, StoreError> {
+        Ok(self.read_passkeys(UNANNOUNCED, &endpoint).await?.pop())
+    }
+
+    async fn read_passkeys(
+        &self,
+        statement: &str,
+        parameter: &(dyn ToSql + Sync),
+    ) -> Result<Vec<PasskeyRecord>, StoreError> {
+        let rows = self.reading_connection().await?.rows(statement, &[parameter]).await?;
+        rows.iter().map(record).collect()
+    }
+
+    pub async fn mark_passkey_announced(&self, id: Uuid, endpoint: &str) -> Result<(), StoreError> {
+        self.write(MARK_ANNOUNCED, &[&id, &endpoint]).await.map(drop)
+    }
+
+    /// Creates an invitation and returns its id. [`StoreError::Denied`] for the service's login.
+    pub async fn invite(&self, principal: &Principal, hash: &KeyHash) -> Result<Uuid, StoreError> {
+        let (id, ttl) = (Uuid::new_v4(), interval_milliseconds(INVITATION_TTL));
+        self.write(INVITE, &[&id, &principal.as_str(), &hash.as_slice(), &ttl]).await?;
+        Ok(id)
+    }
+
+    /// Uses an invitation. False if it is not open, if the secret is wrong, or if the credential id
+    /// is taken.
+    pub async fn register_passkey(
+        &self,
+        invitation: Uuid,
+        secret: &str,
+        credential_id: &[u8],
+        credential: &Value,
+    ) -> Result<bool, StoreError> {
+        let tx = self.begin_as_reader().await?;
+        let parameters: [&(dyn ToSql + Sync); 4] =
+            [&invitation, &secret, &credential_id, credential];
+        let register = async {
+            match tx.query_one(REGISTER, &parameters).await {
+                Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Ok(false),
+                row => row?.try_get::<_, bool>(0),
+            }
+        };
+        match tx.with_timeout(register).await? {
+            true => tx.commit().await.map(|()| true),
+            false => tx.rollback().await.map(|()| false),
+        }
+    }
+
+    /// Removes passkeys and cancels invitations. [`StoreError::Denied`] for the service's login.
+    pub async fn remove_passkeys(&self, ids: &[Uuid]) -> Result<(), StoreError> {
+        self.write(REMOVE, &[&ids]).await.map(drop)
+    }
+
+    /// Ends all sessions, open invitations and challenges, after a restore or a theft of the
+    /// service's password. For the schema's owner.
+    pub async fn end_restored_logins(&self) -> Result<(), StoreError> {
+        self.write(END_RESTORED_LOGINS, &[]).await.map(drop)
+    }
+
+    /// The key with which all servers sign challenges, and the database's time.
+    pub async fn challenge_key(&self) -> Result<(Vec<u8>, Timestamp), StoreError> {
+        let rows = self.reading_connection().await?.rows(CHALLENGE_KEY, &[]).await?;
+        let [row] = &rows[..] else { return Err(StoreError::corrupt("not one challenge key")) };
+        let mut columns = Columns::of(row);
+        Ok((columns.next()?, columns.next()?))
+    }
+
+    /// Uses up a challenge and advances the passkey's counter, both or neither.
+    pub async fn use_passkey(&self, used: &PasskeyUse) -> Result<UseOutcome, StoreError> {
+        let PasskeyUse { passkey, sign_count, challenge_hash, challenge_expire_time } = used;
+        let (hash, sign_count) = (challenge_hash.as_slice(), i64::from(*sign_count));
+        let tx = self.begin_as_reader().await?;
+        if tx.with_timeout(tx.execute(USE_CHALLENGE, &[&hash, challenge_expire_time])).await? == 0 {
+            return tx.rollback().await.map(|()| UseOutcome::ChallengeUsed);
+        }
+        if tx.with_timeout(tx.execute(USE_PASSKEY, &[passkey, &sign_count])).await? == 0 {
+            return tx.rollback().await.map(|()| UseOutcome::KeyRefused);
+        }
+        tx.with_timeout(tx.execute(DELETE_OLD_CHALLENGES, &[])).await?;
+        tx.commit().await.map(|()| UseOutcome::Accepted)
+    }
+}
+
+fn record(row: &Row) -> Result<PasskeyRecord, StoreError> {
+    let mut columns = Columns::of(row);
+    let mut record = PasskeyRecord {
+        id: columns.next()?,
+        principal: columns.name(Principal::parse)?,
+        user_handle: columns.next()?,
+        invitation_hash: columns.next()?,
+        invite_time: columns.next()?,
+        expire_time: columns.next()?,
+        credential_id: columns.next()?,
+        credential: columns.next()?,
+        register_time: columns.next()?,
+        use_time: columns.next()?,
+        state: PasskeyState::Removed,
+    };
+    let (is_removed, is_expired): (bool, bool) = (columns.next()?, columns.next()?);
+    record.state = match (is_removed, record.register_time, is_expired) {
+        (true, _, _) => PasskeyState::Removed,
+        (false, Some(_), _) => PasskeyState::Registered,
+        (false, None, true) => PasskeyState::Expired,
+        (false, None, false) => PasskeyState::Invited,
+    };
+    Ok(record)
+}

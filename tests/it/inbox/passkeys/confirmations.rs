@@ -1,0 +1,124 @@
+//! `confirm = "login"`: each decision needs a signature of its own.
+
+use approval_client::proto::{ApprovalState, StopRequest};
+use reqwest::StatusCode;
+use serde_json::json;
+
+use super::{Fields, Site, answer, session_cookie};
+use crate::database::connect;
+
+#[tokio::test]
+async fn one_tap_confirms_and_decides() {
+    let site = Site::new().await;
+    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let id = site.request("w1", "drop_database").await;
+    phone.open(&site.url(&format!("/approvals/{id}"))).await;
+    phone.authenticator("setUserVerified", json!({"isUserVerified": false})).await;
+    phone.press("button", "Approve once").await;
+    phone.see("The passkey prompt was cancelled").await;
+    phone.check().await;
+    phone.picture("passkey-cancelled").await;
+    assert_eq!(site.state(&id).await, ApprovalState::Pending);
+
+    phone.authenticator("setUserVerified", json!({"isUserVerified": true})).await;
+    phone.run("await page.reload(); await page.getByLabel('Reason').fill('not\\ntonight')").await;
+    phone.press("button", "Deny").await;
+    phone.see("Take the denial back").await;
+    assert_eq!(site.state(&id).await, ApprovalState::Denied);
+    phone
+        .run(
+            "await page.getByText('Take the denial back').click();
+            await page.getByLabel('Reason').fill('a mistake');
+            await page.getByRole('button', { name: 'Allow new requests' }).press('Enter');
+            await page.getByText('Take the denial back').waitFor({ state: 'detached' })",
+        )
+        .await;
+
+    let ids =
+        [site.request("w1", "drop_database").await, site.request("w2", "delete_workspace").await];
+    phone.open(&site.url(&format!("/review?approval={}&approval={}", ids[0], ids[1]))).await;
+    phone.press("button", "Approve all 2").await;
+    phone.see("2 of 2 decisions recorded").await;
+
+    let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
+    site.process.caller("alice").await.approvals.clone().stop(stop).await.expect("stopped");
+    phone.open_until(&site.url("/stop"), "Why can it go on").await;
+    phone.run("await page.getByLabel('Why can it go on?').fill('all is well')").await;
+    phone.press("button", "go on").await;
+    phone.run("await page.getByText('Why can it go on?').waitFor({ state: 'detached' })").await;
+    assert_eq!(site.count("stops WHERE resume_time IS NULL").await, 0);
+    assert_eq!(site.count("used_challenges").await, 4, "one signature for each form");
+}
+
+#[tokio::test]
+async fn signature_confirms_only_its_own_decision() {
+    let site = Site::new().await;
+    let Some(mut phone) = site.phone_of("maria").await else { return };
+    let ids =
+        [site.request("w1", "drop_database").await, site.request("w2", "drop_database").await];
+    let (approve, deny) =
+        (site.decision(&ids[0], "approve").await, site.decision(&ids[0], "deny").await);
+    let other_session = session_cookie(&mut phone).await;
+    phone.sign_in_with_passkey(&site.url(&format!("/approvals/{}", ids[0]))).await;
+    let cookie = session_cookie(&mut phone).await;
+    let decide = async |cookie: &str, form: &Fields, signed: &Fields| {
+        site.post("/decide", cookie, &[form.clone(), signed.clone()].concat()).await
+    };
+    decide(&cookie, &approve, &Fields::new())
+        .await
+        .assert_refused("Confirm this with your passkey");
+
+    let signed = answer(&mut phone, &site.prompt("/decide", &cookie, &deny).await).await;
+    let other_approval = site.decision(&ids[1], "deny").await;
+    let mut other_hash = deny.clone();
+    other_hash[0].1 = other_approval[0].1.replace(&ids[1], &ids[0]);
+    let both = [deny.clone(), other_approval[..1].to_vec()].concat();
+    for form in [&approve, &other_approval, &other_hash, &both] {
+        decide(&cookie, form, &signed).await.assert_refused("was for something else");
+    }
+    decide(&other_session, &deny, &signed).await.assert_refused("was for something else");
+    site.post("/login", "", &signed).await.assert_refused("was for something else");
+    let login = answer(&mut phone, &site.prompt("/login", "", &Fields::new()).await).await;
+    decide(&cookie, &deny, &login).await.assert_refused("was for something else");
+
+    let mut colleague = site.phone_of("noor").await.expect("a browser");
+    let mut prompt = site.prompt("/decide", &cookie, &deny).await;
+    prompt["options"]["allowCredentials"] = json!([]);
+    let foreign = answer(&mut colleague, &prompt).await;
+    decide(&cookie, &deny, &foreign).await.assert_refused("belongs to somebody else");
+    for id in &ids {
+        assert_eq!(site.state(id).await, ApprovalState::Pending);
+    }
+
+    assert_eq!(decide(&cookie, &deny, &signed).await.status, StatusCode::SEE_OTHER);
+    assert_eq!(site.state(&ids[0]).await, ApprovalState::Denied);
+    decide(&cookie, &deny, &signed).await.assert_refused("already used");
+    let unsigned = decide(&cookie, &other_approval, &Fields::new()).await;
+    unsigned.assert_refused("Confirm this with your passkey");
+}
+
+/// The service's login must be able to start sessions, so a thief of its password can, too.
+#[tokio::test]
+async fn forged_session_confirms_nothing() {
+    let site = Site::new().await;
+    let Some(_phone) = site.phone_of("maria").await else { return };
+    let thief = connect(&site.database.url).await;
+    let forge = async |key: &str, principal: &str, passkey: &str, login_time: &str| {
+        let insert = format!(
+            "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, login_time, use_time)
+            SELECT sha256('{key}'), '{principal}', '[]', true, {passkey}, {login_time}, now() FROM approval_authority.passkeys"
+        );
+        thief.batch_execute(&insert).await
+    };
+    forge("a", "passkeys:maria", "id", "now()").await.expect_err("a fresh login");
+    forge("a", "passkeys:maria", "NULL", "NULL").await.expect_err("no key that could be removed");
+    forge("maria", "passkeys:maria", "id", "NULL").await.expect("forged");
+    forge("noor", "passkeys:noor", "id", "NULL").await.expect("forged");
+    forge("token", "tokens:alice", "NULL", "now()").await.expect("forged");
+
+    let form = site.decision(&site.request("w1", "drop_database").await, "approve").await;
+    let decide = async |key: &str| site.post("/decide", &format!("session={key}"), &form).await;
+    decide("maria").await.assert_refused("Confirm this with your passkey");
+    decide("noor").await.assert_refused("Your session has ended");
+    decide("token").await.assert_refused("Your session has ended");
+}
