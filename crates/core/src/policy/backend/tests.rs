@@ -74,7 +74,7 @@ fn approval_covers_the_backend_and_denial_does_not() {
     assert_eq!(request_field(None, "backend"), Value::Null);
     assert_eq!(held(Some("git")).reason.as_str(), "git: DELETE /w1");
     assert_eq!(held(Some("git")).denial_hash, held(None).denial_hash);
-    assert!(held(Some("git")).is_named_whole, "a case can still allow it");
+    assert!(held(Some("git")).unnamed.is_empty(), "a case can still allow it");
 }
 
 #[test]
