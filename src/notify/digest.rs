@@ -29,7 +29,8 @@ use crate::store::{
 /// How long the first news waits for more.
 const BATCH_WINDOW: Duration = Duration::from_secs(2);
 
-/// The shortest time between two messages. Phones that ring more often are muted.
+/// The usual interval between two messages, because people mute a phone that rings more often. See
+/// [`Digest::skips_interval`] for the exceptions.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Most approvals in one message. The others are in the next one.
@@ -48,6 +49,18 @@ struct Digest {
     since: Option<(Timestamp, Instant)>,
     /// Pending requests that this server has announced in a chat.
     announced: HashSet<Uuid>,
+    /// The requests of the previous message that are neither approved nor denied. A withdrawn
+    /// request stays, or a requester could make the phone ring every few seconds.
+    undecided: HashSet<Uuid>,
+}
+
+impl Digest {
+    /// Whether a request must not wait for [`MIN_MESSAGE_INTERVAL`]: it has high severity, or the
+    /// approvers have dealt with the previous message.
+    fn skips_interval(&self) -> bool {
+        let mut requests = self.notices.values().filter(|notice| notice.is_pending());
+        requests.any(|request| request.is_severe || self.undecided.is_empty())
+    }
 }
 
 impl EndpointWorker {
@@ -93,11 +106,12 @@ impl EndpointWorker {
                 }
                 continue;
             }
+            let interval_start = last_message.filter(|_| !digest.skips_interval());
             match digest.since {
                 // More news would not be read, and a stop may be among them.
                 Some((_, since))
                     if digest.notices.len() < MAX_NOTICES_PER_MESSAGE
-                        && Instant::now() < due(since, last_message) =>
+                        && Instant::now() < due(since, interval_start) =>
                 {
                     self.sleep_unless_draining(POLL_INTERVAL).await;
                     continue;
@@ -111,10 +125,10 @@ impl EndpointWorker {
                         continue;
                     }
                     last_message = Some(Instant::now());
+                    let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
+                    digest.undecided = waiting.map(|(id, _)| *id).collect();
                     if channel.is_chat() {
-                        let waiting =
-                            digest.notices.iter().filter(|(_, notice)| notice.is_pending());
-                        digest.announced.extend(waiting.map(|(id, _)| id));
+                        digest.announced.extend(&digest.undecided);
                     }
                 }
                 None => {}
@@ -123,7 +137,8 @@ impl EndpointWorker {
             if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
                 return Ok(());
             }
-            digest = Digest { announced: digest.announced, ..Digest::default() };
+            let Digest { announced, undecided, .. } = digest;
+            digest = Digest { announced, undecided, ..Digest::default() };
             self.metrics.waiting_since.set(0);
             self.sleep_unless_draining(POLL_INTERVAL).await;
         }
@@ -207,6 +222,9 @@ impl EndpointWorker {
             if notice.is_some_and(Notice::is_pending) {
                 digest.notices.remove(&approval.id());
             }
+        }
+        if matches!(event.kind, EventKind::Approved | EventKind::Denied) {
+            digest.undecided.remove(&approval.id());
         }
         let was_announced =
             approval.state() != State::Pending && digest.announced.remove(&approval.id());

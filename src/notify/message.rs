@@ -49,7 +49,7 @@ pub(super) struct Notice {
     heading: String,
     details: LabeledFields,
     /// Whether a wrong decision would do much harm, and is still to be made.
-    is_severe: bool,
+    pub(super) is_severe: bool,
     /// Without its context.
     approval: Approval,
     /// Its page.

@@ -3,11 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use approval_client::proto::StopRequest;
+use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
 use axum::http::StatusCode;
 use futures_util::future::join_all;
 use serde_json::json;
-use tokio::process::Command;
+use tokio::{process::Command, time::timeout};
 
 use super::{Endpoint, INBOX, Receiver, programs::until_followed};
 use crate::{
@@ -17,6 +17,9 @@ use crate::{
     harness::{id, request},
     server::{Process, policy_text},
 };
+
+/// Less than the 30 s between two messages, and far more than a message takes without them.
+const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
 
 /// The team hears of requests below its workspace, and their first escalation is no second message.
 /// Those above hear of what is brought to them.
@@ -135,6 +138,38 @@ async fn burst_is_one_message_without_decided_requests() {
         "actions": [{"action": "view", "label": "Open", "url": link}],
     });
     assert_eq!(taken.json(), expected);
+}
+
+#[tokio::test]
+async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_after_a_withdrawal() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let endpoint = Endpoint::new("phone", "ntfy", &format!("http://{}/on-call", phone.address), "");
+    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let server = Process::with_config(&database.url, &policy, &endpoint.config).await;
+    until_followed(&database, "phone").await;
+    let (mut backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let mut next_title = async || phone.next().await.json()["title"].to_string();
+    let first = id(&backend.require("w1", "delete_workspace").await);
+    assert!(next_title().await.contains("w1"));
+
+    alice.approve(&first).await;
+    let second = id(&backend.require("w2", "delete_workspace").await);
+    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("w1 is decided");
+    assert!(title.contains("w2"), "{title}");
+
+    // The second request is still pending.
+    let severe = id(&backend.require("prod", "drop_database").await);
+    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("high severity");
+    assert!(title.contains("prod"), "{title}");
+
+    for approval_id in [second, severe] {
+        let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+        backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    }
+    backend.require("w3", "delete_workspace").await;
+    let early = timeout(Duration::from_secs(6), next_title()).await;
+    assert!(early.is_err(), "{early:?}");
 }
 
 #[tokio::test]
