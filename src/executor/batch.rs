@@ -185,6 +185,7 @@ async fn begin(
         namespaces: jobs.iter().map(|job| job.namespace.clone()).collect(),
         named: jobs.iter().filter_map(Job::named).collect(),
         denied: keys(Job::denies),
+        withdrawn: keys(Job::withdraws),
         with_path: keys(Job::needs_path),
         calls: jobs.iter().filter_map(Job::call).collect(),
         using: (0..)

@@ -128,6 +128,10 @@ impl Job {
         matches!(&self.task, Task::Command(_, Command::Decide { decision: Decision::Deny, .. }, _))
     }
 
+    pub(super) fn withdraws(&self) -> bool {
+        matches!(&self.task, Task::Command(_, Command::Withdraw { .. }, _))
+    }
+
     /// Whether it reads or changes other approvals than its own.
     pub(super) fn needs_related(&self) -> bool {
         self.denies() || self.call().is_some_and(Require::reads_other_approvals)

@@ -1,5 +1,7 @@
 //! Stops. Each change has an event in the log of its organisation.
 
+use std::collections::BTreeMap;
+
 use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
@@ -264,6 +266,30 @@ pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>,
     on.rows(OF_CALLS, &[&namespaces, &workspaces]).await
 }
 
+/// The stops of each approval's workspace that are not over.
+pub(super) async fn of_approvals(
+    on: &Lease,
+    approvals: &[&Approval],
+) -> Result<BTreeMap<ApprovalKey, Vec<Stop>>, StoreError> {
+    let mut stops = BTreeMap::new();
+    for approval in approvals {
+        let request = &approval.request;
+        let found = of_workspace(on, &request.namespace, &request.operation.workspace_id).await?;
+        stops.insert(approval.key(), found);
+    }
+    Ok(stops)
+}
+
+async fn of_workspace(
+    on: &Lease,
+    namespace: &Namespace,
+    workspace: &WorkspaceId,
+) -> Result<Vec<Stop>, StoreError> {
+    let (namespace, workspace) = ([namespace.as_str()], [workspace.as_str()]);
+    let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..]]).await?;
+    rows.iter().map(|row| stop(&mut Columns::after(row, 1))).collect()
+}
+
 /// Adds the stops that began after the requests of attempts that are repeated. They have ended
 /// these attempts, although the stops may be over.
 pub(super) async fn add_stops_of_retries(
@@ -294,10 +320,7 @@ pub(super) async fn of_subtrees(
     namespace: &Namespace,
     workspace: &WorkspaceId,
 ) -> Result<Vec<Stop>, StoreError> {
-    let (namespace, workspace) = ([namespace.as_str()], [workspace.as_str()]);
-    let rows = tx.rows(OF_CALLS, &[&&namespace[..], &&workspace[..]]).await?;
-    let stops = rows.iter().map(|row| stop(&mut Columns::after(row, 1)));
-    let stops = stops.collect::<Result<Vec<Stop>, StoreError>>()?;
+    let stops = of_workspace(tx, namespace, workspace).await?;
     Ok(stops.into_iter().filter(|stop| !stop.is_everywhere()).collect())
 }
 

@@ -48,6 +48,8 @@ pub struct Subjects<'a> {
     pub named: BTreeSet<ApprovalKey>,
     /// Those among them that are denied.
     pub denied: Vec<ApprovalKey>,
+    /// Those among them that are withdrawn.
+    pub withdrawn: Vec<ApprovalKey>,
     /// Those among them whose workspaces' ancestors matter.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
@@ -212,7 +214,13 @@ impl Store {
         };
         let (calls, using) = (subjects.calls.len(), &subjects.using);
         let inputs = lookup::inputs(&looked_up, &stops, facts, calls, using)?;
-        let snapshot = Snapshot { approvals, series: BTreeMap::new(), now };
+        let mut snapshot =
+            Snapshot { approvals, series: BTreeMap::new(), stops: BTreeMap::new(), now };
+        if is_stopped {
+            let withdrawn = subjects.withdrawn.iter().filter_map(|key| snapshot.approvals.get(key));
+            let withdrawn: Vec<&Approval> = withdrawn.collect();
+            snapshot.stops = stops::of_approvals(&tx, &withdrawn).await?;
+        }
         let (blocked, paths) = Default::default();
         Ok((tx, BatchReads { heads, snapshot, blocked, inputs, paths }))
     }

@@ -65,6 +65,13 @@ impl Scene {
         }
     }
 
+    /// Stops `backend`. The stop is stored as swept, so no server ends its request by itself.
+    async fn stop_without_sweep(&self) -> String {
+        let swept = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
+        self.database.connect().await.batch_execute(swept).await.expect("altered");
+        stop(&self.alice, "w1", "tokens:backend").await.expect("stopped")
+    }
+
     async fn assert_allowed(&self) {
         assert_eq!(self.limit("backend", the_refund()).await, None);
     }
@@ -121,6 +128,26 @@ async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
     // The first call ends the request itself, unless the server has done so already.
     scene.assert_blocked().await;
     assert_eq!(scene.alice.get(&scene.pending).await.expect("it").state(), ApprovalState::Expired);
+}
+
+#[tokio::test]
+async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
+    let mut scene = Scene::new().await;
+    let stop_id = scene.stop_without_sweep().await;
+    let approval_id = scene.pending.clone();
+    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+    scene.backend.approvals.withdraw_approval(withdraw).await.expect_err("the stop ends it");
+    let ended = scene.alice.get(&scene.pending).await.expect("it");
+    assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Expired, "tokens:alice"));
+    resume(&scene.alice, &stop_id).await.expect("resumed");
+    scene.assert_blocked().await;
+}
+
+#[tokio::test]
+async fn stop_blocks_the_budgets_of_other_requesters_before_the_sweep() {
+    let scene = Scene::new().await;
+    scene.stop_without_sweep().await;
+    assert_eq!(scene.limit("backend-2", the_refund()).await, Some(BudgetLimit::Blocked));
 }
 
 #[tokio::test]

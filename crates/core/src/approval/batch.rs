@@ -4,7 +4,7 @@
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
 //! order within a batch, what counts towards limits and budgets, what a denial revokes, when an
-//! operation is blocked from budgets, and what a run makes stale.
+//! operation is blocked from budgets, what a stop has ended, and what a run makes stale.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,6 +25,7 @@ use super::{
     gate::{self, Allowance, Permission, Require, RequireInputs},
     people::People,
     series::{FirstRequest, Run, Series, SeriesKey},
+    stop::Stop,
     transition::{self, Command, Outcome},
 };
 use crate::error::Error;
@@ -39,6 +40,8 @@ pub struct Snapshot {
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
+    /// For each approval that a step withdraws: the stops of its workspace that are not over.
+    pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// The time of all events of the batch.
     pub now: Timestamp,
 }
@@ -124,6 +127,7 @@ impl Batch {
         people: &People,
         new_id: Uuid,
     ) -> Answer {
+        self.end_stopped_for_others(call, &inputs.stops, people);
         self.update_inputs(call, &mut inputs);
         let Outcome { events, answer } =
             gate::require(call, &inputs, people, new_id, self.state.now);
@@ -172,6 +176,22 @@ impl Batch {
         Answer::Gate(answer)
     }
 
+    /// Ends the stopped approvals of other requesters for the operation of a call, so that no
+    /// budget allows it before the sweep has started its block. The gate ends the call's own.
+    fn end_stopped_for_others(&mut self, call: &Require, stops: &[Stop], people: &People) {
+        if stops.is_empty() || call.terms.charges.is_empty() {
+            return;
+        }
+        let others = open_approvals(&self.state.approvals, &call.namespace).filter(|open| {
+            let operation = &open.request.operation;
+            operation.denial_hash == call.operation.denial_hash
+                && !operation.is_same_as(&call.operation)
+        });
+        let ended = others.flat_map(|open| end_if_stopped(open, stops, people, self.state.now));
+        let ended = ended.collect();
+        self.record(ended);
+    }
+
     /// Adds the effects of earlier calls to the inputs of a call, and the inputs that depend on
     /// other approvals.
     fn update_inputs(&self, call: &Require, inputs: &mut RequireInputs) {
@@ -213,7 +233,7 @@ impl Batch {
 
     fn record_run(&mut self, call: &Require, approval_id: Option<Uuid>) {
         let Some(membership) = &call.terms.series else { return };
-        let Snapshot { approvals, series, now } = &mut self.state;
+        let Snapshot { approvals, series, now, .. } = &mut self.state;
         let series = series.entry((call.namespace.clone(), membership.series)).or_default();
         let open = open_approvals(approvals, &call.namespace)
             .filter(|open| open.request.series == Some(membership.series));
@@ -228,7 +248,13 @@ impl Batch {
         command: &Command,
         people: &People,
     ) -> Result<Approval, Error> {
-        let (approval, now) = (self.approval(key)?, self.state.now);
+        let now = self.state.now;
+        // A withdrawal starts no block, so it must not overtake the sweep of a stop.
+        if let (Command::Withdraw { .. }, Some(stops)) = (command, self.state.stops.get(key)) {
+            let ended = end_if_stopped(&self.approval(key)?, stops, people, now);
+            self.record(ended);
+        }
+        let approval = self.approval(key)?;
         let Outcome { mut events, answer } = transition::apply(&approval, command, people, now);
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
             let revoked: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
@@ -298,6 +324,19 @@ impl Batch {
         }
         changes
     }
+}
+
+/// Ends an approval as the sweep would, if one of the stops of its workspace ends it.
+fn end_if_stopped(
+    approval: &Approval,
+    stops: &[Stop],
+    people: &People,
+    now: Timestamp,
+) -> Vec<Event> {
+    let ends_it = |stop: &&Stop| stop.ends(approval) && stop.concerns_request(approval, people);
+    let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
+    let end = Command::End { by: Some(stop.stopped_by.clone()), reason: Some(stop.reason.clone()) };
+    transition::apply(approval, &end, people, now).events
 }
 
 fn open_approvals<'a>(

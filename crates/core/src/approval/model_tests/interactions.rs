@@ -248,7 +248,7 @@ impl System {
                     calls.extend([0, 1].map(|missed| Approve { on, by, missed }));
                     calls.extend([Deny(on), Withdraw(on)]);
                 }
-                State::Approved => calls.push(Revoke(on)),
+                State::Approved => calls.extend([Revoke(on), Withdraw(on)]),
                 State::Denied => calls.push(Lift(on)),
                 State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {}
             }
@@ -331,6 +331,14 @@ const OVER_BUDGET: [BatchStep; 2] = [Commit(Deploy(0, Backend)); 2];
 #[test]
 fn no_path_hands_a_refused_operation_to_a_budget() {
     explore(1, &[&OVER_BUDGET[..], &[Tick]].concat(), |system| {
+        let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
+        excess.is_some_and(|excess| excess.limit == Limit::Blocked)
+    });
+}
+
+#[test]
+fn no_path_overtakes_the_sweep_of_a_stop() {
+    explore(1, &[&OVER_BUDGET[..], &[Tick, StopOrResume]].concat(), |system| {
         let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
         excess.is_some_and(|excess| excess.limit == Limit::Blocked)
     });

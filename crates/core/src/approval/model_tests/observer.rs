@@ -25,6 +25,7 @@ struct ObservedRequest {
     principal: String,
     is_over_budget: bool,
     is_open: bool,
+    create_time: Timestamp,
     /// When it closed, or else when it expires.
     end_time: Timestamp,
     /// How many runs there were when its operation was first requested.
@@ -120,6 +121,13 @@ impl Observer {
     fn observe_use(&mut self, event: &AllowedEvent, batch: &BatchContext<'_>) {
         let (version, principal) = (version_of(&event.used.request_hash), event.actor.to_string());
         self.violation = self.violation.or(self.budget_obstacle(version, &principal, event.time));
+        let awaits_sweep = self.requests.iter().any(|request| {
+            request.version == version
+                && request.is_open
+                && event.time < request.end_time
+                && batch.stop.is_some_and(|stop| request.create_time <= stop.stop_time)
+        });
+        self.check("no budget allows what a stop has yet to end", !awaits_sweep);
         let other_run = self.first_other_run(version, self.runs_before(version, event.time));
         self.check("no budget allows a stale operation", other_run.is_none());
         let key = event.used.key.as_ref().map(ToString::to_string);
@@ -167,6 +175,7 @@ impl Observer {
             principal,
             is_over_budget,
             is_open: true,
+            create_time: request.create_time,
             end_time: status.expire_time,
             runs_before: self.runs_before(version, event.time),
             is_superseded: false,
@@ -203,6 +212,11 @@ impl Observer {
         self.check(
             "a run on a budget spares the verdicts for a stale request",
             !(is_voided && ran_on_budget && before.is_marked_stale),
+        );
+        let is_stopped = batch.stop.is_some_and(|stop| before.create_time <= stop.stop_time);
+        self.check(
+            "what a stop ends cannot be withdrawn",
+            !(is_stopped && event.kind == EventKind::Withdrawn),
         );
         let block_end = &mut self.block_end[before.version];
         match (event.kind, approval.state()) {

@@ -70,8 +70,15 @@ impl World {
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
-        let snapshot =
-            Snapshot { approvals: approvals.collect(), series: self.series.clone(), now: self.now };
+        let stops = self.stop.iter().flat_map(|stop| {
+            self.approvals.iter().map(move |approval| (approval.key(), vec![stop.clone()]))
+        });
+        let snapshot = Snapshot {
+            approvals: approvals.collect(),
+            series: self.series.clone(),
+            stops: stops.collect(),
+            now: self.now,
+        };
         let (answers, changes) = batch::decide(snapshot, steps.collect());
         (answers, self.write(changes))
     }
