@@ -119,8 +119,7 @@ CREATE TABLE approval_authority.approvals (
         ('PENDING', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED')),
     CONSTRAINT approvals_result_is_known CHECK (result IN ('SUCCEEDED', 'FAILED', 'UNKNOWN')),
     CONSTRAINT approvals_version_counts_events CHECK (version >= 1),
-    CONSTRAINT approvals_pending_is_undecided CHECK (
-        state NOT IN ('PENDING', 'WITHDRAWN') OR decide_time IS NULL),
+    CONSTRAINT approvals_pending_is_undecided CHECK (state <> 'PENDING' OR decide_time IS NULL),
     CONSTRAINT approvals_decided_has_its_time CHECK (
         state NOT IN ('APPROVED', 'DENIED', 'CONSUMED', 'REVOKED') OR decide_time IS NOT NULL),
     CONSTRAINT approvals_consumed_says_when CHECK (
@@ -843,7 +842,7 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
         OR NEW.verdicts = OLD.verdicts AND NEW.further_reasons = OLD.further_reasons AND (
-            OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'REVOKED')
+            OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED')
                 OR NEW.state = 'CONSUMED' AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time)
             OR OLD.state = 'CONSUMED' AND NEW.state = 'CONSUMED'
                 AND (OLD.result IS NULL OR OLD.result = 'UNKNOWN' AND NEW.result IN ('SUCCEEDED', 'FAILED'))

@@ -456,7 +456,7 @@ impl Caller {
     }
 
     /// The caller's bindings. A distrusted principal is no approver.
-    fn bindings(&self) -> impl Iterator<Item = &Binding> {
+    pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         let distrusted = self.policy.people().distrusted.contains(&self.principal);
         self.policy.bindings().iter().filter(move |binding| {
             let is_bound = binding.principals.contains(&self.principal)

@@ -71,6 +71,7 @@ rpcs! {
         Resume: &[(Approver, AllActions), (Admin, Workspaces)],
         ListStops: READERS,
         GetPolicy: ANYBODY,
+        GetStatus: ANYBODY,
     }
     "approvals.v1.WorkspaceService" {
         PutWorkspace: &[(Admin, Workspaces)],

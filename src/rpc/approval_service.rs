@@ -111,6 +111,13 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         run_unary(self, request, Error::StoreUnavailable, ApprovalService::list_stops).await
     }
 
+    async fn get_status(
+        &self,
+        request: Request<proto::GetStatusRequest>,
+    ) -> Result<Response<proto::GetStatusResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::status).await
+    }
+
     async fn get_policy(
         &self,
         request: Request<proto::GetPolicyRequest>,

@@ -18,6 +18,7 @@ pub(crate) mod read;
 mod renewed_caller;
 pub(crate) mod require;
 mod scope;
+mod status;
 mod stop;
 pub mod wait;
 pub(crate) mod watch;

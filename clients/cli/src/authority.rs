@@ -93,6 +93,16 @@ impl ConnectionArgs {
         self.open_with(|gate| gate.deadline(CALL_TIMEOUT)).await
     }
 
+    /// Where [`open`](Self::open) takes the credential from.
+    pub(super) fn credential_source(&self) -> String {
+        match (&self.cert, &self.token_file, environment::token()) {
+            (Some(file), _, _) => format!("the certificate {}", file.display()),
+            (None, Some(file), _) => format!("the token in {}", file.display()),
+            (None, None, Some(_)) => "the token in APPROVAL_AUTHORITY_TOKEN".to_owned(),
+            (None, None, None) => "your login".to_owned(),
+        }
+    }
+
     /// Prepares the connection. Nothing is sent yet.
     pub(super) async fn open_with(
         self,

@@ -19,7 +19,7 @@ use super::{
 pub enum ChangeCommand {
     /// Revoke an approval that has not been used.
     Revoke(Revoke),
-    /// Withdraw your own request while it is pending.
+    /// Withdraw your own request, or give back an approval that you have not used.
     Withdraw(Withdraw),
     /// Lift a denial, so that the same can be requested again.
     LiftDenial(LiftDenial),
@@ -148,18 +148,17 @@ impl ApprovalChange {
         reason: Option<String>,
         common: CommonArgs,
     ) -> Result<(), CommandFailure> {
-        let (before, question, done) = match self {
-            Self::Revoke => (ApprovalState::Approved, "Reason to revoke it:", "revoked"),
-            Self::Withdraw => (ApprovalState::Pending, "Reason to withdraw it:", "withdrawn"),
-            Self::LiftDenial => {
-                (ApprovalState::Denied, "Reason to lift it:", "can be requested again")
-            }
-            Self::Report(_) => (ApprovalState::Consumed, "How do you know?", "recorded"),
+        use ApprovalState::{Approved, Consumed, Denied, Pending};
+        let (before, question, done): (&[ApprovalState], _, _) = match self {
+            Self::Revoke => (&[Approved], "Reason to revoke it:", "revoked"),
+            Self::Withdraw => (&[Pending, Approved], "Reason to withdraw it:", "withdrawn"),
+            Self::LiftDenial => (&[Denied], "Reason to lift it:", "can be requested again"),
+            Self::Report(_) => (&[Consumed], "How do you know?", "recorded"),
         };
         let reason = Reason::new(reason)?;
         let authority = common.connection.open().await?;
         for_each_approval(approvals, async |_, target| {
-            let found = authority.find(target, &[before]).await?;
+            let found = authority.find(target, before).await?;
             let reason = reason.or_ask(&format!("{}\n{question} ", describe::operation(&found)))?;
             let (approval, already) = match self.call(&authority, found.id.clone(), reason).await {
                 Ok(approval) => (approval, ""),

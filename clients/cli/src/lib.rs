@@ -23,6 +23,7 @@ pub mod output;
 pub mod private_file;
 mod require;
 mod show;
+mod status;
 mod stop;
 pub mod table;
 mod watch;
@@ -32,6 +33,10 @@ mod watch;
 pub enum Command {
     /// Sign in through your browser.
     Login(login::Login),
+    /// Delete the stored login.
+    Logout(login::Logout),
+    /// Show the server, who you are there, your roles, and what is pending or stopped.
+    Status(status::Status),
     /// List pending approvals: high severity first, then by the time left.
     Pending(list::Pending),
     /// List approvals in any state, newest first.
@@ -81,6 +86,8 @@ pub async fn main(command: Command) -> ExitCode {
 async fn run(command: Command) -> Result<(), CommandFailure> {
     match command {
         Command::Login(login) => login.run().await,
+        Command::Logout(_) => login::log_out(),
+        Command::Status(status) => status.run().await,
         Command::Pending(pending) => pending.run().await,
         Command::List(list) => list.run().await,
         Command::Show(show) => show.run().await,

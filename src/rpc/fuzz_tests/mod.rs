@@ -282,9 +282,8 @@ fn valid_request(method: &str) -> Vec<u8> {
         "GetApproval" | "WithdrawApproval" => {
             proto::GetApprovalRequest { approval_id, ..Default::default() }.encode_to_vec()
         }
-        "GetPolicy" | "ListApprovals" | "ListStops" | "ListWorkspaces" | "WatchApprovals" => {
-            Vec::new()
-        }
+        "GetPolicy" | "GetStatus" | "ListApprovals" | "ListStops" | "ListWorkspaces"
+        | "WatchApprovals" => Vec::new(),
         other => panic!("add a valid request for {other} here"),
     }
 }

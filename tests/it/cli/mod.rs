@@ -31,6 +31,7 @@ mod printing;
 mod reaching;
 mod reasons;
 mod signing_in;
+mod status;
 mod watching;
 
 /// Somebody at a terminal, or a script of theirs.

@@ -170,6 +170,18 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     let approved = approve("deprovision_workspace").await;
     assert_eq!(approved.code, Some(0), "{approved:?}");
 
+    let status = run(home.command(&["status", "--server", &server_address])).await;
+    assert!(
+        status.out.contains("corp:alice") && status.out.contains("your login, until "),
+        "{status:?}"
+    );
+    for message in ["You are logged out.\n", "You were not logged in.\n"] {
+        let logout = run(home.command(&["logout"])).await;
+        assert_eq!((logout.code, &*logout.out), (Some(0), message));
+        assert_eq!(approve("delete_workspace").await.code, Some(4));
+    }
+
+    // The page is still known.
     let token = format!("e30.{}.", encoded(r#"{"exp": 1}"#));
     std::fs::write(home.token(), token).expect("written");
     let expired = approve("delete_workspace").await;

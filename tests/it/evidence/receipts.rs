@@ -5,6 +5,7 @@ use std::process::Output;
 use tokio::process::Command;
 
 use super::{Site, new_key, one_operation};
+use crate::{cli::Person, harness::id};
 
 fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
@@ -57,6 +58,28 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     std::fs::write(site.file("r.json"), forged).expect("written");
     assert_eq!(code_and_output(&site.run(&check).await).0, Some(1));
     assert_eq!(python().await.0, Some(1));
+}
+
+#[tokio::test]
+async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let approval = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    server.caller("alice").await.approve(&approval).await;
+    let withdraw = ["withdraw", &approval, "--reason", "not needed"];
+    let ran = Person::of("backend", server.address).runs(&withdraw).await;
+    assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
+    site.until_signed().await;
+
+    site.run(&["receipt", &approval, "--output", "r.json"]).await;
+    let check = site.run(&["receipt", "check", "r.json", "--key", &site.key]).await;
+    let (code, text) = code_and_output(&check);
+    assert_eq!(code, Some(0), "{text}");
+    for words in ["tokens:alice approved", "tokens:backend withdrew the request: not needed"] {
+        assert!(text.contains(words), "{words}: {text}");
+    }
+    let (code, text) = code_and_output(&site.run(&["audit"]).await);
+    assert_eq!(code, Some(0), "{text}");
 }
 
 /// The same files that the unit tests check in Rust.

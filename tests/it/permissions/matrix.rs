@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-const CALLS: [&str; 21] = [
+const CALLS: [&str; 22] = [
     "RequireApproval",
     "RequestApproval",
     "Decide",
@@ -45,6 +45,7 @@ const CALLS: [&str; 21] = [
     "Resume",
     "ListStops",
     "GetPolicy",
+    "GetStatus",
     "PutWorkspace",
     "ListWorkspaces",
     "DeleteWorkspace",
@@ -97,7 +98,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
             _ => "ROLE_MISSING",
         },
         _ if bound == Nowhere => "ROLE_MISSING",
-        "GetPolicy" => "ok",
+        "GetPolicy" | "GetStatus" => "ok",
         "Resume" if role == "admin" && holds_in_the_namespace => "STOP_NOT_FOUND",
         "Resume" => "ROLE_MISSING",
         "ListStops" => ok_if(reads && holds_in_the_namespace, "ROLE_MISSING"),
@@ -275,6 +276,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
         }
         "ListStops" => approvals.list_stops(ListStopsRequest::default()).await.map(|_| ok),
         "GetPolicy" => approvals.get_policy(GetPolicyRequest {}).await.map(|_| ok),
+        "GetStatus" => approvals.get_status(proto::GetStatusRequest::default()).await.map(|_| ok),
         "WatchApprovals" => watched(&actor.caller).await,
         "ListApprovals" => {
             let all = ListApprovalsRequest { page_size: 500, ..Default::default() };

@@ -48,7 +48,7 @@ fn precondition(reason: &str) -> (Code, String) {
 }
 
 #[tokio::test]
-async fn only_its_requester_withdraws_a_request_and_only_while_it_is_pending() {
+async fn only_its_requester_withdraws_a_request_and_only_once() {
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "secret_write").await);
@@ -63,6 +63,26 @@ async fn only_its_requester_withdraws_a_request_and_only_while_it_is_pending() {
     assert_eq!(refusal(&again), precondition("NOT_PENDING"));
     assert_eq!(again.get_error_details().error_info().expect("it").metadata["state"], "WITHDRAWN");
     assert_ne!(id(&backend.require("w1", "secret_write").await), held, "asked anew");
+}
+
+#[tokio::test]
+async fn requester_gives_back_an_approval_until_it_is_consumed() {
+    let (_, server) = TestServer::new().await;
+    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let unused = id(&backend.require("w1", "secret_write").await);
+    alice.approve(&unused).await;
+    withdraw(&server.caller("backend-2").await, &unused).await.expect_err("another's");
+    let withdrawn = withdraw(&backend, &unused).await.expect("its own");
+    assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
+    assert_eq!((&*withdrawn.closed_by, withdrawn.verdicts.len()), ("tokens:backend", 1));
+    assert_eq!(alice.get(&unused).await.expect("stored"), withdrawn);
+
+    let again = backend.require("w1", "secret_write").await;
+    assert_eq!(again.outcome(), Outcome::Pending);
+    alice.approve(&id(&again)).await;
+    assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Approved);
+    let used = withdraw(&backend, &id(&again)).await.expect_err("consumed");
+    assert_eq!(refusal(&used), precondition("NOT_PENDING"));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! `login`: signs a person in through the browser.
+//! `login`, which signs a person in through the browser, and `logout`.
 //!
 //! The browser hands over a code. It is worth nothing without the verifier, which this command
 //! keeps to itself until it gets the token for both (RFC 7636; RFC 8252, section 7.3).
@@ -80,6 +80,23 @@ impl Login {
         }
         Ok(())
     }
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+This deletes the token on this computer. A copy of it stays valid until it expires, and your browser stays signed in.
+
+Examples:
+  approval-authority logout")]
+pub struct Logout {}
+
+pub(super) fn log_out() -> Result<(), CommandFailure> {
+    let was_logged_in = stored::remove()?;
+    plain(if was_logged_in { "You are logged out.\n" } else { "You were not logged in.\n" })?;
+    if let Some(variable) = environment::credential_variable() {
+        print_stderr(&format!("{variable} is set, so the commands still have a credential"));
+    }
+    Ok(())
 }
 
 /// Opens a page if this computer has a screen. Otherwise the person does it, so a failure does not

@@ -37,6 +37,18 @@ pub(super) fn write(page: &InboxOrigin, token: &str) -> io::Result<()> {
     private_file::write(&directory.join(TOKEN_FILE), token)
 }
 
+/// Deletes the token, and returns whether there was one. The page stays, for the next `login`.
+pub(super) fn remove() -> io::Result<bool> {
+    let Some(file) = state_dir().map(|directory| directory.join(TOKEN_FILE)) else {
+        return Ok(false);
+    };
+    match fs::remove_file(&file) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(io::Error::other(format!("cannot delete {}: {error}", file.display()))),
+    }
+}
+
 /// The file with the token of the last login, unless it has expired.
 pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
     let stored = state_dir().map(|directory| directory.join(TOKEN_FILE)).and_then(|file| {

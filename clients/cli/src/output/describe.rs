@@ -147,7 +147,7 @@ fn canonical(approval: &Approval) -> Result<Context, CommandFailure> {
 }
 
 /// Labels with values.
-struct Lines(String);
+pub(crate) struct Lines(pub(crate) String);
 
 impl Lines {
     /// Adds the state and the approvals.
@@ -167,7 +167,7 @@ impl Lines {
     }
 
     /// Adds a value, unless it is empty. All its lines are indented, so that none looks like ours.
-    fn add(&mut self, label: &str, value: &str) {
+    pub(crate) fn add(&mut self, label: &str, value: &str) {
         if !value.is_empty() {
             let (width, value) = (INDENT.len(), value.replace('\n', &format!("\n{INDENT}")));
             // Writing to a String cannot fail.

@@ -57,7 +57,7 @@ event_kinds! {
         "Consumed", "consumed the approval, to execute the operation once";
     Expired = "EXPIRED", [Pending | Approved] -> Expired,
         "Expired", "let the approval expire";
-    Withdrawn = "WITHDRAWN", [Pending] -> Withdrawn,
+    Withdrawn = "WITHDRAWN", [Pending | Approved] -> Withdrawn,
         "Withdrawn", "withdrew the request";
     Revoked = "REVOKED", [Approved] -> Revoked,
         "Revoked", "revoked the approval";

@@ -76,7 +76,7 @@ string_enum!(
         Consumed = "CONSUMED",
         /// Expired, undecided or unused.
         Expired = "EXPIRED",
-        /// Withdrawn by its requester while pending.
+        /// Withdrawn by its requester, undecided or unused.
         Withdrawn = "WITHDRAWN",
         /// Revoked before it was consumed.
         Revoked = "REVOKED",

@@ -112,7 +112,8 @@ impl World {
             }
             Command::Withdraw { on, by } => self.on(on, by, REQUESTERS).and_then(|index| {
                 self.requested_by(index, by)?;
-                self.must_be(index, ApprovalState::Pending, "NOT_PENDING")?;
+                self.must_be(index, ApprovalState::Pending, "NOT_PENDING")
+                    .or_else(|_| self.must_be(index, ApprovalState::Approved, "NOT_PENDING"))?;
                 self.enter(index, ApprovalState::Withdrawn, EventType::Withdrawn, by);
                 Ok(Answer::Approval(self.about(index)))
             }),

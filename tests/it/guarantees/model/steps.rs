@@ -76,7 +76,8 @@ fn command(world: &World) -> BoxedStrategy<Command> {
             .prop_map(|((on, by), result)| Command::Report { on, by, result }),
         some_used => (used, approver(), result())
             .prop_map(|((on, _), by, result)| Command::Report { on, by, result }),
-        1 => pending.prop_flat_map(requester).prop_map(|(on, by)| Command::Withdraw { on, by }),
+        1 => prop_oneof![pending, approved.clone()].prop_flat_map(requester)
+            .prop_map(|(on, by)| Command::Withdraw { on, by }),
         1 => (approved, approver()).prop_map(|((on, _), by)| Command::Revoke { on, by }),
     ]
     .boxed()

@@ -415,7 +415,16 @@ impl Model for Approvals {
                 current.attempts.contains(&Attempt::Ended)
             }),
             sometimes("denied", |_, current| current.any(State::Denied)),
-            sometimes("withdrawn", |_, current| current.any(State::Withdrawn)),
+            sometimes("withdrawn undecided", |_, current| {
+                let approvals = current.world.approvals.iter();
+                let mut withdrawn = approvals.filter(|a| a.state() == State::Withdrawn);
+                withdrawn.any(|approval| approval.status.decide_time.is_none())
+            }),
+            sometimes("withdrawn unused", |_, current| {
+                let approvals = current.world.approvals.iter();
+                let mut withdrawn = approvals.filter(|a| a.state() == State::Withdrawn);
+                withdrawn.any(|approval| approval.status.decide_time.is_some())
+            }),
             sometimes("revoked", |_, current| current.any(State::Revoked)),
             sometimes("expired undecided", |_, current| {
                 let approvals = current.world.approvals.iter();

@@ -32,7 +32,7 @@ pub enum Command {
         path: Vec<WorkspaceId>,
         groups: Vec<Principal>,
     },
-    /// The requester withdraws a pending request.
+    /// The requester withdraws a pending request, or gives back an unused approval.
     Withdraw { requester: Principal, reason: Text },
     /// An approver revokes an unused approval.
     Revoke { approver: Principal, reason: Text },
@@ -248,7 +248,7 @@ fn withdraw(
     if approval.request.operation.requested_by != *requester {
         return Err(Error::RoleMissing);
     }
-    if approval.state() != State::Pending {
+    if !approval.state().is_open() {
         return Err(Error::NotPending(approval.state()));
     }
     Ok(Some(close(

@@ -47,7 +47,7 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
         (Some(State::Denied), EventKind::DenialLifted) => Some(State::Denied),
         (Some(State::Pending), EventKind::Approved) => Some(State::Approved),
         (Some(State::Pending), EventKind::Denied) => Some(State::Denied),
-        (Some(State::Pending), EventKind::Withdrawn) => Some(State::Withdrawn),
+        (Some(State::Pending | State::Approved), EventKind::Withdrawn) => Some(State::Withdrawn),
         (Some(State::Pending | State::Approved), EventKind::Expired) => Some(State::Expired),
         (Some(State::Approved), EventKind::Consumed) => Some(State::Consumed),
         (Some(State::Approved), EventKind::Revoked) => Some(State::Revoked),

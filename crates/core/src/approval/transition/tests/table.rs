@@ -32,11 +32,10 @@ fn in_time(state: State, command: &Command) -> Row {
         (Command::Decide { .. }, Approved | Denied | Consumed | Expired | Withdrawn | Revoked) => {
             refused(Error::NotPending(state))
         }
-        (Command::Withdraw { .. }, Pending) => moves(Withdrawn, EventKind::Withdrawn),
-        (
-            Command::Withdraw { .. },
-            Approved | Denied | Consumed | Expired | Withdrawn | Revoked,
-        ) => refused(Error::NotPending(state)),
+        (Command::Withdraw { .. }, Pending | Approved) => moves(Withdrawn, EventKind::Withdrawn),
+        (Command::Withdraw { .. }, Denied | Consumed | Expired | Withdrawn | Revoked) => {
+            refused(Error::NotPending(state))
+        }
         (Command::Revoke { .. }, Approved) => moves(Revoked, EventKind::Revoked),
         (Command::Revoke { .. }, Pending | Denied | Consumed | Expired | Withdrawn | Revoked) => {
             refused(Error::NotApproved(state))

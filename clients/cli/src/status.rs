@@ -1,0 +1,125 @@
+//! `status`.
+
+use approval_api::{
+    display,
+    escape::{Sentence, Visible, quoted},
+};
+use approval_client::proto::{GetStatusRequest, GetStatusResponse, RoleBinding, Stop};
+use clap::Args;
+
+use super::{
+    authority::{Authority, CommonArgs},
+    exit::{CommandFailure, Exit},
+    output::{
+        describe::{Lines, after, short},
+        times,
+    },
+};
+
+#[derive(Args)]
+#[command(after_help = "\
+The exit code is 0 if the server answers and you have a role in the namespace, even if something is stopped.
+
+Examples:
+  approval-authority status
+  approval-authority status --server https://approvals.example.com --token-file agent.token")]
+pub struct Status {
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl Status {
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let credential = Sentence(&connection.credential_source()).to_string();
+        let authority = connection.open().await?;
+        let request = GetStatusRequest { namespace: authority.namespace.clone() };
+        let status = authority.call(request, async |mut api, it| api.get_status(it).await).await;
+        let status = status.map_err(|failure| explain(failure, &authority.server, &credential))?;
+        output.print(&status, || describe(&status, &authority, &credential))?;
+        if status.roles.is_empty() {
+            return Err(CommandFailure::new(Exit::Refused, "no role here; check --namespace"));
+        }
+        Ok(())
+    }
+}
+
+/// Adds how far the call got.
+fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFailure {
+    let server = Visible(server);
+    match failure.exit {
+        _ if failure.is_unreachable() => failure,
+        Exit::Credential => failure.about(&format!("{server} answers, but refuses {credential}")),
+        Exit::Refused => CommandFailure::new(
+            Exit::Refused,
+            format!(
+                "{server} accepts {credential}, but its policy gives you no role; ask the operator \
+                 to add a binding for the principal that the server logs with \"no role for the call\""
+            ),
+        ),
+        _ => failure.about(&format!("{server} answers")),
+    }
+}
+
+fn describe(status: &GetStatusResponse, authority: &Authority, credential: &str) -> String {
+    let mut lines = Lines(String::new());
+    let (server, version) = (Visible(&authority.server), Visible(&status.version));
+    lines.add("server", &format!("{server}, version {version}"));
+    lines.add("inbox", &Visible(&status.inbox_url).to_string());
+    lines.add("namespace", &quoted(&authority.namespace));
+    let alias = after(", also known as ", &quoted(&status.alias));
+    lines.add("you", &format!("{}{alias}", quoted(&status.principal)));
+    lines.add(
+        "using",
+        &format!("{credential}{}", after(", until ", &times::moment(status.expire_time))),
+    );
+    lines.add("groups", &list(&status.groups));
+    for binding in &status.roles {
+        lines.add("role", &role(binding));
+    }
+    if !status.roles.is_empty() {
+        let is_only_requester = status.roles.iter().all(|binding| binding.role == "requester");
+        lines.add("pending", &pending(status.pending_count, is_only_requester));
+        for stop in &status.stops {
+            lines.add("stopped", &stopped(stop));
+        }
+        if status.stops.is_empty() {
+            lines.add("stopped", "nothing");
+        }
+    }
+    for warning in &status.warnings {
+        lines.add("warning", &Sentence(warning).to_string());
+    }
+    lines.0
+}
+
+fn role(binding: &RoleBinding) -> String {
+    let or_all = |names: &[String], all: &str| match names {
+        [name] if name == "*" => all.to_owned(),
+        names => list(names),
+    };
+    let workspaces = or_all(&binding.workspace_ids, "all workspaces");
+    let actions = after(", for ", &or_all(&binding.actions, "all actions"));
+    format!("{} in {workspaces}{actions}", Visible(&binding.role))
+}
+
+fn pending(count: i32, is_only_requester: bool) -> String {
+    match (count, is_only_requester) {
+        (0, _) => "nothing".to_owned(),
+        (_, true) => format!("{count} of your requests"),
+        (1, false) => "1 request; see `approval-authority pending`".to_owned(),
+        (_, false) => format!("{count} requests; see `approval-authority pending`"),
+    }
+}
+
+fn stopped(stop: &Stop) -> String {
+    let what = display::stopped(&stop.workspace_id, &stop.requester);
+    let (by, since) = (quoted(&stop.stopped_by), times::moment(stop.stop_time));
+    let reason = after(": ", &Sentence(&stop.reason).to_string());
+    let resume = format!("approval-authority resume {}", Visible(short(&stop.id)));
+    format!("{what}, by {by}, {since}{reason}\nan approver can lift it with `{resume}`")
+}
+
+fn list(names: &[String]) -> String {
+    names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,132 @@
+//! `GetStatus`.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use approval_api::{names::Namespace, proto};
+use approval_core::{
+    approval::stop::Stop,
+    error::Error,
+    policy::{Binding, Role, Selector},
+};
+
+use super::{
+    ApprovalService,
+    scope::{is_in_scope, selection},
+};
+use crate::{
+    auth::{Caller, ReadScope, Scope, permissions::Rpc},
+    proto::{convert, fields::FieldParser},
+    store::approvals::listing::Selection,
+};
+
+impl ApprovalService {
+    pub(super) async fn status(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::GetStatusRequest,
+    ) -> Result<proto::GetStatusResponse, Error> {
+        let mut fields = FieldParser::default();
+        let Some(namespace) = fields.namespace(&request.namespace) else {
+            return Err(fields.into_error());
+        };
+        let bindings = caller.bindings().filter(|binding| binding.namespaces.selects(&namespace));
+        let roles: Vec<proto::RoleBinding> = bindings.map(role_binding).collect();
+        let mut status = proto::GetStatusResponse {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            inbox_url: self.inbox.as_ref().map(|url| url.join("/")).unwrap_or_default(),
+            principal: caller.principal.to_string(),
+            alias: caller.alias.as_ref().map(ToString::to_string).unwrap_or_default(),
+            groups: caller.groups.iter().map(ToString::to_string).collect(),
+            expire_time: caller.expires.map(convert::timestamp),
+            warnings: warnings(&caller, &namespace),
+            roles,
+            ..Default::default()
+        };
+        let read_scope = caller.calling(Rpc::WatchApprovals).read_scope(&namespace);
+        if let Some(ReadScope { scope, requested_by }) = read_scope {
+            let (store, workspaces) = (self.store.for_reader(&caller.principal), selection(&scope));
+            let visible = (&workspaces, requested_by.as_ref());
+            let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
+            status.pending_count = pending.len().try_into().unwrap_or(i32::MAX);
+            status.stops = self.stops_for(&caller, &namespace).await?;
+        }
+        caller.check_again()?;
+        Ok(status)
+    }
+
+    /// The stops that refuse the caller's requests, and the others that it may list.
+    async fn stops_for(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+    ) -> Result<Vec<proto::Stop>, Error> {
+        let (reader, mut stops) = (caller.calling(Rpc::ListStops), Vec::new());
+        let in_force = self.store.stops_in_force().await?;
+        for stop in in_force.into_iter().filter(|stop| stop.namespace == *namespace) {
+            // A refused call shows its caller the same: who stopped it, and why.
+            if self.refuses_requests(&stop, caller).await? {
+                stops.push(convert::stop(&stop));
+            } else {
+                stops.extend(self.visible_stops(&reader, &[stop]).await?);
+            }
+        }
+        Ok(stops)
+    }
+
+    /// Whether a stop applies to the caller in a workspace in which it may request.
+    async fn refuses_requests(&self, stop: &Stop, caller: &Caller) -> Result<bool, Error> {
+        let (store, namespace) = (&self.store, &stop.namespace);
+        let scope = caller.calling(Rpc::RequireApproval).scope(namespace);
+        let is_target = stop.concerns(&caller.actor(), None, caller.policy.people());
+        let Some(scope) = scope.filter(|_| is_target) else { return Ok(false) };
+        if stop.is_everywhere() {
+            return Ok(true);
+        }
+        // Two subtrees overlap if one contains the other.
+        if let Scope::Subtrees(roots) = &scope {
+            for root in roots {
+                if store.path(namespace, root).await?.contains(&stop.workspace_id) {
+                    return Ok(true);
+                }
+            }
+        }
+        is_in_scope(&scope, store, namespace, &stop.workspace_id).await
+    }
+}
+
+fn role_binding(binding: &Binding) -> proto::RoleBinding {
+    proto::RoleBinding {
+        role: binding.role.as_str().to_owned(),
+        workspace_ids: names(&binding.workspaces),
+        actions: if binding.role == Role::Approver { names(&binding.actions) } else { Vec::new() },
+    }
+}
+
+fn names(selector: &Selector<impl ToString>) -> Vec<String> {
+    match selector {
+        Selector::All(_) => vec!["*".to_owned()],
+        Selector::Some(names) => names.iter().map(ToString::to_string).collect(),
+    }
+}
+
+fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !caller.bindings().any(|binding| binding.namespaces.selects(namespace)) {
+        let others: BTreeSet<String> =
+            caller.bindings().flat_map(|binding| names(&binding.namespaces)).collect();
+        let others = Vec::from_iter(others).join(", ");
+        warnings
+            .push(format!("you have no role in the namespace {namespace}; use one of: {others}"));
+    }
+    if caller.policy.people().distrusted.contains(&caller.principal) {
+        let warning = "the policy distrusts you, so you cannot decide; ask who maintains it";
+        warnings.push(warning.to_owned());
+    }
+    if !caller.may_approve && caller.bindings().any(|binding| binding.role == Role::Approver) {
+        let warning = "you cannot approve, because your token lacks the claim that identifies you; \
+                       ask the operator to check the issuer's alias_claim";
+        warnings.push(warning.to_owned());
+    }
+    warnings.extend(caller.no_groups.clone());
+    warnings
+}

@@ -1,0 +1,94 @@
+//! `status`.
+
+use serde_json::{Value, json};
+
+use super::{Person, bare, pending, run};
+use crate::{
+    database::Database,
+    guarantees::fail_closed::stops::stop,
+    harness::{TestServer, binding},
+    server::policy_text,
+};
+
+async fn status_json(subject: &str, server: &TestServer) -> Value {
+    let ran = Person::of(subject, server.address).runs(&["status", "--output", "json"]).await;
+    serde_json::from_str(&ran.out).unwrap_or_else(|_| panic!("{ran:?}"))
+}
+
+#[tokio::test]
+async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
+    let (_database, server) = TestServer::new().await;
+    pending(&server, "w1").await;
+    server.caller("backend-2").await.require("w2", "delete_workspace").await;
+    let stop_id = stop(&server.caller("bob").await, "w3", "").await.expect("stopped");
+
+    let ran = Person::of("alice", server.address).runs(&["status"]).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    for line in [
+        &*format!("server     http://{}, version {}\n", server.address, env!("CARGO_PKG_VERSION")),
+        "you        tokens:alice\n",
+        "using      the token in ",
+        "groups     tokens:approvers\n",
+        "role       approver in all workspaces, for all actions\n",
+        "pending    2 requests; see `approval-authority pending`\n",
+        "stopped    everything in w3, by tokens:bob, ",
+        &*format!("`approval-authority resume {}`", &stop_id[28..]),
+    ] {
+        assert!(ran.out.contains(line), "{line:?} in {}", ran.out);
+    }
+    let ran = Person::of("backend", server.address).runs(&["status"]).await;
+    assert!(ran.out.contains("pending    1 of your requests\n"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn requester_sees_only_the_stops_that_refuse_its_calls() {
+    let database = Database::new().await;
+    let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
+    let server = TestServer::with_policy(&database.url, &policy).await;
+    let (admin, alice) = (server.caller("admin").await, server.caller("alice").await);
+    for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let mut expected = Vec::new();
+    for (workspace, requester, applies) in [
+        ("org", "", true),
+        ("app", "", true),
+        ("other", "", false),
+        ("", "tokens:stranger", true),
+        ("", "tokens:backend", false),
+    ] {
+        let id = stop(&alice, workspace, requester).await.expect("stopped");
+        expected.extend(applies.then_some(id));
+    }
+    let status = status_json("stranger", &server).await;
+    let stops = status["stops"].as_array().expect("stops").iter();
+    assert_eq!(stops.filter_map(|stop| stop["id"].as_str()).collect::<Vec<_>>(), expected);
+    assert_eq!(status["roles"], json!([{"role": "requester", "workspaceIds": ["team"]}]));
+}
+
+#[tokio::test]
+async fn status_says_what_to_do_about_a_problem() {
+    let (_database, server) = TestServer::new().await;
+    pending(&server, "w1").await;
+    stop(&server.caller("alice").await, "w2", "").await.expect("stopped");
+    let address = server.address.to_string();
+    let with_token = async |token: &str, server: &str| {
+        let mut command = bare(&["status", "--server", server]);
+        command.env("APPROVAL_AUTHORITY_TOKEN", token);
+        run(command).await
+    };
+    for (token, server, code, advice) in [
+        ("alice-token-for-tests", "127.0.0.1:1", 7, "--server"),
+        ("", &*address, 4, "`approval-authority login URL`"),
+        ("unknown", &*address, 4, "answers, but refuses the token in APPROVAL_AUTHORITY_TOKEN"),
+        ("stranger-token-for-tests", &*address, 5, "its policy gives you no role"),
+        ("acme-only-token-for-tests", &*address, 5, "check --namespace"),
+    ] {
+        let ran = with_token(token, server).await;
+        assert!(ran.code == Some(code) && ran.err.contains(advice), "{advice}: {ran:?}");
+    }
+    let status = status_json("acme-only", &server).await;
+    let warning = "you have no role in the namespace default; use one of: acme";
+    assert_eq!(status["warnings"], json!([warning]));
+    assert!(status["pendingCount"].is_null() && status["stops"].is_null(), "{status}");
+}
