@@ -1,10 +1,17 @@
 // Why an operation must not be executed.
 
-import { type Approval, Decision } from "./gen/approvals/v1/approvals_pb.js";
+import { type JsonObject, toJson } from "@bufbuild/protobuf";
+import { type Approval, ApprovalSchema, Decision } from "./gen/approvals/v1/approvals_pb.js";
 
 /** Do not execute the operation. */
 export class Held extends Error {
   override readonly name: string = "Held";
+
+  /** The name, the message and the fields, for `JSON.stringify`. An approval is in protobuf JSON, because its times are bigints. */
+  toJSON(): JsonObject {
+    const { approval, ...fields } = { ...this } as { approval?: Approval };
+    return { ...fields, message: this.message, ...(approval && { approval: toJson(ApprovalSchema, approval) }) };
+  }
 }
 
 /** Approvers have been asked. Ask for the same operation again later. */

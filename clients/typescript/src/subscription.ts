@@ -1,7 +1,7 @@
 // Follows the events of approvals. It reconnects by itself and goes on after the last message.
 
 import { setTimeout as pause } from "node:timers/promises";
-import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Start, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./gen/approvals/v1/approvals_pb.js";
 import { explain, namespaceHeader, type Servers } from "./servers.js";
@@ -21,6 +21,11 @@ export class Ended extends Error {
     options?: ErrorOptions,
   ) {
     super(message, options);
+  }
+
+  /** The name, the message and the reason, for `JSON.stringify`. */
+  toJSON(): JsonObject {
+    return { name: this.name, message: this.message, reason: this.reason };
   }
 }
 

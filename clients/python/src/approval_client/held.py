@@ -10,23 +10,34 @@ the answer contradicts the question or the contract."""
 
 
 class Held(Exception):
-    """Do not execute the operation."""
+    """Do not execute the operation.
+
+    `args` are the arguments of the constructor, because pickle, copy and workflow engines rebuild an exception from them.
+    """
+
+    def __repr__(self) -> str:
+        # The default prints `args`, which would put the context of an approval into logs.
+        return f"{type(self).__name__}({str(self)!r})"
 
 
 class Pending(Held):
     """Approvers have been asked. Ask for the same operation again later."""
 
     def __init__(self, approval: proto.Approval, url: str = "") -> None:
-        super().__init__(f"approval {approval.id} is pending")
+        super().__init__(approval, url)
         self.approval = approval
         self.url = url
         """The approval's page, for people. Empty if the authority has no inbox page."""
+
+    def __str__(self) -> str:
+        return f"approval {self.approval.id} is pending"
 
 
 class Denied(Held):
     """An approver denied the request."""
 
     def __init__(self, approval: proto.Approval, retry_after: float) -> None:
+        super().__init__(approval, retry_after)
         denials = [verdict.reason for verdict in approval.verdicts if verdict.decision == proto.DECISION_DENY]
         self.approval = approval
         """The denied approval. Another user may have requested it."""
@@ -34,19 +45,25 @@ class Denied(Held):
         """The approver's reason."""
         self.retry_after = retry_after
         """How long the same request stays denied, in seconds."""
-        super().__init__(f"approval {approval.id} was denied: {self.reason}")
+
+    def __str__(self) -> str:
+        return f"approval {self.approval.id} was denied: {self.reason}"
 
 
 class Unavailable(Held):
     """There is no valid answer from the authority."""
 
     def __init__(self, fault: Fault, message: str, reason: str = "", state: str = "") -> None:
-        super().__init__(message)
+        super().__init__(fault, message, reason, state)
+        self._message = message
         self.fault: Fault = fault
         self.reason = reason
         """The authority's ErrorReason. Empty if the error has another source, such as a proxy."""
         self.state = state
         """The state of the approval, such as "CONSUMED", if that is why."""
+
+    def __str__(self) -> str:
+        return self._message
 
 
 class Closed(Unavailable):

@@ -26,9 +26,14 @@ class Ended(Exception):
     """The subscription cannot go on. It survives every other error."""
 
     def __init__(self, reason: str, message: str) -> None:
-        super().__init__(message)
+        # Pickle and copy pass `args` to the constructor.
+        super().__init__(reason, message)
+        self._message = message
         self.reason = reason
         """The authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with START_PENDING."""
+
+    def __str__(self) -> str:
+        return self._message
 
 
 class _Subscription:

@@ -1,0 +1,53 @@
+"""The module for DBOS of docs/agent-frameworks.md, in processes that are killed."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+from uuid import uuid4
+
+import pages
+import pytest
+from approval_client import proto
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="the frameworks need Python 3.11")
+def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver, tmp_path):
+    (module,) = pages.snippets(pages.FRAMEWORKS, "DBOS and Restate")
+    (tmp_path / "deleting.py").write_text(module.replace("DBOS.sleep(10)", "DBOS.sleep(0.2)"))
+    workspaces = [f"{name}-{uuid4()}" for name in ("approved", "denied", "crash", "catch")]
+    approved, denied, crash, catch = workspaces
+    command = [os.environ["PYTHON_DBOS"], Path(__file__).with_name("dbos_worker.py"), tmp_path / "dbos.sqlite", *workspaces]
+    options = {"env": os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}, "stdout": subprocess.PIPE, "text": True}
+
+    # Killed while all four wait.
+    with subprocess.Popen(command, **options) as worker:
+        try:
+            caught = worker.stdout.readline().strip()
+            while not all(map(approver.approvals, workspaces)):
+                assert worker.poll() is None
+                time.sleep(0.05)
+        finally:
+            worker.kill()
+        assert worker.stdout.read() == ""
+    assert caught == f"caught {approver.approvals(catch)[0].id}"
+
+    # Killed after the operation has taken effect, before DBOS has recorded the step.
+    approver.decide(crash)
+    crashed = subprocess.run(command, timeout=120, **options)
+    assert crashed.returncode == -signal.SIGKILL
+    assert f"executed {crash}" in crashed.stdout.splitlines()
+
+    approver.decide(approved)
+    approver.decide(catch)
+    approver.decide(denied, proto.DECISION_DENY)
+    ends = {f"finished {approved}", f"finished {catch}", f"Denied {denied}", f"Closed {crash}"}
+    lines = subprocess.run(command, timeout=120, check=True, **options).stdout.splitlines()
+    assert sorted(lines) == sorted({caught, f"executed {approved}", f"executed {catch}"} | ends)
+
+    # From the database alone.
+    assert set(subprocess.run(command, timeout=120, check=True, **options).stdout.splitlines()) == ends
+    assert approver.results(approved) == approver.results(catch) == [proto.RESULT_SUCCEEDED]
+    assert approver.results(denied) == approver.results(crash) == [proto.RESULT_UNSPECIFIED]

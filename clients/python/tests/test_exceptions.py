@@ -1,0 +1,39 @@
+"""Workflow engines and process pools store exceptions, and rebuild them in another process."""
+
+import copy
+import pickle
+
+import approval_client
+import pytest
+from approval_client import Closed, Denied, Ended, Held, Pending, Unavailable, proto
+
+APPROVAL = proto.Approval(
+    id="a1", context={"card": "4111"}, verdicts=[proto.Verdict(decision=proto.DECISION_DENY, reason="too much")]
+)
+MESSAGES = {
+    Held("not now"): "not now",
+    Pending(APPROVAL, url="https://approvals.example.com/approvals/a1"): "approval a1 is pending",
+    Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
+    Unavailable("unreachable", "no answer", reason="DRAINING"): "no answer",
+    Closed("refused", "it was used", "NOT_APPROVED", state="CONSUMED"): "it was used",
+    Ended("CURSOR_EXPIRED", "too old"): "too old",
+}
+REBUILDS = {
+    "pickle": lambda error: pickle.loads(pickle.dumps(error)),
+    "copy": copy.copy,
+    "deepcopy": copy.deepcopy,
+    "args": lambda error: type(error)(*error.args),
+}
+
+
+def test_every_exception_has_an_example():
+    classes = (value for value in vars(approval_client).values() if isinstance(value, type))
+    assert {kind for kind in classes if issubclass(kind, BaseException)} == set(map(type, MESSAGES))
+
+
+@pytest.mark.parametrize("rebuild", REBUILDS)
+@pytest.mark.parametrize("error", MESSAGES, ids=lambda error: type(error).__name__)
+def test_exception_is_rebuilt_with_its_message_and_fields(error, rebuild):
+    rebuilt = REBUILDS[rebuild](error)
+    assert (type(rebuilt), str(rebuilt), vars(rebuilt)) == (type(error), MESSAGES[error], vars(error))
+    assert "4111" not in repr(rebuilt)

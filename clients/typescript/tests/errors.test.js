@@ -1,0 +1,38 @@
+// Workflow engines and worker threads store errors, or pass them on.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { ConnectError } from "@connectrpc/connect";
+import * as client from "approval-client";
+
+const { ApprovalSchema, Closed, Decision, Denied, Ended, Held, Pending, Unavailable } = client;
+const approval = create(ApprovalSchema, {
+  id: "a1",
+  createTime: { seconds: 60n },
+  verdicts: [{ decision: Decision.DENY, reason: "too much" }],
+});
+const json = { id: "a1", createTime: "1970-01-01T00:01:00Z", verdicts: [{ decision: "DECISION_DENY", reason: "too much" }] };
+const options = { cause: new ConnectError("refused") };
+const examples = [
+  [new Held("not now"), {}],
+  [new Pending(approval, "https://approvals.example.com"), { approval: json, url: "https://approvals.example.com" }],
+  [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
+  [new Unavailable("unreachable", "no answer", "DRAINING", options), { fault: "unreachable", reason: "DRAINING", state: "" }],
+  [new Closed("refused", "used", "NOT_APPROVED", options, "CONSUMED"), { fault: "refused", reason: "NOT_APPROVED", state: "CONSUMED" }],
+  [new Ended("CURSOR_EXPIRED", "too old", options), { reason: "CURSOR_EXPIRED" }],
+];
+
+test("every error has an example", () => {
+  const classes = Object.values(client).filter((value) => value?.prototype instanceof Error);
+  assert.deepEqual(new Set(classes), new Set(examples.map(([error]) => error.constructor)));
+});
+
+for (const [error, fields] of examples) {
+  test(`${error.name} survives JSON and structuredClone`, () => {
+    const expected = { name: error.constructor.name, message: error.message, ...fields };
+    assert.deepEqual(JSON.parse(JSON.stringify(error)), expected);
+    assert.deepEqual(structuredClone(error.toJSON()), expected);
+    assert.equal(structuredClone(error).message, error.message);
+  });
+}
