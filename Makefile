@@ -19,7 +19,7 @@ check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL
 test: linker ## run the tests; ARGS="name" for some, PG_BIN=DIR for another server
 	scripts/test $(ARGS)
 
-agent-test: linker ## test with the large downloads: CrewAI, smolagents, Mastra, Temporal, Claude Code, its SDK, and Codex
+agent-test: linker ## test with the large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	scripts/test --ignored large_agents
 
 bench: linker ## measure; figures of one run belong together

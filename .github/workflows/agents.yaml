@@ -19,7 +19,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 22
-      # The tests get the Temporal server from conda-forge.
+      # The tests get the Temporal server, and the Node.js for the coding agents, from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -5,6 +5,7 @@ use std::{path::PathBuf, process::ExitCode};
 use approval_api::names::Namespace;
 use approval_cli::exit;
 use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
+use tokio::runtime;
 use uuid::Uuid;
 
 use self::files::FileErrors;
@@ -287,7 +288,12 @@ pub fn main() -> ExitCode {
         }
         Command::People(command) => {
             let startup_failure_code = command.prepare();
-            let done = in_runtime(async { Ok(approval_cli::main(*command).await) });
+            let runtime = match *command {
+                // It runs before every command of an agent, and threads take time to start.
+                approval_cli::Command::Hook(_) => runtime::Builder::new_current_thread(),
+                _ => runtime::Builder::new_multi_thread(),
+            };
+            let done = block_on(runtime, async { Ok(approval_cli::main(*command).await) });
             return done.unwrap_or_else(|error| {
                 report_error(error);
                 startup_failure_code
@@ -314,7 +320,8 @@ fn report_error(error: anyhow::Error) -> ExitCode {
 fn parse() -> CommandLine {
     let typed = config::command_line();
     CommandLine::try_parse_from(&typed).unwrap_or_else(|error| {
-        let is_gate = typed.get(1).is_some_and(|command| command == "require" || command == "hook");
+        approval_cli::hook::exit_if_run_by_agent(&typed, &error);
+        let is_gate = typed.get(1).is_some_and(|command| command == "require");
         let is_help_alone = typed.len() == 3 && (typed[2] == "-h" || typed[2] == "--help");
         if error.kind() == ErrorKind::DisplayHelp && is_gate && !is_help_alone {
             // `require "$WORKSPACE" ACTION && delete` must not delete a workspace whose name begins
@@ -333,7 +340,14 @@ fn in_runtime_with_exit_code(command: impl Future<Output = ExitCode>) -> ExitCod
 }
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    block_on(runtime::Builder::new_multi_thread(), command)
+}
+
+fn block_on<T>(
+    mut runtime: runtime::Builder,
+    command: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let runtime = runtime.enable_all().build()?;
     let done = runtime.block_on(command);
     // Exits without waiting for a thread that still reads from a pipe.
     runtime.shutdown_background();

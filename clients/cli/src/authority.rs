@@ -103,6 +103,31 @@ impl ConnectionArgs {
         }
     }
 
+    /// The same options as command-line arguments, for a process with another directory and
+    /// environment. Fails without a credential file, because the default is a person's login.
+    pub(super) fn to_arguments(&self) -> Result<Vec<String>, CommandFailure> {
+        if self.token_file.is_none() && self.cert.is_none() {
+            let why = "--token-file is required: the agent needs a requester's token of its own";
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
+        let mut arguments = vec![format!("--server={}", url(&self.server))];
+        if !self.namespace.is_empty() {
+            arguments.push(format!("--namespace={}", self.namespace));
+        }
+        for (name, file) in [
+            ("--token-file", self.token_file.as_ref().filter(|_| self.cert.is_none())),
+            ("--ca", self.ca.as_ref()),
+            ("--cert", self.cert.as_ref()),
+            ("--key", self.key.as_ref()),
+        ] {
+            if let Some(file) = file {
+                arguments.push(format!("{name}={}", std::path::absolute(file)?.display()));
+            }
+        }
+        arguments.extend(self.allow_plaintext.then(|| "--allow-plaintext".to_owned()));
+        Ok(arguments)
+    }
+
     /// Prepares the connection. Nothing is sent yet.
     pub(super) async fn open_with(
         self,

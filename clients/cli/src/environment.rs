@@ -24,6 +24,16 @@ fn is_set(name: &str) -> bool {
     env::var_os(name).is_some_and(|value| !value.is_empty())
 }
 
+/// The directory that a variable names, unless it is unset or empty.
+pub(crate) fn directory(variable: &str) -> Option<PathBuf> {
+    env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+/// The directories in `PATH`.
+pub(crate) fn search_path() -> Vec<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
+}
+
 /// The directory for the last login of this user (XDG Base Directory Specification). `None`: the
 /// user has no home.
 pub(crate) fn state_dir() -> Option<PathBuf> {

@@ -16,7 +16,7 @@ mod change;
 mod environment;
 pub mod exit;
 mod find;
-mod hook;
+pub mod hook;
 mod list;
 mod login;
 pub mod output;
@@ -59,7 +59,7 @@ pub enum Command {
     Watch(watch::Watch),
     /// Request permission to execute an operation now, once.
     Require(require::Require),
-    /// Hold the commands of a coding agent until a person has approved them.
+    /// Hold the commands and tool calls of a coding agent until a person has approved them.
     Hook(hook::Hook),
 }
 
@@ -67,9 +67,8 @@ impl Command {
     /// Call this before all else, also before there is a runtime. Returns the exit code for the
     /// case that the command cannot begin.
     pub fn prepare(&self) -> ExitCode {
-        if let Self::Hook(_) = self {
-            hook::block_after_panic();
-            return hook::BLOCKING_EXIT.code();
+        if let Self::Hook(hook) = self {
+            return hook.prepare();
         }
         Exit::Failure.code()
     }
@@ -77,9 +76,6 @@ impl Command {
 
 /// Runs a command and explains its failure.
 pub async fn main(command: Command) -> ExitCode {
-    if matches!(command, Command::Hook(_)) {
-        return exit_code(run(command).await.map_err(hook::block));
-    }
     exit_code(run(command).await)
 }
 

@@ -145,53 +145,43 @@ def stream(respond: Callable[[dict], Iterable[dict]]) -> str:
             self.send_header("content-type", "text/event-stream")
             self.end_headers()
             for event in respond(asked):
-                self.wfile.write(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n".encode())
+                name = f"event: {event['type']}\n" if "type" in event else ""
+                self.wfile.write(f"{name}data: {json.dumps(event)}\n\n".encode())
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Server)
     Thread(target=server.serve_forever, daemon=True).start()
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str], call_id: str = "") -> dict[str, str]:
+def claude_code_events(calls: list[tuple[str, str, dict]]) -> Iterable[dict]:
+    """A streamed message with tool calls, each an id, a name and an input. Without any, it ends the turn."""
+    blocks = [
+        ({"type": "tool_use", "id": id, "name": name, "input": {}}, {"type": "input_json_delta", "partial_json": json.dumps(input)})
+        for id, name, input in calls
+    ]
+    usage = {"input_tokens": 1, "output_tokens": 1}
+    message = {"id": str(uuid4()), "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
+    yield {"type": "message_start", "message": message}
+    for index, (start, delta) in enumerate(blocks or [({"type": "text", "text": ""}, {"type": "text_delta", "text": "done"})]):
+        yield {"type": "content_block_start", "index": index, "content_block": start}
+        yield {"type": "content_block_delta", "index": index, "delta": delta}
+        yield {"type": "content_block_stop", "index": index}
+    yield {"type": "message_delta", "delta": {"stop_reason": "tool_use" if calls else "end_turn"}, "usage": usage}
+    yield {"type": "message_stop"}
+
+
+def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str]) -> dict[str, str]:
     """A model for Claude Code. In one message, it calls a tool with each of the inputs for the history. It adds the results to `results`.
 
-    Every call has the id `call_id`, if it is set. Returns the variables that lead to the model.
+    Returns the variables that lead to the model.
     """
 
     def respond(asked):
         # A reminder for the model can stand below the user's message.
         parts = [part for sent in asked["messages"][-2:] for part in sent["content"] if isinstance(part, dict)]
         results.extend(str(part["content"]) for part in parts if part["type"] == "tool_result")
-        blocks, reason = [({"type": "text", "text": ""}, {"type": "text_delta", "text": "done"})], "end_turn"
-        if asked.get("tools") and not any(part["type"] == "tool_result" for part in parts):
-            call = {"type": "tool_use", "name": tool, "input": {}}
-            deltas = [{"type": "input_json_delta", "partial_json": json.dumps(one)} for one in inputs(str(asked["messages"]))]
-            blocks, reason = [(call | {"id": call_id or f"call-{uuid4()}"}, delta) for delta in deltas], "tool_use"
-        usage = {"input_tokens": 1, "output_tokens": 1}
-        message = {"id": str(uuid4()), "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
-        yield {"type": "message_start", "message": message}
-        for index, (start, delta) in enumerate(blocks):
-            yield {"type": "content_block_start", "index": index, "content_block": start}
-            yield {"type": "content_block_delta", "index": index, "delta": delta}
-            yield {"type": "content_block_stop", "index": index}
-        yield {"type": "message_delta", "delta": {"stop_reason": reason}, "usage": usage}
-        yield {"type": "message_stop"}
+        is_due = asked.get("tools") and not any(part["type"] == "tool_result" for part in parts)
+        return claude_code_events([(f"call-{uuid4()}", tool, one) for one in inputs(str(asked["messages"]))] if is_due else [])
 
     quiet = {"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1", "ENABLE_TOOL_SEARCH": "false"}
     return {"ANTHROPIC_BASE_URL": stream(respond), "ANTHROPIC_API_KEY": "none", **quiet}
-
-
-def codex(command: str, results: list[str], call_id: str) -> str:
-    """The same for Codex and a command. Returns the configuration that leads to it."""
-
-    def respond(asked):
-        if outputs := [str(item["output"]) for item in asked["input"] if item.get("type") == "function_call_output"]:
-            results.extend(outputs)
-            said = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "done"}]}
-        else:
-            arguments = json.dumps({"cmd": command, "login": False})
-            said = {"type": "function_call", "call_id": call_id, "name": "exec_command", "arguments": arguments}
-        return [{"type": "response.output_item.done", "item": said}, {"type": "response.completed", "response": {"id": "r"}}]
-
-    provider = f'model_providers.scripted = {{ name = "scripted", base_url = "{stream(respond)}" }}'
-    return f'model = "scripted"\nmodel_provider = "scripted"\n{provider}\nanalytics.enabled = false\nfeatures.plugins = false\n'

@@ -36,6 +36,8 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) link: String,
     /// The title alone, for windows and labels.
     pub(in crate::inbox) title: String,
+    /// Whether the title names values of the context, such as a command.
+    pub(in crate::inbox) title_has_values: bool,
     pub(in crate::inbox) heading: Html,
     /// What the action does, from the policy.
     pub(in crate::inbox) effect: String,
@@ -86,6 +88,7 @@ impl Card {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
             requester: sentence(&display::requester_with(&summary, text::name)),
+            title_has_values: summary.title != policy.title_alone(&request.operation),
             heading: sentence(&policy.title_with(&request.operation, text::name)),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),

@@ -18,6 +18,9 @@ use crate::proto::links::link;
 /// Fewer requests have a row each.
 const MIN_GROUP_SIZE: usize = 3;
 
+/// A group shows this many titles, since its action alone does not say which commands wait.
+const MAX_TITLES: usize = 3;
+
 /// The fields of a query that select the requests of one requester.
 pub(in crate::inbox) const REQUESTER: &str = "requester";
 pub(in crate::inbox) const ON_BEHALF_OF: &str = "on_behalf_of";
@@ -29,6 +32,8 @@ pub(in crate::inbox) enum ListRow {
 
 pub(in crate::inbox) struct Group {
     pub(in crate::inbox) heading: Html,
+    /// The first distinct titles, if they name values of the context.
+    pub(in crate::inbox) titles: Vec<String>,
     pub(in crate::inbox) link: String,
     /// The time left of the one that expires first.
     pub(in crate::inbox) time_left: String,
@@ -53,8 +58,13 @@ impl<'a> GroupKey<'a> {
 /// request of high severity always has its own row.
 pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<ListRow> {
     let mut sizes: HashMap<GroupKey<'_>, Vec<&Context>> = HashMap::new();
+    let mut titles: HashMap<GroupKey<'_>, Vec<String>> = HashMap::new();
     for (approval, card) in &requests {
         if !card.is_severe {
+            let titles = titles.entry(GroupKey::of(approval)).or_default();
+            if card.title_has_values && titles.len() < MAX_TITLES && !titles.contains(&card.title) {
+                titles.push(card.title.clone());
+            }
             sizes
                 .entry(GroupKey::of(approval))
                 .or_default()
@@ -66,7 +76,8 @@ pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<ListRow> {
         let key = GroupKey::of(approval);
         match sizes.get_mut(&key) {
             Some(contexts) if !card.is_severe && contexts.len() >= MIN_GROUP_SIZE => {
-                rows.push(ListRow::Several(Group::new(approval, &card, contexts)));
+                let titles = titles.remove(&key).unwrap_or_default();
+                rows.push(ListRow::Several(Group::new(approval, &card, contexts, titles)));
                 // The others are in this row.
                 contexts.clear();
             }
@@ -78,7 +89,7 @@ pub(in crate::inbox) fn rows(requests: Vec<(&Approval, Card)>) -> Vec<ListRow> {
 }
 
 impl Group {
-    fn new(first: &Approval, card: &Card, contexts: &[&Context]) -> Self {
+    fn new(first: &Approval, card: &Card, contexts: &[&Context], titles: Vec<String>) -> Self {
         let GroupKey(action, requester, on_behalf_of) = GroupKey::of(first);
         let who = match on_behalf_of {
             "" => format!("by {}", text::name(requester)),
@@ -88,6 +99,7 @@ impl Group {
         let fields = [("action", action), (REQUESTER, requester), (ON_BEHALF_OF, on_behalf_of)];
         Self {
             heading: sentence(&format!("{words}: {}, {who}", contexts.len())),
+            titles,
             link: link("/", &first.request.namespace, &fields),
             time_left: card.time_left.clone(),
             colour: card.colour,

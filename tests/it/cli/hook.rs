@@ -1,6 +1,9 @@
 //! `hook`: a coding agent runs a command only if the hook ends with 0.
 
-use std::io::{Seek, Write};
+use std::{
+    fs::File,
+    io::{Seek, Write},
+};
 
 use approval_client::proto::{Decision, context::context};
 use serde_json::{Value, json};
@@ -9,33 +12,60 @@ use tokio::process::Command;
 use super::{CommandOutput, Person, bare, dev::Dev, run, run_with, short};
 use crate::{
     database::Database,
+    documents::read,
     harness::Caller,
     server::{TestServer, policy_text},
 };
 
-const HELD_MESSAGE: &str = "Held. Do not repeat it now; go on with something else, or end.\n";
+const HELD_MESSAGE: &str = "Held. Do not repeat it now";
+
+/// The actions as `docs/coding-agents.md` defines them.
+pub(super) fn actions() -> String {
+    let page = read("docs/coding-agents.md");
+    let start = page.find("[actions.run_command]").expect("the actions");
+    page[start..].split("[[bindings]]").next().expect("a part").to_owned()
+}
 
 /// A call as Claude Code and Codex write it.
-fn call(command: &str, id: &str) -> String {
+pub(super) fn call(command: &str, id: &str) -> String {
     let mut call = tool_call("Bash", json!({ "command": command, "description": "as asked" }));
     call["tool_use_id"] = id.into();
     call.to_string()
 }
 
-fn tool_call(tool: &str, input: Value) -> Value {
+pub(super) fn tool_call(tool: &str, input: Value) -> Value {
     json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
 }
 
-async fn hook(command: Command, input: &str) -> CommandOutput {
+pub(super) fn stdin(input: &str) -> File {
     let mut file = tempfile::tempfile().expect("a file");
     file.write_all(input.as_bytes()).expect("written");
     file.rewind().expect("at its beginning");
-    run_with(command, file).await
+    file
 }
 
-async fn server() -> (Database, TestServer) {
+pub(super) async fn hook(command: Command, input: &str) -> CommandOutput {
+    run_with(command, stdin(input)).await
+}
+
+/// Checks that the output is a refusal that every agent understands, and returns its reason.
+pub(super) fn refusal(ran: &CommandOutput) -> &str {
+    let reason = ran.err.trim_end();
+    let expected = json!({
+        "decision": "block",
+        "reason": reason,
+        "permissionDecision": "deny",
+        "permissionDecisionReason": reason,
+        "cancel": true,
+        "errorMessage": reason,
+    });
+    assert_eq!((ran.code, serde_json::from_str(&ran.out).ok()), (Some(2), Some(expected)));
+    reason
+}
+
+pub(super) async fn server() -> (Database, TestServer) {
     let database = Database::new().await;
-    let policy = format!("{}\n[actions.run_command]\n", policy_text());
+    let policy = format!("{}\n{}", policy_text(), actions());
     let server = TestServer::with_inbox(&database.url, &policy).await;
     (database, server)
 }
@@ -55,10 +85,14 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     };
     let held = ask("t1", "0s").await;
     let approval = pending().await;
-    assert_eq!((held.code, held.out.as_str()), (Some(2), ""), "{held:?}");
-    assert!(held.err.starts_with(HELD_MESSAGE) && held.err.contains(short(&approval)), "{held:?}");
+    assert!(
+        refusal(&held).starts_with(HELD_MESSAGE) && held.err.contains(short(&approval)),
+        "{held:?}"
+    );
     assert!(held.err.contains("/approvals/"), "the page, for people: {held:?}");
     assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
+    assert_eq!(approval.title, "Run \"terraform destroy\" on prod");
+    assert_eq!(approval.reason, "as asked");
     let mut user = Command::new("id");
     user.arg("-un");
     let user = run(user).await;
@@ -68,18 +102,21 @@ async fn a_command_runs_only_with_an_approval_and_once() {
 
     alice.approve(&approval.id).await;
     let allowed = ask("t2", "0s").await;
-    assert_eq!((allowed.code, allowed.out.as_str(), allowed.err.as_str()), (Some(0), "", ""));
+    assert_eq!((allowed.code, allowed.err.as_str()), (Some(0), ""));
+    let comment = "This call was approved.\nAn approver wrote:\n> as discussed";
+    let output = json!({ "hookEventName": "PreToolUse", "additionalContext": comment });
+    assert_eq!(allowed.out, format!("{}\n", json!({ "hookSpecificOutput": output })));
     assert_eq!(ask("t3", "0s").await.code, Some(2), "once");
 
     let decide = async { alice.approve(&pending().await.id).await };
-    let (allowed, _) = tokio::join!(ask("t4", "30s"), decide);
+    let (allowed, _) = tokio::join!(ask("t4", "2h"), decide);
     assert_eq!(allowed.code, Some(0), "it waits: {allowed:?}");
 
     ask("t5", "0s").await;
     alice.deny(&pending().await.id).await;
     let denied = ask("t6", "0s").await;
-    assert_eq!(denied.code, Some(2), "{denied:?}");
-    assert!(denied.err.starts_with("Denied. Do not repeat it"), "{denied:?}");
+    assert!(refusal(&denied).starts_with("Denied. Do not repeat it"), "{denied:?}");
+    assert!(refusal(&denied).ends_with("An approver wrote:\n> as discussed"), "{denied:?}");
 }
 
 /// A server, and an agent whose hook does not wait for decisions.
@@ -192,12 +229,47 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
         (list.replace("Bash", ""), 2, "`tool_name` is empty"),
         (list.replace(r#""command""#, r#""command":"terraform","command""#), 2, "twice"),
         (write, 2, HELD_MESSAGE),
+        (format!("\u{feff}{list}"), 0, ""),
+        (list.replace("PreToolUse", "PostToolUse"), 2, "not the event before a tool"),
+        (list.replace("hook_event_name", "event"), 2, "`hook_event_name`"),
+        (list.replace("Bash", "Monitor"), 0, ""),
+        (call("terraform", "t").replace("Bash", "Monitor"), 2, "Run terraform on prod"),
     ] {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
         let ran = hook(session.agent.command(&arguments), &input).await;
         assert_eq!(ran.code, Some(code), "{input}: {ran:?}");
         assert!(ran.err.contains(message), "{input}: {ran:?}");
     }
+}
+
+#[tokio::test]
+async fn tool_option_selects_other_tools_but_no_shell_commands() {
+    let session = Session::start().await;
+    let arguments = ["--user", "sam", "--tool", "^Write$|^mcp__", "--if", "terraform"];
+    let arguments = [&["hook", "--workspace", "prod", "--wait", "0s"], &arguments[..]].concat();
+    for (tool, command, action) in [
+        ("Read", "terraform", None),
+        ("Bash", "Write", None),
+        ("Bash", "terraform", Some("run_command")),
+        ("Write", "ls", Some("use_tool")),
+        ("mcp__shop__add_note", "ls", Some("use_tool")),
+    ] {
+        let call = tool_call(tool, json!({ "command": command })).to_string();
+        let ran = hook(session.agent.command(&arguments), &call).await;
+        assert_eq!(ran.code, Some(if action.is_some() { 2 } else { 0 }), "{tool}: {ran:?}");
+        let Some(action) = action else { continue };
+        let newest =
+            session.alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+        assert_eq!((newest.action.as_str(), newest.on_behalf_of.as_str()), (action, "sam"));
+        assert!(newest.title.contains(if tool == "Bash" { command } else { tool }), "{newest:?}");
+    }
+}
+
+#[tokio::test]
+async fn invalid_description_does_not_prevent_a_request() {
+    let session = Session::start().await;
+    let input = json!({ "command": "make clean", "description": "why\0".repeat(1_000) });
+    session.approve(tool_call("Bash", input)).await;
 }
 
 #[tokio::test]
@@ -210,7 +282,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
         (&["--if", "terraform"], &delete, 0, ""),
         (&["--if", "kubectl.*delete", "--wait", "0s"], &delete, 2, "cannot be reached"),
         (&["--if", "("], &delete, 2, "unclosed group"),
-        (&["--wait", "2m"], &delete, 2, "60s"),
+        (&["--wait", "25h"], &delete, 2, "24h"),
         (&["--what"], &delete, 2, "--what"),
         (&["--help"], &delete, 2, "help was asked for"),
         (&["--token-file", "/nowhere"], &delete, 2, "/nowhere"),
@@ -221,7 +293,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
         command.env("APPROVAL_AUTHORITY_TOKEN", "a-token");
         let ran = hook(command, input).await;
         assert_eq!(ran.code, Some(code), "{arguments:?}: {ran:?}");
-        assert!(ran.err.contains(words), "{arguments:?}: {ran:?}");
+        assert!(code == 0 || refusal(&ran).contains(words), "{arguments:?}: {ran:?}");
     }
     assert_eq!(run(bare(&["hook"])).await.code, Some(2), "without a workspace");
 
@@ -229,8 +301,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
     let mut panics = bare(&gone);
     panics.env("RUST_MIN_STACK", (1_u64 << 60).to_string());
     let ran = hook(panics, &delete).await;
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(ran.err.contains("panicked"), "{ran:?}");
+    assert!(refusal(&ran).contains("panicked"), "{ran:?}");
 }
 
 #[tokio::test]

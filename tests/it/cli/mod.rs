@@ -26,6 +26,8 @@ pub mod dev;
 mod exits;
 mod helping;
 mod hook;
+mod hook_install;
+mod hook_session;
 mod identifying;
 mod printing;
 mod reaching;

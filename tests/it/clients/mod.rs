@@ -26,8 +26,9 @@ const SKIPPED_EXIT_CODE: i32 = 77;
 /// The name in the certificate of the server with TLS.
 const SERVER_NAME: &str = "approvals.test";
 
-/// An action whose requests expire after a second, and the action of the hook.
-const ACTIONS: &str = "\n[actions.brief]\npending_ttl = \"1s\"\n[actions.run_command]\n";
+/// An action whose requests expire after a second, and the actions of the hook.
+const ACTIONS: &str =
+    "\n[actions.brief]\npending_ttl = \"1s\"\n[actions.run_command]\n[actions.use_tool]\n";
 
 /// Runs `clients/LANGUAGE/test`, and tells it the servers as `clients/conformance/README.md` says.
 async fn run(language: &str) {

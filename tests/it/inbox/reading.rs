@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::Site;
 use crate::{
     cli::Person,
-    harness::{context, id, request},
+    harness::{context, id, request, request_with},
     notify::{Endpoint, programs::until_followed, receiver::Receiver},
 };
 
@@ -80,6 +80,22 @@ pub fn check(page: &str, shown: &[&str], hidden: &[&str]) {
     for text in hidden {
         assert!(!page.contains(text), "{text}: {page}");
     }
+}
+
+#[tokio::test]
+async fn group_shows_its_first_commands() {
+    let rule =
+        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nmembers.command = 'text'\n";
+    let site = Site::with_policy(rule).await;
+    for command in ["one", "two", "<b>three", "four"] {
+        site.ask(request_with("w1", "run", json!({ "command": command }))).await;
+    }
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
+    check(
+        &page,
+        &["Run: 4, by", "Run one on w1", "Run two on w1", "three on w1"],
+        &["Run four", "<b>three"],
+    );
 }
 
 #[tokio::test]

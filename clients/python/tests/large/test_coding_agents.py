@@ -1,75 +1,165 @@
-"""Claude Code and Codex with the settings of docs/coding-agents.md. A scripted model asks for `terraform destroy`."""
+"""The real coding agents, each set up by `hook install`. Their dangerous command is a script that logs its runs."""
 
-import json
+import html
 import os
 import re
-import shutil
 import subprocess
+import time
 from pathlib import Path
+from uuid import uuid4
 
-import models
 import pytest
+from approval_client import proto
+from coding_agents import Claude, Codex, Copilot, Gemini, Kimi, Opencode, Qwen, write
+from servers import RUN, Approver
 
 PAGE = (Path(__file__).parents[4] / "docs/coding-agents.md").read_text()
-COMMAND = "terraform destroy"
-# Some models send the same id in every turn. That must not let them use an approval again.
-CALL_ID = "Bash:0"
+AGENTS = [Claude, Codex, Gemini, Copilot, Qwen, Kimi]
+# Called by its path, because some agents reset PATH, and a real `terraform` must never run.
+SCRIPT = "./fake-terraform"
+COMMAND = f"{SCRIPT} destroy"
+HELD = "Held. Do not repeat it now"
+QUOTATION = "> as discussed"
+TIMEOUT_SECONDS = 180
 
 
-def write(file, text):
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(text)
+class Machine:
+    """A developer's machine with one agent, and a workspace of its own."""
+
+    def __init__(self, kind, directory):
+        self.workspace, self.approver = f"agent-{uuid4()}", Approver()
+        project, programs = directory / "project", directory / "bin"
+        self.log, self.binary = project / "executed", programs / "approval-authority"
+        write(self.log, "")
+        subprocess.run(["git", "init", "-q", project], check=True)
+        write(project / SCRIPT, f'#!/bin/sh\necho "$1" >>{self.log}\n[ "$1" != apply ]\n')
+        (project / SCRIPT).chmod(0o755)
+        programs.mkdir()
+        self.binary.symlink_to(RUN["program"])
+        (programs / "node").symlink_to(os.environ["NODE"])
+        self.agent = kind(directory / "home", project, f"{programs}:{os.defpath}")
+        self.token = self.agent.home / ".config/approvals/agent"
+        write(self.token, Path(RUN["tokens"]["backend"]).read_text())
+        self.token.chmod(0o600)
+
+    def install(self, *options):
+        connection = ["--server", RUN["authority"], "--token-file", self.token, "--workspace", self.workspace]
+        command = [self.binary, "hook", "install", self.agent.name, *connection, *options]
+        subprocess.run(command, env=self.agent.variables, check=True)
+        self.agent.trust_hooks()
+
+    def run(self, call, decision=None, when=lambda: True):
+        """Runs the agent with a model that makes this call, and returns everything that the model read.
+
+        With a `decision`, an approver decides the request meanwhile, as soon as `when` is true.
+        """
+        with self.agent.start(call) as process:
+            try:
+                deadline = time.monotonic() + TIMEOUT_SECONDS
+                while decision and not (self.states()[:1] == [proto.APPROVAL_STATE_PENDING] and when()):
+                    assert process.poll() is None and time.monotonic() < deadline, self.agent.model.conversation
+                    time.sleep(0.05)
+                if decision:
+                    self.approver.decide(self.workspace, decision)
+                assert process.wait(TIMEOUT_SECONDS) == 0
+            finally:
+                process.kill()
+        assert self.agent.model.calls, "the model has called the tool"
+        # Gemini CLI and Qwen Code escape the text that a hook adds.
+        return html.unescape(self.agent.model.conversation)
+
+    def executed(self):
+        return self.log.read_text().split()
+
+    def states(self):
+        return [approval.state for approval in self.approver.approvals(self.workspace)]
+
+    def results(self):
+        return self.approver.results(self.workspace)
+
+    def is_waiting_after_its_turn(self):
+        return any(self.agent.home.glob(".local/state/approval-authority/hook/*/waiter"))
 
 
-def setting(language):
-    """As on the page, but the hook does not wait for a decision."""
-    return re.search(f"```{language}\n(.*?)```", PAGE, re.DOTALL)[1].replace("--workspace prod", "--workspace prod --wait 0s")
+@pytest.mark.parametrize("kind", AGENTS)
+def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    machine.install("--if", "terraform.*destroy", "--wait", "0s", "--resume-within", "0s")
+    destroy = machine.agent.shell(COMMAND)
+
+    read = machine.run(destroy)
+    assert HELD in read and "--token-file" not in read and machine.executed() == []
+    machine.approver.decide(machine.workspace)
+    assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
+    assert machine.executed() == ["destroy"]
+    assert machine.results() == [proto.RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.RESULT_UNSPECIFIED]
+    assert HELD in machine.run(destroy)
+
+    machine.run(machine.agent.shell(f"{SCRIPT} plan"))
+    machine.binary.unlink()
+    machine.run(destroy)
+    assert machine.executed() == ["destroy", "plan"], "a missing binary holds the command, too"
 
 
-def claude(home, variables, results):
-    write(home / ".claude/settings.json", setting("json"))
-    variables |= models.claude_code("Bash", lambda _: [{"command": COMMAND}], results, CALL_ID)
-    return [os.environ["CLAUDE"], "--print", "go", "--allowedTools", f"Bash({COMMAND})"]
+@pytest.mark.parametrize("kind", AGENTS)
+def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    # The longest wait, whose timeout each agent must accept. The pattern needs careful quoting.
+    machine.install("--if", r"terraform\b.*'\$HOME'", "--wait", "570s" if kind is Kimi else "24h")
+    machine.run(machine.agent.shell(f"{SCRIPT} apply '$HOME'"), proto.DECISION_APPROVE)
+    assert machine.executed() == ["apply"] and machine.agent.model.calls == 1
+    assert machine.results() == [proto.RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.RESULT_UNSPECIFIED]
 
 
-def codex(home, variables, results):
-    config = home / ".codex/config.toml"
-    write(config, models.codex(COMMAND, results, CALL_ID) + setting("text"))
-    # The user trusts the hook. Codex stores that with the hash that it reports here.
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    with subprocess.Popen([os.environ["CODEX"], "app-server"], cwd=home, env=variables, **pipes) as server:
-        for method, params in [("initialize", {"clientInfo": {"name": "test", "version": "1"}}), ("hooks/list", {})]:
-            print(json.dumps({"id": method, "method": method, "params": params}), file=server.stdin, flush=True)
-            response = next(said for said in map(json.loads, server.stdout) if said.get("id") == method)
-    (hook,) = response["result"]["data"][0]["hooks"]
-    write(config, config.read_text() + f'[hooks.state."{hook["key"]}"]\ntrusted_hash = "{hook["currentHash"]}"\n')
-    return [os.environ["CODEX"], "exec", "--sandbox", "workspace-write", "go"]
+@pytest.mark.parametrize("kind", AGENTS)
+def test_file_write_is_held_as_use_tool(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    machine.install("--tool", "^(Write|write_file|apply_patch)$", "--if", "terraform", "--wait", "2m")
+    allowed, denied = machine.agent.project / "allowed", machine.agent.project / "denied"
+    machine.run(machine.agent.write_file(allowed), proto.DECISION_APPROVE)
+    assert allowed.exists() and machine.results() == [proto.RESULT_SUCCEEDED]
+    assert QUOTATION in machine.run(machine.agent.write_file(denied), proto.DECISION_DENY)
+    assert not denied.exists()
+    assert {approval.action for approval in machine.approver.approvals(machine.workspace)} == {"use_tool"}
 
 
-@pytest.mark.parametrize("agent", [claude, codex])
-def test_a_command_runs_only_with_an_approval_and_once(agent, run, approver, tmp_path):
-    home, project, programs = (tmp_path / name for name in ("home", "project", "bin"))
-    write(home / ".config/approvals/agent", Path(run["tokens"]["backend"]).read_text())
-    write(project / "executed", "")
-    subprocess.run(["git", "init", "-q", project], check=True)
-    write(programs / "terraform", "#!/bin/sh\necho once >>executed\n")
-    (programs / "terraform").chmod(0o755)
-    (programs / "approval-authority").symlink_to(run["program"])
-    (programs / "node").symlink_to(shutil.which("node"))
-    # No variable of the developer's, so that no real model or account is used.
-    variables = {"HOME": str(home), "PATH": f"{programs}:{os.defpath}", "APPROVAL_AUTHORITY_SERVER": run["authority"]}
-    results = []
-    command = agent(home, variables, results)
+@pytest.mark.parametrize("kind", [Claude, Codex])
+def test_agent_resumes_after_an_approval_without_user_input(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    machine.install("--wait", "0s")
+    read = machine.run(machine.agent.shell(COMMAND), proto.DECISION_APPROVE, machine.is_waiting_after_its_turn)
+    assert HELD in read and read.count("Repeat this call") == 1
+    assert machine.executed() == ["destroy"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
 
-    def executions():
-        results.clear()
-        subprocess.run(command, cwd=project, env=variables, stdin=subprocess.DEVNULL, check=True, timeout=60)
-        assert results, "the model has called the tool"
-        return (project / "executed").read_text().count("once")
 
-    assert executions() == 0 and "Held. Do not repeat it now" in results[0]
-    approver.decide("prod")
-    assert executions() == 1, results
-    assert executions() == 1 and "Held." in results[0]
-    (programs / "approval-authority").unlink()
-    assert executions() == 1, "a missing hook holds the command, too"
+def test_codex_resumes_a_call_that_its_model_stopped_waiting_for(tmp_path):
+    machine = Machine(Codex, tmp_path)
+    # Newer models call tools from a script. Codex returns to the model when it is slow, by default after 30 seconds.
+    machine.agent.arguments += ["--model", "gpt-6.1-sol"]
+    script = f'// @exec: {{"yield_time_ms": 5000}}\nawait tools.exec_command({{cmd: "{COMMAND}", login: false}});'
+    machine.install("--wait", "1h")
+    read = machine.run(("exec", script), proto.DECISION_APPROVE, machine.is_waiting_after_its_turn)
+    assert "Script running" in read and read.count("Repeat this call") == 1
+    assert machine.executed() == ["destroy"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
+
+
+@pytest.mark.parametrize("kind", [Claude, Codex])
+def test_denial_wakes_the_agent(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    machine.install("--wait", "0s")
+    read = machine.run(machine.agent.shell(COMMAND), proto.DECISION_DENY, machine.is_waiting_after_its_turn)
+    assert read.count("Denied. Do not repeat it") == 1 and (QUOTATION in read) == (kind is Claude)
+    assert machine.executed() == []
+
+
+def test_documented_plugin_gates_opencode(tmp_path):
+    machine = Machine(Opencode, tmp_path)
+    plugin = re.search("```js\n(.*?)```", PAGE, re.DOTALL)[1]
+    plugin = plugin.replace("https://approvals.example.com", RUN["authority"]).replace('"prod"', f'"{machine.workspace}"')
+    write(machine.agent.home / ".config/opencode/plugins/approvals.js", plugin)
+    destroy = machine.agent.shell(COMMAND)
+    machine.run(destroy, proto.DECISION_APPROVE)
+    assert QUOTATION in machine.run(destroy, proto.DECISION_DENY)
+    machine.binary.unlink()
+    machine.run(destroy)
+    assert machine.executed() == ["destroy"]

@@ -17,7 +17,11 @@ const WORKSPACE_PLACEHOLDER: &str = "workspace";
 const MAX_TITLE_CHARS: usize = 100;
 
 /// Longest value in a title. Approvers find the whole value on the page.
-const MAX_VALUE_CHARS: usize = 40;
+const MAX_VALUE_CHARS: usize = 60;
+
+/// How much of a longer value's start is kept. The rest goes to its end, because commands and paths
+/// often start alike.
+const VALUE_START_CHARS: usize = 20;
 
 /// What an action does, such as `Delete workspace {workspace}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,11 +70,15 @@ impl Title {
     }
 }
 
+/// Shortens a long value in the middle.
 fn abbreviate(text: &str, name: fn(&str) -> String) -> String {
-    match text.char_indices().nth(MAX_VALUE_CHARS) {
-        Some((end, _)) => name(&text[..end]) + "…",
-        None => name(text),
+    let length = text.chars().count();
+    if length <= MAX_VALUE_CHARS {
+        return name(text);
     }
+    let start = text.chars().take(VALUE_START_CHARS);
+    let end = text.chars().skip(length - (MAX_VALUE_CHARS - VALUE_START_CHARS - 1));
+    name(&start.chain(['…']).chain(end).collect::<String>())
 }
 
 /// An action's name as words: `rotate_keys` is "Rotate keys".
@@ -159,9 +167,7 @@ mod tests {
             refund(json!({"amount": 20.5, "why": "a, b"})),
             ["Refund 20.5 for \"a, b\" in w1", "Refund … for … in w1"]
         );
-        let long = json!({"amount": "", "why": "so ".repeat(20)});
-        let cut = format!("Refund \"\" for \"{}s\"… in w1", "so ".repeat(13));
-        assert_eq!(refund(long)[0], cut);
+        assert_eq!(refund(json!({"amount": "", "why": "x"}))[0], "Refund \"\" for x in w1");
         for refused in [
             "",
             " ",
@@ -176,6 +182,21 @@ mod tests {
         ] {
             assert!(Title::try_from(refused.to_owned()).is_err(), "{refused:?}");
         }
+    }
+
+    #[test]
+    fn long_value_is_shortened_in_the_middle() {
+        let run = |command: &str| {
+            let [title, _] =
+                titles("Run {command} on {workspace}", "w1", &json!({"command": command}));
+            title
+        };
+        assert_eq!(
+            run("cd /home/sam/projects/shop/infrastructure/production && terraform destroy"),
+            "Run \"cd /home/sam/project…ructure/production && terraform destroy\" on w1"
+        );
+        let longest = "é".repeat(MAX_VALUE_CHARS);
+        assert_eq!(run(&longest), format!("Run {longest} on w1"));
     }
 
     #[test]

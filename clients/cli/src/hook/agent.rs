@@ -1,0 +1,159 @@
+//! The differences between the coding agents. `docs/coding-agents.md` names the tested versions.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::ValueEnum;
+use serde_json::{Value, json};
+
+use super::settings::{Entry, Format};
+use crate::environment::directory;
+
+/// The time beyond its wait that a hook gets from the agent. It needs 15 s at most: to read stdin,
+/// and for its last two calls.
+pub(super) const TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Agent {
+    /// Claude Code
+    Claude,
+    /// Codex
+    Codex,
+    /// Gemini CLI
+    Gemini,
+    /// Copilot CLI
+    Copilot,
+    /// Qwen Code
+    Qwen,
+    /// Kimi Code
+    Kimi,
+}
+
+/// A shell command, and how long it waits for a decision.
+pub(super) struct HookLine {
+    pub(super) command: String,
+    pub(super) wait: Duration,
+}
+
+impl Agent {
+    /// The name on the command line.
+    pub(super) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// The user's settings file. `None` if the user has no home.
+    pub(super) fn settings_file(self) -> Option<PathBuf> {
+        let (variable, default, file) = match self {
+            Self::Claude => ("CLAUDE_CONFIG_DIR", ".claude", "settings.json"),
+            Self::Codex => ("CODEX_HOME", ".codex", "hooks.json"),
+            Self::Gemini => ("GEMINI_CLI_HOME", "", ".gemini/settings.json"),
+            Self::Copilot => ("COPILOT_HOME", ".copilot", "hooks/approval-authority.json"),
+            Self::Qwen => ("QWEN_HOME", ".qwen", "settings.json"),
+            Self::Kimi => ("KIMI_CODE_HOME", ".kimi-code", "config.toml"),
+        };
+        let base = directory(variable).or_else(|| Some(directory("HOME")?.join(default)));
+        Some(base?.join(file))
+    }
+
+    pub(super) fn format(self) -> Format {
+        match self {
+            Self::Claude | Self::Codex => Format::Json { has_comments: false, empty: "{}\n" },
+            Self::Gemini | Self::Qwen => Format::Json { has_comments: true, empty: "{}\n" },
+            Self::Copilot => {
+                Format::Json { has_comments: false, empty: "{\n  \"version\": 1\n}\n" }
+            }
+            Self::Kimi => Format::Toml,
+        }
+    }
+
+    /// The longest `--wait`, if the agent limits a hook's timeout.
+    pub(super) fn max_wait(self) -> Option<Duration> {
+        (self == Self::Kimi).then(|| Duration::from_secs(600) - TIMEOUT_MARGIN)
+    }
+
+    /// The cases in which the agent would run a call without the hook's answer.
+    pub(super) fn warnings(self) -> &'static [&'static str] {
+        const TIMEOUT: &str = "If the hook ever exceeds its timeout, for example on a frozen \
+            machine, this agent runs the call. It has no setting to prevent that.";
+        match self {
+            Self::Claude => &[],
+            Self::Codex => &[
+                "Start `codex` now, and trust the hooks when it asks. Until then, and after every \
+                 change to them, Codex runs all commands without asking for approval.",
+                TIMEOUT,
+            ],
+            Self::Gemini | Self::Copilot | Self::Qwen | Self::Kimi => &[TIMEOUT],
+        }
+    }
+
+    /// The hooks for the settings file. With `all_tools`, they also run for other tools than the
+    /// shell. `wake` is left out if the agent cannot be resumed.
+    pub(super) fn entries(
+        self,
+        all_tools: bool,
+        gate: HookLine,
+        report: HookLine,
+        wake: Option<HookLine>,
+    ) -> Vec<Entry> {
+        // The hook applies `--tool` itself, because the agents' regular expressions differ.
+        let matcher = (!all_tools).then_some(match self {
+            Self::Claude => "^(Bash|Monitor)$",
+            Self::Codex | Self::Copilot | Self::Kimi => "^Bash$",
+            Self::Gemini => "^run_shell_command$",
+            Self::Qwen => "^(run_shell_command|monitor)$",
+        });
+        let (before, after): (_, &[_]) = match self {
+            Self::Gemini => ("BeforeTool", &["AfterTool"]),
+            Self::Codex => ("PreToolUse", &["PostToolUse"]),
+            Self::Claude | Self::Copilot | Self::Qwen | Self::Kimi => {
+                ("PreToolUse", &["PostToolUse", "PostToolUseFailure"])
+            }
+        };
+        // Agents run the call after any other exit code, such as that of a missing binary.
+        let gate = match self {
+            Self::Claude => self.handler(&gate, &[("onFailure", "block".into())]),
+            _ => self.handler(&HookLine { command: gate.command + " || exit 2", ..gate }, &[]),
+        };
+        let mut entries = vec![self.entry(before, matcher, gate)];
+        let report = self.handler(&report, &[]);
+        entries.extend(after.iter().map(|event| self.entry(event, matcher, report.clone())));
+        let wake_option = match self {
+            Self::Claude => Some(("asyncRewake", true.into())),
+            Self::Codex => Some(("statusMessage", "Waiting for an approver".into())),
+            Self::Gemini | Self::Copilot | Self::Qwen | Self::Kimi => None,
+        };
+        if let (Some(wake), Some(option)) = (wake, wake_option) {
+            entries.push(self.entry("Stop", None, self.handler(&wake, &[option])));
+        }
+        entries
+    }
+
+    fn handler(self, line: &HookLine, options: &[(&str, Value)]) -> Value {
+        let (command, seconds) = (&line.command, (line.wait + TIMEOUT_MARGIN).as_secs());
+        let mut handler = match self {
+            Self::Claude | Self::Codex => {
+                json!({ "type": "command", "command": command, "timeout": seconds })
+            }
+            // Qwen Code reads values from 1000 on as milliseconds, and smaller ones as seconds.
+            Self::Gemini | Self::Qwen => {
+                json!({ "type": "command", "command": command, "timeout": seconds * 1_000 })
+            }
+            Self::Copilot => json!({ "type": "command", "bash": command, "timeoutSec": seconds }),
+            Self::Kimi => json!({ "command": command, "timeout": seconds }),
+        };
+        for (name, value) in options {
+            handler[*name] = value.clone();
+        }
+        handler
+    }
+
+    fn entry(self, event: &'static str, matcher: Option<&str>, handler: Value) -> Entry {
+        let mut value = match self {
+            Self::Claude | Self::Codex | Self::Gemini | Self::Qwen => json!({ "hooks": [handler] }),
+            Self::Copilot | Self::Kimi => handler,
+        };
+        if let Some(matcher) = matcher {
+            value["matcher"] = matcher.into();
+        }
+        Entry { event, value }
+    }
+}

@@ -1,0 +1,216 @@
+//! Before a tool: asks the authority whether the call may run.
+
+use std::{
+    io::{self, Write},
+    os::unix::process::parent_id,
+    time::Duration,
+};
+
+use approval_client::{
+    Held, Operation, Outcome, User,
+    answer::{self, Answer},
+    proto::{Approval, ApprovalState},
+};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use nix::unistd;
+use regex::{Regex, RegexBuilder};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    changes::Changes,
+    message, parse_wait,
+    payload::{self, ToolCall, ToolEvent},
+    session::{Running, Session},
+};
+use crate::{
+    authority::{Authority, ConnectionArgs},
+    exit::{CommandFailure, Exit},
+};
+
+/// The agents' names for the event before a tool. After it, a request would waste an approval.
+const EVENTS: [&str; 3] = ["PreToolUse", "BeforeTool", "pre_tool"];
+
+/// The options that select calls and describe their requests.
+#[derive(Args)]
+pub(super) struct GateArgs {
+    /// The workspace in which the agent works.
+    #[arg(long)]
+    pub(super) workspace: String,
+    /// The person for whom the agent works [default: the system user]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    user: Option<String>,
+    /// Hold only the shell commands that match this regular expression [default: every command]
+    #[arg(long = "if", value_name = "REGEX", value_parser = parse_regex)]
+    commands: Option<Regex>,
+    /// Of the other tools, hold those whose name matches this regular expression, such as
+    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; `install`
+    /// then sends none]
+    #[arg(long = "tool", value_name = "PATTERN", value_parser = parse_regex)]
+    pub(super) tools: Option<Regex>,
+    /// How long a call waits for a decision, at most 24h. The agent's timeout for the hook must be
+    /// 30s longer.
+    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "30s")]
+    pub(super) wait: Duration,
+}
+
+/// A regular expression whose `.` also matches newlines, since a command can have several lines.
+fn parse_regex(text: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(text).dot_matches_new_line(true).build()
+}
+
+pub(super) enum Verdict {
+    Allow,
+    /// With the reason for the model.
+    Refuse(String),
+}
+
+impl GateArgs {
+    pub(super) async fn run(self, connection: ConnectionArgs) -> Result<Verdict, CommandFailure> {
+        let (deadline, parent) = (Instant::now() + self.wait, parent_id());
+        let event: ToolEvent = payload::read().await?;
+        if !EVENTS.contains(&event.name.as_str()) {
+            return Err(payload::invalid(format!(
+                "{:?} is not the event before a tool",
+                event.name
+            )));
+        }
+        let call = event.call()?;
+        if !self.selects(&call) {
+            return Ok(Verdict::Allow);
+        }
+        let session = Session::new(event.session_id.as_deref());
+        // An earlier, identical call may have ended without an event. This one's result is not its.
+        session.take_running(&call);
+
+        let authority = connection.open().await?;
+        let operation = self.operation(&authority, call.action())?;
+        let operation = operation.reason(call.reason.as_str()).context(&call);
+        let request = operation.ask()?;
+        // Never use the tool call's id as the key. The model chooses it, and a repeated key would
+        // replay the approval and run the command again.
+        let response = authority.gate.request(&request, &Uuid::new_v4().to_string()).await;
+        let response =
+            response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
+        let (url, obstacle) = (response.url.clone(), response.obstacle.clone());
+        let answer = match answer::read(&request, response)? {
+            Answer::Pending(approval) if !obstacle.is_empty() => {
+                return Ok(Verdict::Refuse(message::unapprovable(&approval, &obstacle)));
+            }
+            Answer::Pending(approval) => {
+                let is_recorded = session.add_waiting(&approval.id);
+                let is_decided = is_decided_by(deadline, &authority, &approval.id).await;
+                if is_recorded && !session.take_waiting(&approval.id) {
+                    // The turn has ended, and `wake` has taken over.
+                    return Ok(Verdict::Refuse(message::held(&approval, &url)));
+                }
+                if is_decided {
+                    check_agent_is_waiting(parent)?;
+                    consume(&authority, operation, &approval.id).await?
+                } else {
+                    Answer::Pending(approval)
+                }
+            }
+            answer => answer,
+        };
+        match answer {
+            Answer::Through(None) => Ok(Verdict::Allow),
+            Answer::Through(Some(approval)) => {
+                session.take_pending(&approval.id);
+                let comments = message::comments(&approval);
+                message::add_to_context(&event.name, &comments);
+                session.add_running(&call, &Running { approval_id: approval.id, comments });
+                Ok(Verdict::Allow)
+            }
+            Answer::Pending(approval) => {
+                session.add_pending(&approval.id);
+                Ok(Verdict::Refuse(message::held(&approval, &url)))
+            }
+            Answer::Denied(denied) => {
+                session.take_pending(&denied.approval.id);
+                Ok(Verdict::Refuse(message::denied(&denied.approval, denied.reason())))
+            }
+        }
+    }
+
+    fn selects(&self, call: &ToolCall) -> bool {
+        match &call.command {
+            Some(command) => self.commands.as_ref().is_none_or(|regex| regex.is_match(command)),
+            None => self.tools.as_ref().is_none_or(|regex| regex.is_match(&call.tool)),
+        }
+    }
+
+    /// An operation of this agent, without a context.
+    pub(super) fn operation(
+        &self,
+        authority: &Authority,
+        action: &str,
+    ) -> Result<Operation, CommandFailure> {
+        let user = self.user.clone().map_or_else(system_user, Ok)?;
+        let operation = Operation::new(self.workspace.as_str(), action, User::named(user));
+        Ok(match authority.namespace.as_str() {
+            "" => operation,
+            namespace => operation.namespace(namespace),
+        })
+    }
+
+    /// The same options as command-line arguments.
+    pub(super) fn to_arguments(&self) -> Vec<String> {
+        let options = [
+            ("--workspace", Some(self.workspace.clone())),
+            ("--user", self.user.clone()),
+            ("--if", self.commands.as_ref().map(Regex::to_string)),
+            ("--tool", self.tools.as_ref().map(Regex::to_string)),
+            ("--wait", Some(format!("{}s", self.wait.as_secs()))),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect()
+    }
+}
+
+/// Waits until the approval is no longer pending, and consumes nothing. It outlasts a restart of
+/// the authority. After a permanent error it returns `true`, so that the next call reports it.
+async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
+    let mut changes = Changes::new(authority, deadline);
+    while changes.next().await {
+        match authority.get(id).await.as_ref().map(Approval::state) {
+            Ok(ApprovalState::Pending) => {}
+            Err(failure) if failure.exit == Exit::TryAgain => {}
+            _ => return true,
+        }
+    }
+    false
+}
+
+/// A hook outlives an agent that was killed or interrupted. It would then use up the approval for a
+/// call that nobody runs.
+fn check_agent_is_waiting(parent: u32) -> Result<(), CommandFailure> {
+    // Agents ignore the empty line. Writing it fails if nobody reads the pipe any more.
+    if parent_id() == parent && writeln!(io::stdout()).is_ok() {
+        return Ok(());
+    }
+    Err(CommandFailure::new(Exit::Failure, "the agent no longer waits for this call"))
+}
+
+/// Consumes this approval and no other, so that an expired request is not made again.
+async fn consume(
+    authority: &Authority,
+    operation: Operation,
+    id: &str,
+) -> Result<Answer, CommandFailure> {
+    match authority.gate.require_approval(operation, id).await {
+        Outcome::Permitted(permit) => Ok(Answer::Through(permit.approval().cloned().map(Box::new))),
+        Outcome::Held(Held::Pending(approval)) => Ok(Answer::Pending(approval)),
+        Outcome::Held(Held::Denied(denied)) => Ok(Answer::Denied(denied)),
+        Outcome::Held(Held::Unavailable(fault)) => {
+            Err(CommandFailure::from(fault).at(&authority.server))
+        }
+    }
+}
+
+/// The name of the system's user. An agent can set `$USER`.
+fn system_user() -> Result<String, CommandFailure> {
+    let id = unistd::getuid();
+    let user = unistd::User::from_uid(id).map_err(io::Error::from)?;
+    // Containers can run as a user without a name.
+    Ok(user.map_or_else(|| id.to_string(), |user| user.name))
+}

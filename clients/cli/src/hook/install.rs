@@ -1,0 +1,240 @@
+//! `hook install` and `hook uninstall`: edit the settings of a coding agent.
+
+use std::{
+    env,
+    fs::{self, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use approval_client::{
+    Held, Outcome,
+    proto::{DecideRequest, Decision},
+};
+use clap::Args;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::{
+    agent::{Agent, HookLine},
+    gate::GateArgs,
+    parse_wait,
+    payload::{RUN_COMMAND, USE_TOOL},
+    settings::Entry,
+};
+use crate::{
+    authority::{Authority, ConnectionArgs},
+    environment,
+    exit::{CommandFailure, Exit},
+    output::{paged, plain, print_stderr},
+};
+
+const BINARY_NAME: &str = "approval-authority";
+
+#[derive(Args)]
+#[command(after_help = "\
+It checks the server, the token and the policy first. It replaces a hook that it has installed before, and keeps the rest \
+of the file.
+
+Examples:
+  approval-authority hook install claude --server https://approvals.example.com --token-file agent.token --workspace prod
+  approval-authority hook install codex --token-file agent.token --workspace prod --if 'terraform|git push' --print")]
+pub(super) struct Install {
+    /// The coding agent.
+    agent: Agent,
+    #[command(flatten)]
+    gate: GateArgs,
+    /// How long Claude Code and Codex wait for decisions after their turn, to resume by themselves.
+    /// 0s turns that off.
+    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "24h")]
+    resume_within: Duration,
+    /// Only print the setting. This needs no server.
+    #[arg(long)]
+    print: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+#[derive(Args)]
+#[command(after_help = "Examples:\n  approval-authority hook uninstall claude")]
+pub(super) struct Uninstall {
+    /// The coding agent.
+    agent: Agent,
+}
+
+impl Install {
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let (agent, entries) = (self.agent, self.entries()?);
+        if self.print {
+            let setting = agent.format().replace("", &entries, &|_| false);
+            plain(&setting.map_err(|why| CommandFailure::new(Exit::Failure, why))?)?;
+        } else {
+            let checked = check(&self.gate, &self.connection.open().await?).await;
+            checked.map_err(|failure| failure.about("nothing was installed"))?;
+            let (file, _) = edit(agent, &entries)?;
+            paged(&format!(
+                "Installed the hook in {}. It applies to new sessions.\n",
+                file.display()
+            ))?;
+        }
+        agent.warnings().iter().for_each(|warning| warn(warning));
+        Ok(())
+    }
+
+    fn entries(&self) -> Result<Vec<Entry>, CommandFailure> {
+        let name = self.agent.name();
+        if let Some(max) = self.agent.max_wait().filter(|max| self.gate.wait > *max) {
+            let why = format!("--wait can be at most {}s for {name}", max.as_secs());
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
+        let (binary, connection) = (binary()?, self.connection.to_arguments()?);
+        let line = |subcommand: &str, options: &[String], wait: Duration| {
+            let words = connection.iter().chain(options).map(|word| shell_quote(word));
+            let words = words.collect::<Vec<_>>().join(" ");
+            HookLine { command: format!("{binary} {subcommand} {words}"), wait }
+        };
+        let gate = line("hook", &self.gate.to_arguments(), self.gate.wait);
+        let report = line(&format!("hook report {name}"), &[], Duration::ZERO);
+        let wake = (!self.resume_within.is_zero()).then(|| {
+            let wait = format!("--wait={}s", self.resume_within.as_secs());
+            line(&format!("hook wake {name}"), &[wait], self.resume_within)
+        });
+        Ok(self.agent.entries(self.gate.tools.is_some(), gate, report, wake))
+    }
+}
+
+impl Uninstall {
+    pub(super) fn run(self) -> Result<(), CommandFailure> {
+        let text = match edit(self.agent, &[])? {
+            (file, true) => format!("Removed the hook from {}.\n", file.display()),
+            (file, false) => format!("The hook is not in {}.\n", file.display()),
+        };
+        Ok(paged(&text)?)
+    }
+}
+
+/// Checks that the hook's requests would be accepted and gated. Each call names an approval that
+/// does not exist, so it changes nothing, and `NOT_FOUND` means that all other checks passed.
+async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFailure> {
+    let unknown_id = Uuid::new_v4().to_string();
+    let mut actions = vec![(
+        RUN_COMMAND,
+        "{command}",
+        json!({ "tool": "Bash", "cwd": "/", "command": "approval-authority hook install" }),
+    )];
+    if gate.tools.is_some() {
+        actions.push((USE_TOOL, "{tool}", json!({ "tool": BINARY_NAME, "cwd": "/", "input": {} })));
+    }
+    for (action, placeholder, context) in actions {
+        let operation = gate.operation(authority, action)?.context(context).reason("a test");
+        let rule = authority.rule_of(action).await?;
+        match authority.gate.require_approval(operation, &unknown_id).await {
+            Outcome::Held(Held::Unavailable(fault)) if fault.reason() != "APPROVAL_NOT_FOUND" => {
+                let what = format!("cannot request {action} in {}", gate.workspace);
+                return Err(CommandFailure::from(fault).at(&authority.server).about(&what));
+            }
+            Outcome::Permitted(_) if rule.action.is_empty() => {
+                let why = format!("the policy allows every {action}; add [actions.{action}] to it");
+                return Err(CommandFailure::new(Exit::Refused, why));
+            }
+            Outcome::Permitted(_) | Outcome::Held(_) => {}
+        }
+        if !rule.title.contains(placeholder) {
+            warn(&format!(
+                "Add {placeholder} to the title of {action} in the policy, so that approvers see \
+                 it in lists and notifications."
+            ));
+        }
+    }
+    let denial = DecideRequest {
+        namespace: authority.namespace.clone(),
+        approval_id: unknown_id,
+        decision: Decision::Deny.into(),
+        reason: "a test".to_owned(),
+        ..Default::default()
+    };
+    let denied =
+        authority.gate.call(denial, async |mut approvals, request| approvals.decide(request).await);
+    if denied.await.is_err_and(|fault| fault.reason() == "APPROVAL_NOT_FOUND") {
+        let why = "this credential is an approver's, and the agent could read it; \
+                   use one that has only the requester role";
+        return Err(CommandFailure::new(Exit::Refused, why));
+    }
+    Ok(())
+}
+
+fn warn(text: &str) {
+    print_stderr(&format!("Warning: {text}"));
+}
+
+/// Replaces our hooks in the agent's settings. Returns the file, and whether it has changed.
+fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailure> {
+    let file = agent.settings_file();
+    let file = file.ok_or_else(|| CommandFailure::new(Exit::Failure, "HOME is not set"))?;
+    let unchanged = |why: String| {
+        CommandFailure::new(Exit::Failure, format!("{} was not changed: {why}", file.display()))
+    };
+    let old = match fs::read_to_string(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        read => read.map_err(|error| unchanged(error.to_string()))?,
+    };
+    let binary = binary()?;
+    let is_ours = |command: &str| runs_hook(command, &binary);
+    let new = agent.format().replace(&old, entries, &is_ours).map_err(unchanged)?;
+    let has_changed = new != old && !(entries.is_empty() && old.trim().is_empty());
+    if has_changed {
+        write(&file, &new).map_err(|error| unchanged(error.to_string()))?;
+    }
+    Ok((file, has_changed))
+}
+
+/// Replaces a file atomically. It keeps its mode, and a symbolic link to it stays one.
+fn write(file: &Path, text: &str) -> io::Result<()> {
+    let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    file.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let temporary = file.with_extension(Uuid::new_v4().to_string());
+    let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+    let mut replace = || {
+        if let Ok(old) = fs::metadata(&file) {
+            new.set_permissions(old.permissions())?;
+        }
+        new.write_all(text.as_bytes())?;
+        new.sync_all()?;
+        fs::rename(&temporary, &file)
+    };
+    replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+/// Whether a command runs `hook` of this binary, or of another copy of it.
+fn runs_hook(command: &str, binary: &str) -> bool {
+    let Some((first, _)) = command.split_once(" hook ") else { return false };
+    let path = match first.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
+        Some(quoted) => quoted,
+        None if first.contains(' ') => return false,
+        None => first,
+    };
+    first == binary || path.rsplit('/').next().is_some_and(|name| name.starts_with(BINARY_NAME))
+}
+
+/// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.
+/// A link in `PATH` is preferred: it stays valid when a package manager upgrades its target.
+fn binary() -> io::Result<String> {
+    let real = env::current_exe()?.canonicalize()?;
+    let mut links = environment::search_path().into_iter().map(|path| path.join(BINARY_NAME));
+    let link =
+        links.find(|link| link.is_absolute() && link.canonicalize().is_ok_and(|to| to == real));
+    let path = link.unwrap_or(real).into_os_string().into_string();
+    Ok(shell_quote(&path.map_err(|_| io::Error::other("the binary's path is not UTF-8"))?))
+}
+
+/// Quotes a word for `sh`. Gemini CLI 0.72.0 and Qwen Code 0.24.4 expand `$HOME` in their settings
+/// even between single quotes, so the quotes are closed and reopened after each `$`.
+fn shell_quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@=".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''").replace('$', "$''"))
+}

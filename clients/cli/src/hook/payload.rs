@@ -1,0 +1,137 @@
+//! The JSON that a coding agent writes to a hook's stdin.
+
+use std::io;
+
+use approval_api::{escape::is_blank, json};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use crate::{
+    authority::CALL_TIMEOUT,
+    exit::{CommandFailure, Exit},
+};
+
+/// The action for a shell command.
+pub(super) const RUN_COMMAND: &str = "run_command";
+
+/// The action for a call of any other tool.
+pub(super) const USE_TOOL: &str = "use_tool";
+
+/// The names that coding agents give their shell tools. In any other tool, `command`, `description`
+/// and `timeout` are ordinary arguments.
+const SHELL_TOOLS: [&str; 5] =
+    ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal"];
+
+/// The tools of Claude Code and Qwen Code that run a shell command in the background and stream its
+/// output. Without a `command`, they watch something else.
+const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
+
+/// The API's limit for a reason.
+const MAX_REASON_CHARS: usize = 2_000;
+
+/// Reads stdin, with a timeout: an agent that left it open would run the call after its own.
+pub(super) async fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
+    let input = timeout(CALL_TIMEOUT, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
+    let input = input.map_err(|_| invalid("stdin was not closed in time"))?;
+    let input = input.map_err(invalid)?.map_err(invalid)?;
+    let input = input.strip_prefix('\u{feff}').unwrap_or(&input);
+    json::parse(input.as_bytes()).and_then(serde_json::from_value).map_err(invalid)
+}
+
+pub(super) fn invalid(why: impl std::fmt::Display) -> CommandFailure {
+    CommandFailure::new(Exit::Usage, format!("the input is not a valid tool call: {why}"))
+}
+
+/// The event before or after a tool.
+#[derive(Deserialize)]
+pub(super) struct ToolEvent {
+    #[serde(rename = "hook_event_name", alias = "event_type")]
+    pub(super) name: String,
+    pub(super) session_id: Option<String>,
+    tool_name: String,
+    tool_input: Map<String, Value>,
+    cwd: String,
+    /// The call's id has one of these names. Gemini CLI and Copilot CLI send none.
+    tool_use_id: Option<String>,
+    tool_call_id: Option<String>,
+    /// After the tool: its output, in the agent's own format.
+    #[serde(default)]
+    pub(super) tool_response: Value,
+    /// After the tool: whether the user interrupted it.
+    pub(super) is_interrupt: Option<bool>,
+}
+
+/// A tool call. It serializes to the context, which approvers see and an approval covers.
+#[derive(Serialize)]
+pub(super) struct ToolCall {
+    pub(super) tool: String,
+    cwd: String,
+    /// Set only for a shell tool. Otherwise a model could add a harmless `command` to any call, to
+    /// get past `--if` or to match a milder case of the policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) command: Option<String>,
+    /// The rest of the input. It is omitted if empty, so that a case can allow a plain command
+    /// without also allowing options such as another directory.
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    input: Map<String, Value>,
+    /// The model's description of a shell command.
+    #[serde(skip)]
+    pub(super) reason: String,
+    #[serde(skip)]
+    id: Option<String>,
+}
+
+impl ToolEvent {
+    pub(super) fn call(&self) -> Result<ToolCall, CommandFailure> {
+        for (field, value) in [("tool_name", &self.tool_name), ("cwd", &self.cwd)] {
+            if is_blank(value) {
+                return Err(invalid(format!("`{field}` is empty")));
+            }
+        }
+        let tool = self.tool_name.as_str();
+        let mut call = ToolCall {
+            tool: tool.to_owned(),
+            cwd: self.cwd.clone(),
+            command: None,
+            input: self.tool_input.clone(),
+            reason: String::new(),
+            id: self.tool_use_id.clone().or_else(|| self.tool_call_id.clone()),
+        };
+        let is_shell = SHELL_TOOLS.contains(&tool)
+            || MONITOR_TOOLS.contains(&tool) && call.input.contains_key("command");
+        if !is_shell {
+            return Ok(call);
+        }
+        let Some(Value::String(command)) = call.input.remove("command") else {
+            return Err(invalid(format!("the input of {tool} needs a string in `command`")));
+        };
+        call.command = Some(command);
+        // An approval covers neither of these, because models rewrite them for each attempt.
+        call.input.remove("timeout");
+        if let Some(Value::String(description)) = call.input.remove("description") {
+            call.reason = description.replace('\0', "").chars().take(MAX_REASON_CHARS).collect();
+        }
+        Ok(call)
+    }
+}
+
+impl ToolCall {
+    pub(super) fn action(&self) -> &'static str {
+        if self.command.is_some() { RUN_COMMAND } else { USE_TOOL }
+    }
+
+    /// Whether the tool returns before the command has finished.
+    pub(super) fn runs_in_background(&self) -> bool {
+        let is_set = |field| self.input.get(field).is_some_and(|value| *value != false);
+        MONITOR_TOOLS.contains(&self.tool.as_str())
+            || is_set("run_in_background")
+            || is_set("is_background")
+    }
+
+    /// Identifies the call in the events before and after it. The id alone does not, because models
+    /// repeat ids. The directory is left out, because the command can change it.
+    pub(super) fn key(&self) -> String {
+        serde_json::json!([self.id, self.tool, self.command, self.input]).to_string()
+    }
+}

@@ -1,0 +1,80 @@
+//! After a tool: reports the result of an approved call.
+
+use approval_client::proto::{self, ReportResultRequest};
+use clap::Args;
+
+use super::{
+    agent::Agent,
+    message,
+    payload::{self, ToolCall, ToolEvent},
+    session::Session,
+};
+use crate::{authority::ConnectionArgs, exit::CommandFailure};
+
+#[derive(Args)]
+#[command(
+    after_help = "Examples:\n  approval-authority hook report claude --token-file agent.token"
+)]
+pub(super) struct Report {
+    /// The agent that runs the hook.
+    agent: Agent,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+impl Report {
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let event: ToolEvent = payload::read().await?;
+        let call = event.call()?;
+        let Some(running) = Session::new(event.session_id.as_deref()).take_running(&call) else {
+            return Ok(());
+        };
+        // These two drop the comments that the gate printed before the tool.
+        if matches!(self.agent, Agent::Gemini | Agent::Qwen) {
+            message::add_to_context(&event.name, &running.comments);
+        }
+        let Some(result) = stated_result(self.agent, &event, &call) else { return Ok(()) };
+        let authority = self.connection.open().await?;
+        let request = ReportResultRequest {
+            namespace: authority.namespace.clone(),
+            approval_id: running.approval_id,
+            result: result.into(),
+            // The output could hold secrets.
+            detail: String::new(),
+        };
+        authority
+            .call(request, async |mut approvals, request| approvals.report_result(request).await)
+            .await?;
+        Ok(())
+    }
+}
+
+/// The result, if the agent states one in the event's name or in a field. The tool's output is
+/// never parsed, because the command controls it.
+fn stated_result(agent: Agent, event: &ToolEvent, call: &ToolCall) -> Option<proto::Result> {
+    let has_field = |name: &str| !event.tool_response[name].is_null();
+    let has_failed = match event.name.as_str() {
+        "PostToolUseFailure" => true,
+        "PostToolUse" => false,
+        "AfterTool" => has_field("error"),
+        _ => return None,
+    };
+    if event.is_interrupt == Some(true) {
+        return Some(proto::Result::Unknown);
+    }
+    if has_failed {
+        return Some(proto::Result::Failed);
+    }
+    let has_succeeded = call.command.is_none()
+        || match agent {
+            // Claude Code also moves a command to the background when it takes too long.
+            Agent::Claude | Agent::Qwen => {
+                !call.runs_in_background() && !has_field("backgroundTaskId")
+            }
+            // These send the same event for any exit code.
+            Agent::Codex | Agent::Gemini | Agent::Copilot => false,
+            // Kimi Code 2.1.0 sends the same event when it moves a slow command to the background.
+            Agent::Kimi => false,
+        };
+    has_succeeded.then_some(proto::Result::Succeeded)
+}

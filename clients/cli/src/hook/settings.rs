@@ -1,0 +1,196 @@
+//! Replaces our hooks in the text of a settings file. Everything else stays, including comments
+//! and the order of keys.
+
+use std::collections::HashSet;
+
+use jsonc_parser::{
+    ParseOptions,
+    cst::{CstInputValue, CstNode, CstObject, CstRootNode},
+};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use toml_edit::{ArrayOfTables, DocumentMut, Item, Table};
+
+#[derive(Clone, Copy)]
+pub(super) enum Format {
+    /// An object `hooks`, with a list for each event. `empty` is the text of a file without
+    /// settings.
+    Json { has_comments: bool, empty: &'static str },
+    /// An array of tables `hooks`, each with its `event`.
+    Toml,
+}
+
+/// One element in an event's list of hooks.
+pub(super) struct Entry {
+    pub(super) event: &'static str,
+    pub(super) value: Value,
+}
+
+impl Format {
+    /// Removes the hooks whose command `is_ours`, and adds `entries`. A blank `text` stands for a
+    /// file without settings.
+    ///
+    /// Errors never quote the text, which can hold API keys.
+    pub(super) fn replace(
+        self,
+        text: &str,
+        entries: &[Entry],
+        is_ours: &dyn Fn(&str) -> bool,
+    ) -> Result<String, String> {
+        match self {
+            Self::Json { has_comments, empty } => {
+                let text = if text.trim().is_empty() { empty } else { text };
+                replace_in_json(text, has_comments, entries, is_ours)
+            }
+            Self::Toml => replace_in_toml(text, entries, is_ours),
+        }
+    }
+}
+
+fn replace_in_json(
+    text: &str,
+    has_comments: bool,
+    entries: &[Entry],
+    is_ours: &dyn Fn(&str) -> bool,
+) -> Result<String, String> {
+    // No more lenient than the agent, which may ignore a file that it cannot parse.
+    if !has_comments {
+        // The syntax tree of jsonc-parser 0.34.2 accepts comments whatever its options say.
+        serde_json::from_str::<IgnoredAny>(text)
+            .map_err(|error| format!("it is not valid JSON: {error}"))?;
+    }
+    let options = ParseOptions {
+        allow_comments: true,
+        allow_loose_object_property_names: false,
+        allow_trailing_commas: false,
+        allow_missing_commas: false,
+        allow_single_quoted_strings: false,
+        allow_hexadecimal_numbers: false,
+        allow_unary_plus_numbers: false,
+        allow_bare_decimal_point_numbers: false,
+        allow_non_finite_numbers: false,
+        allow_extended_string_escapes: false,
+    };
+    let root = CstRootNode::parse(text, &options).map_err(|error| error.to_string())?;
+    let settings = root.object_value_or_create().ok_or("it is not a JSON object")?;
+    check_unique_keys(&settings)?;
+    if entries.is_empty() && settings.get("hooks").is_none() {
+        return Ok(text.to_owned());
+    }
+    if !entries.is_empty() {
+        check_hooks_are_enabled(&settings)?;
+    }
+    let hooks = settings.object_value_or_create("hooks").ok_or("`hooks` is not an object")?;
+    check_unique_keys(&hooks)?;
+
+    let is_our_handler = |handler: &CstNode| {
+        let command = ["command", "bash"].into_iter().find_map(|key| {
+            handler.as_object()?.get(key)?.value()?.as_string_lit()?.decoded_value().ok()
+        });
+        command.is_some_and(|command| is_ours(&command))
+    };
+    let mut missing: Vec<&Entry> = entries.iter().collect();
+    for property in hooks.properties() {
+        let (Some(event), Some(list)) = (property.decoded_name(), property.array_value()) else {
+            continue;
+        };
+        for element in list.elements() {
+            let (Some(object), Some(position)) = (element.as_object(), element.element_index())
+            else {
+                continue;
+            };
+            let handlers =
+                object.array_value("hooks").map_or_else(|| vec![element], |list| list.elements());
+            let (ours, others): (Vec<_>, Vec<_>) = handlers.into_iter().partition(is_our_handler);
+            if ours.is_empty() || !others.is_empty() {
+                ours.into_iter().for_each(CstNode::remove);
+            } else if let Some(index) = missing.iter().position(|entry| entry.event == event) {
+                // In place, because Codex ties the user's trust in each hook to its position.
+                // `replace_with` of jsonc-parser 0.34.2 would indent it wrongly.
+                list.insert(position, to_cst(&missing.remove(index).value));
+                object.remove();
+            } else if list.elements().len() > 1 {
+                object.remove();
+            } else {
+                property.clone().remove();
+            }
+        }
+    }
+    for Entry { event, value } in missing {
+        let list = hooks.array_value_or_create(event);
+        list.ok_or_else(|| format!("`hooks.{event}` is not a list"))?.append(to_cst(value));
+    }
+    if let Some(property) = settings.get("hooks").filter(|_| hooks.properties().is_empty()) {
+        property.remove();
+    }
+    Ok(root.to_string())
+}
+
+/// Checks the switches of Claude Code and Qwen Code, and that of Gemini CLI.
+fn check_hooks_are_enabled(settings: &CstObject) -> Result<(), String> {
+    let flag = |object: &CstObject, key| Some(object.get(key)?.value()?.as_boolean_lit()?.value());
+    if flag(settings, "disableAllHooks") == Some(true) {
+        return Err("`disableAllHooks` is true, so the hook would not run".to_owned());
+    }
+    match settings.object_value("hooksConfig").and_then(|config| flag(&config, "enabled")) {
+        Some(false) => Err("`hooksConfig.enabled` is false, so the hook would not run".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// Of two equal keys, we would edit the first, and the agent would read the second.
+fn check_unique_keys(object: &CstObject) -> Result<(), String> {
+    let mut seen = HashSet::new();
+    let mut keys = object.properties().into_iter().filter_map(|property| property.decoded_name());
+    match keys.find(|key| !seen.insert(key.clone())) {
+        Some(key) => Err(format!("it has the key {key:?} twice")),
+        None => Ok(()),
+    }
+}
+
+fn to_cst(value: &Value) -> CstInputValue {
+    match value {
+        Value::Null => CstInputValue::Null,
+        Value::Bool(value) => CstInputValue::Bool(*value),
+        Value::Number(number) => CstInputValue::Number(number.to_string()),
+        Value::String(text) => CstInputValue::String(text.clone()),
+        Value::Array(values) => CstInputValue::Array(values.iter().map(to_cst).collect()),
+        Value::Object(fields) => CstInputValue::Object(
+            fields.iter().map(|(name, value)| (name.clone(), to_cst(value))).collect(),
+        ),
+    }
+}
+
+fn replace_in_toml(
+    text: &str,
+    entries: &[Entry],
+    is_ours: &dyn Fn(&str) -> bool,
+) -> Result<String, String> {
+    let mut settings = text.parse::<DocumentMut>().map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        format!("{} on line {}", error.message(), before.matches('\n').count() + 1)
+    })?;
+    let mut hooks = match settings.remove("hooks") {
+        None => ArrayOfTables::new(),
+        Some(item) if item.as_array().is_some_and(|list| list.is_empty()) => ArrayOfTables::new(),
+        Some(item) => item.into_array_of_tables().map_err(|_| "`hooks` is not a list of tables")?,
+    };
+    let count = hooks.len();
+    hooks.retain(|hook| !hook.get("command").and_then(Item::as_str).is_some_and(is_ours));
+    if entries.is_empty() && hooks.len() == count {
+        return Ok(text.to_owned());
+    }
+    for Entry { event, value } in entries {
+        let mut hook = Table::new();
+        hook["event"] = toml_edit::value(*event);
+        for (name, value) in value.as_object().into_iter().flatten() {
+            hook[name.as_str()] = match value.as_i64() {
+                Some(number) => toml_edit::value(number),
+                None => toml_edit::value(value.as_str().unwrap_or_default()),
+            };
+        }
+        hooks.push(hook);
+    }
+    settings.insert("hooks", Item::ArrayOfTables(hooks));
+    Ok(settings.to_string())
+}

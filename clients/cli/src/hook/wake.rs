@@ -1,0 +1,124 @@
+//! At the end of a turn: waits for a decision on the session's held calls, and resumes the agent.
+//!
+//! It only reads approvals. The model repeats the call, and the gate checks it again.
+
+use std::time::Duration;
+
+use approval_client::proto::{Approval, ApprovalState, Decision};
+use clap::Args;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{
+    BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, parse_wait, payload,
+    session::Session,
+};
+use crate::{
+    authority::ConnectionArgs,
+    exit::{CommandFailure, Exit},
+    output::{plain, print_stderr},
+};
+
+#[derive(Args)]
+#[command(after_help = "Examples:\n  approval-authority hook wake claude --token-file agent.token")]
+pub(super) struct Wake {
+    /// The agent that runs the hook: claude or codex.
+    #[arg(hide_possible_values = true)]
+    agent: Agent,
+    /// How long to wait for a decision, at most 24h.
+    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "24h")]
+    wait: Duration,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+#[derive(Deserialize)]
+struct StopEvent {
+    session_id: String,
+}
+
+impl Wake {
+    /// Fails only to wake Claude Code, which takes an exit code for it.
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let agent = self.agent;
+        match self.wait_for_decisions().await {
+            Err(failure) => ignore(failure),
+            Ok(None) => Ok(()),
+            Ok(Some(text)) if agent == Agent::Claude => {
+                print_stderr(&text);
+                Err(CommandFailure::already_reported(BLOCKING_EXIT))
+            }
+            Ok(Some(text)) => {
+                let output = json!({ "decision": "block", "reason": text });
+                plain(&format!("{output}\n")).or_else(|error| ignore(error.into()))
+            }
+        }
+    }
+
+    /// Returns the message for the model as soon as any request is decided.
+    async fn wait_for_decisions(self) -> Result<Option<String>, CommandFailure> {
+        let StopEvent { session_id } = payload::read().await?;
+        let session = Session::new(Some(&session_id));
+        if self.agent == Agent::Codex {
+            // Codex 0.177.3 returns control to the model after a call has waited for 30 s. If the
+            // model then ends its turn, the call is cancelled without a result.
+            session.adopt_waiting();
+        }
+        if session.pending().is_empty() {
+            return Ok(None);
+        }
+        let authority = self.connection.open().await?;
+        let mut changes = Changes::new(&authority, Instant::now() + self.wait);
+        // Set once the authority has answered. Claude Code starts one more of these processes after
+        // every turn, and the newest one waits.
+        let mut waiter = None;
+        loop {
+            let mut messages = Vec::new();
+            for id in session.pending() {
+                match authority.get(&id).await {
+                    Ok(approval) => {
+                        waiter.get_or_insert_with(|| session.become_waiter());
+                        if approval.state() != ApprovalState::Pending && session.take_pending(&id) {
+                            messages.extend(announcement(self.agent, &approval));
+                        }
+                    }
+                    // A long wait outlasts restarts, but an outage must not block every turn.
+                    Err(failure) if failure.exit == Exit::TryAgain => match waiter {
+                        Some(_) => break,
+                        None => return Err(failure),
+                    },
+                    Err(failure) => {
+                        session.take_pending(&id);
+                        failure.report();
+                    }
+                }
+            }
+            if !messages.is_empty() {
+                return Ok(Some(messages.join("\n\n")));
+            }
+            if session.pending().is_empty()
+                || !changes.next().await
+                || waiter.as_ref().is_some_and(|id| session.has_other_waiter(id))
+            {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
+    match approval.state() {
+        ApprovalState::Approved => Some(message::approved(approval)),
+        ApprovalState::Denied => {
+            let denial = approval.verdicts.iter().find(|v| v.decision() == Decision::Deny);
+            // Codex presents the message as the user's own words.
+            let denial = denial.filter(|_| agent == Agent::Claude);
+            Some(message::denied(approval, denial.map_or("", |verdict| &verdict.reason)))
+        }
+        ApprovalState::Expired => Some(message::closed(approval, "has expired")),
+        ApprovalState::Withdrawn => Some(message::closed(approval, "was withdrawn")),
+        ApprovalState::Revoked => Some(message::closed(approval, "was revoked")),
+        ApprovalState::Consumed | ApprovalState::Pending | ApprovalState::Unspecified => None,
+    }
+}

@@ -1,0 +1,220 @@
+//! `hook install` and `hook uninstall`. `make agent-test` runs their settings in the real agents.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{PermissionsExt, symlink},
+    path::PathBuf,
+};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use super::{
+    CommandOutput, Person, bare,
+    hook::{actions, call, hook, refusal, server},
+    run,
+};
+use crate::{
+    database::Database,
+    harness::binding,
+    server::{TestServer, policy_text},
+};
+
+const CLAUDE_FILE: &str = ".claude/settings.json";
+
+const JSON_SETTINGS: &str = r#"{
+    "theme": "dark",
+    "hooks": {
+        "PreToolUse": [
+            {
+                "hooks": [{ "type": "command", "command": "echo approval-authority hook is next" }]
+            }
+        ]
+    },
+    "apiKey": 1.50
+}
+"#;
+
+const COMMENTED_SETTINGS: &str = "{\n  // mine\n  \"ui\": {}\n}\n";
+
+const TOML_SETTINGS: &str = r#"# mine
+default_model = "k" # also mine
+
+[[hooks]]
+event = "Stop"
+command = "true"
+
+[providers.k]
+api_key = "secret"
+"#;
+
+struct Home(TempDir);
+
+impl Home {
+    fn new() -> Self {
+        Self(tempfile::tempdir().expect("a directory"))
+    }
+
+    fn write(&self, file: &str, text: &str) -> PathBuf {
+        let file = self.0.path().join(file);
+        fs::create_dir_all(file.parent().expect("a parent")).expect("created");
+        fs::write(&file, text).expect("written");
+        file
+    }
+
+    fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.0.path().join(file)).unwrap_or_default()
+    }
+
+    /// Without the developer's variables, which could lead to their real settings.
+    async fn run(&self, command: Command) -> CommandOutput {
+        let mut isolated = Command::new(command.as_std().get_program());
+        isolated.args(command.as_std().get_args()).env_clear().env("HOME", self.0.path());
+        isolated.current_dir(self.0.path());
+        run(isolated).await
+    }
+
+    async fn install(&self, person: &Person, arguments: &[&str]) -> CommandOutput {
+        let arguments = [&["hook", "install", "--workspace", "prod"], arguments].concat();
+        self.run(person.command(&arguments)).await
+    }
+}
+
+#[tokio::test]
+async fn install_is_repeatable_and_uninstall_restores_the_file() {
+    let (_database, server) = server().await;
+    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    for (agent, file, original, timeout) in [
+        ("claude", CLAUDE_FILE, JSON_SETTINGS, r#""timeout": 330,"#),
+        ("codex", ".codex/hooks.json", JSON_SETTINGS, r#""timeout": 330,"#),
+        ("gemini", ".gemini/settings.json", COMMENTED_SETTINGS, r#""timeout": 330000,"#),
+        ("qwen", ".qwen/settings.json", COMMENTED_SETTINGS, r#""timeout": 330000,"#),
+        ("copilot", ".copilot/hooks/approval-authority.json", JSON_SETTINGS, r#"Sec": 330,"#),
+        ("kimi", ".kimi-code/config.toml", TOML_SETTINGS, "timeout = 330\n"),
+    ] {
+        home.write(file, original);
+        let ran = home.install(&person, &[agent, "--wait", "5m"]).await;
+        assert!(ran.code == Some(0) && ran.out.contains(file), "{ran:?}");
+        assert_eq!(ran.err.contains("runs the call"), agent != "claude", "{ran:?}");
+        assert_eq!(ran.err.contains("trust the hooks"), agent == "codex", "{ran:?}");
+        let installed = home.read(file);
+        let fails_closed = if agent == "claude" { r#""onFailure": "block""# } else { " || exit 2" };
+        assert!(installed.contains(timeout) && installed.contains(fails_closed), "{installed}");
+
+        home.install(&person, &[agent, "--tool", "Write", "--resume-within", "0s"]).await;
+        let changed = home.read(file);
+        assert_eq!(changed.matches("--workspace").count(), 1, "{changed}");
+        assert!(!changed.contains("matcher") && !changed.contains("hook wake"), "{changed}");
+        home.install(&person, &[agent, "--wait", "5m"]).await;
+        assert_eq!(home.read(file), installed);
+
+        for words in ["Removed the hook", "is not in"] {
+            let ran = home.run(bare(&["hook", "uninstall", agent])).await;
+            assert!(ran.code == Some(0) && ran.out.contains(words), "{ran:?}");
+            assert_eq!(home.read(file), original);
+        }
+    }
+    assert_eq!(home.read(".codex/config.toml"), "", "only the user can trust a hook");
+    let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
+    assert_eq!(listed.approvals, [], "the checks request nothing");
+}
+
+#[tokio::test]
+async fn installed_command_works_from_any_directory_and_keeps_its_options() {
+    let (_database, server) = server().await;
+    let home = Home::new();
+    let token = home.write("agent's token", "backend-token-for-tests");
+    fs::set_permissions(token, Permissions::from_mode(0o600)).expect("private");
+    let (address, filter) = (server.address.to_string(), r#"--if=-rf '\$HOME\b"#);
+    let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee", filter];
+    let options = ["--server", &address, "--token-file", "agent's token", "--wait", "0s"];
+    let ran = home.run(bare(&[&install[..], &options].concat())).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+
+    let settings: Value = serde_json::from_str(&home.read(".gemini/settings.json")).expect("JSON");
+    let line = settings["hooks"]["BeforeTool"][0]["hooks"][0]["command"].as_str().expect("a line");
+    assert!(!line.contains("$HOME"), "Gemini CLI would expand it: {line}");
+    let ask = async |command: &str| {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", line]).env_clear().current_dir("/");
+        hook(shell, &call(command, "t")).await
+    };
+    assert_eq!(ask("echo -rf").await.code, Some(0));
+    assert!(refusal(&ask("echo -rf '$HOME'").await).starts_with("Held."));
+    let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
+    assert_eq!(listed.approvals[0].on_behalf_of, "Sam Lee");
+}
+
+#[tokio::test]
+async fn install_keeps_links_modes_and_neighbouring_hooks() {
+    let (_database, server) = server().await;
+    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let handler = |command: &str| json!({ "type": "command", "command": command });
+    let handlers = [handler("approval-authority hook --workspace old"), handler("true")];
+    let settings = json!({ "hooks": { "PreToolUse": [{ "hooks": handlers }] } });
+    let target = home.write("dotfiles/claude.json", &settings.to_string());
+    fs::set_permissions(&target, Permissions::from_mode(0o640)).expect("set");
+    fs::create_dir(home.0.path().join(".claude")).expect("created");
+    symlink(&target, home.0.path().join(CLAUDE_FILE)).expect("linked");
+
+    assert_eq!(home.install(&person, &["claude"]).await.code, Some(0));
+    let settings: Value = serde_json::from_str(&home.read("dotfiles/claude.json")).expect("JSON");
+    let groups = settings["hooks"]["PreToolUse"].as_array().expect("a list");
+    assert_eq!((groups.len(), &groups[0]), (2, &json!({ "hooks": [handler("true")] })));
+    assert_eq!(fs::metadata(target).expect("there").permissions().mode() & 0o777, 0o640);
+}
+
+#[tokio::test]
+async fn unusable_settings_file_stays_untouched() {
+    let (_database, server) = server().await;
+    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let (gemini, kimi) = (".gemini/settings.json", ".kimi-code/config.toml");
+    for (agent, file, text, words) in [
+        ("claude", CLAUDE_FILE, "{\n\"key\": \"secret\",}", "line 2"),
+        ("claude", CLAUDE_FILE, COMMENTED_SETTINGS, "not valid JSON"),
+        ("claude", CLAUDE_FILE, "[]", "not a JSON object"),
+        ("claude", CLAUDE_FILE, r#"{"hooks": []}"#, "not an object"),
+        ("claude", CLAUDE_FILE, r#"{"hooks": {"Stop": {}}}"#, "not a list"),
+        ("claude", CLAUDE_FILE, r#"{"hooks": {}, "hooks": {}}"#, "twice"),
+        ("claude", CLAUDE_FILE, r#"{"disableAllHooks": true}"#, "would not run"),
+        ("gemini", gemini, r#"{"hooksConfig": {"enabled": false}}"#, "would not run"),
+        ("kimi", kimi, "\napi_key = \"secret", "line 2"),
+        ("kimi", kimi, "hooks = 1", "not a list"),
+    ] {
+        home.write(file, text);
+        let ran = home.install(&person, &[agent]).await;
+        assert!(ran.code == Some(1) && ran.err.contains(words), "{text}: {ran:?}");
+        assert!(ran.err.contains("was not changed") && !ran.err.contains("secret"), "{ran:?}");
+        assert_eq!(home.read(file), text);
+    }
+}
+
+#[tokio::test]
+async fn install_checks_the_server_the_token_and_the_policy_first() {
+    let database = Database::new().await;
+    let run_command = actions().split("[actions.use_tool]").next().expect("a part").to_owned();
+    let roles = binding("requester", "alice", "workspaces = [\"prod\"]");
+    let policy = format!("{}\n{run_command}\n{roles}", policy_text());
+    let server = TestServer::with_policy(&database.url, &policy).await;
+    let (home, agent) = (Home::new(), Person::of("backend", server.address));
+    let offline = Person::of("backend", ([127, 0, 0, 1], 1).into());
+    for (person, arguments, words) in [
+        (&offline, &["claude"][..], "cannot be reached"),
+        (&Person::of("nobody-known", server.address), &["claude"], "valid credential"),
+        (&Person::of("viewer", server.address), &["claude"], "cannot request run_command in prod"),
+        (&Person::of("alice", server.address), &["claude"], "is an approver's"),
+        (&agent, &["kimi", "--wait", "10m"], "at most 570s"),
+    ] {
+        let ran = home.install(person, arguments).await;
+        assert!(ran.code != Some(0) && ran.err.contains(words), "{words}: {ran:?}");
+    }
+    let ran = home.run(bare(&["hook", "install", "claude", "--workspace", "prod"])).await;
+    assert!(ran.err.contains("--token-file is required"), "{ran:?}");
+
+    let printed = home.install(&offline, &["claude", "--print"]).await;
+    let printed: Value = serde_json::from_str(&printed.out).expect("JSON");
+    assert_eq!(printed["hooks"]["Stop"][0]["hooks"][0]["asyncRewake"], true);
+    assert_eq!(home.run(bare(&["hook", "uninstall", "claude"])).await.code, Some(0));
+    assert_eq!(fs::read_dir(home.0.path()).expect("readable").count(), 0, "nothing was written");
+}

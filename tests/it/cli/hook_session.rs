@@ -1,0 +1,312 @@
+//! The hooks of one agent session together: long waits, `hook wake` and `hook report`.
+
+use std::{fs, process::Stdio};
+
+use approval_client::proto::{self, Approval, ApprovalState, WithdrawApprovalRequest};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use super::{
+    CommandOutput, Person, bare,
+    hook::{actions, hook, refusal, server, stdin, tool_call},
+};
+use crate::{
+    database::Database,
+    guarantees::fail_closed::stops::stop,
+    harness::Caller,
+    poll,
+    server::{Process, TestServer, policy_text},
+};
+
+const STOP: &str = r#"{"hook_event_name": "Stop", "session_id": "s1"}"#;
+
+struct Session {
+    agent: Person,
+    alice: Caller,
+    state: TempDir,
+    server: TestServer,
+    database: Database,
+}
+
+fn event(tool: &str, input: Value) -> Value {
+    let mut event = tool_call(tool, input);
+    event["session_id"] = "s1".into();
+    event["tool_use_id"] = "c1".into();
+    event
+}
+
+fn shell(command: &str) -> Value {
+    event("Bash", json!({ "command": command }))
+}
+
+fn is_silent(ran: &CommandOutput) -> bool {
+    (ran.code, ran.out.as_str(), ran.err.as_str()) == (Some(0), "", "")
+}
+
+impl Session {
+    async fn start() -> Self {
+        let (database, server) = server().await;
+        let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+        Self { agent, alice, state: tempfile::tempdir().expect("a directory"), server, database }
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = self.agent.command(&[&["hook"], arguments].concat());
+        command.env("XDG_STATE_HOME", self.state.path()).kill_on_drop(true);
+        command
+    }
+
+    async fn gate(&self, event: &Value, wait: &str) -> CommandOutput {
+        hook(self.command(&["--workspace", "prod", "--wait", wait]), &event.to_string()).await
+    }
+
+    async fn wake(&self, agent: &str, wait: &str) -> CommandOutput {
+        hook(self.command(&["wake", agent, "--wait", wait]), STOP).await
+    }
+
+    async fn approvals(&self) -> Vec<Approval> {
+        self.alice.list(Default::default()).await.expect("a list").approvals
+    }
+
+    /// Returns the id of the call's pending request.
+    async fn hold(&self, event: &Value) -> String {
+        assert!(refusal(&self.gate(event, "0s").await).starts_with("Held."));
+        self.approvals().await.remove(0).id
+    }
+
+    async fn until_requested(&self) -> String {
+        loop {
+            match self.approvals().await.pop() {
+                Some(approval) => return approval.id,
+                None => poll::pause().await,
+            }
+        }
+    }
+
+    /// Waits until a hook has recorded that it waits: `waiter` for `hook wake`, and `waiting-ID`
+    /// for a call.
+    async fn until_recorded(&self, file: &str) {
+        let sessions = self.state.path().join("approval-authority/hook");
+        let entries = || fs::read_dir(&sessions).into_iter().flatten().flatten();
+        let is_complete = |content: Vec<u8>| file != "waiter" || !content.is_empty();
+        while !entries().any(|entry| fs::read(entry.path().join(file)).is_ok_and(is_complete)) {
+            poll::pause().await;
+        }
+    }
+
+    async fn state(&self, id: &str) -> ApprovalState {
+        self.alice.get(id).await.expect("the approval").state()
+    }
+
+    async fn withdraw(&self, id: &str) {
+        let request = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
+        let mut approvals = self.server.caller("backend").await.approvals;
+        approvals.withdraw_approval(request).await.expect("withdrawn");
+    }
+}
+
+#[tokio::test]
+async fn wake_announces_an_approval_once_and_consumes_nothing() {
+    let session = Session::start().await;
+    assert!(is_silent(&session.wake("claude", "1h").await), "nothing is held");
+    let id = session.hold(&shell("terraform destroy")).await;
+    assert!(is_silent(&session.wake("claude", "0s").await), "nothing is decided");
+    let other = hook(session.command(&["wake", "claude"]), &STOP.replace("s1", "s2")).await;
+    assert!(is_silent(&other), "another session does not wait");
+
+    let (first, second, _) = tokio::join!(
+        session.wake("claude", "1h"),
+        session.wake("claude", "1h"),
+        session.alice.approve(&id)
+    );
+    let (woken, silent) = if first.code == Some(2) { (first, second) } else { (second, first) };
+    assert!(is_silent(&silent), "{silent:?}");
+    assert_eq!(woken.code, Some(2));
+    assert!(woken.err.starts_with("Approved. Repeat this call"), "{woken:?}");
+    assert!(woken.err.contains(r#"{"command":"terraform destroy","cwd":"/srv""#), "{woken:?}");
+    assert!(is_silent(&session.wake("claude", "1h").await));
+    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+    assert_eq!(session.approvals().await.len(), 1);
+}
+
+#[tokio::test]
+async fn later_wake_replaces_the_waiting_one() {
+    let session = Session::start().await;
+    let id = session.hold(&shell("one")).await;
+    let (replaced, ()) = tokio::join!(session.wake("claude", "1h"), async {
+        session.until_recorded("waiter").await;
+        session.wake("claude", "0s").await;
+        // An event makes the first one look again.
+        session.hold(&shell("two")).await;
+    });
+    assert!(is_silent(&replaced), "{replaced:?}");
+    assert_eq!(session.state(&id).await, ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
+    let session = Session::start().await;
+    session.alice.deny(&session.hold(&shell("one")).await).await;
+    let claude = session.wake("claude", "1h").await;
+    assert!(claude.code == Some(2) && claude.err.ends_with("> as discussed\n"), "{claude:?}");
+
+    session.alice.deny(&session.hold(&shell("two")).await).await;
+    session.alice.approve(&session.hold(&shell("three")).await).await;
+    session.withdraw(&session.hold(&shell("four")).await).await;
+    let codex = session.wake("codex", "1h").await;
+    let output: Value = serde_json::from_str(&codex.out).expect("JSON");
+    assert_eq!((codex.code, &output["decision"]), (Some(0), &json!("block")));
+    for words in ["Denied.", "Run two on", "Approved.", "Run three on", "was withdrawn"] {
+        assert!(codex.out.contains(words), "{words}: {codex:?}");
+    }
+    assert!(!format!("{codex:?}").contains("as discussed"), "{codex:?}");
+}
+
+#[tokio::test]
+async fn wake_skips_decisions_that_the_gate_has_passed_on() {
+    let session = Session::start().await;
+    session.alice.deny(&session.hold(&shell("one")).await).await;
+    session.alice.approve(&session.hold(&shell("two")).await).await;
+    assert!(refusal(&session.gate(&shell("one"), "0s").await).starts_with("Denied."));
+    assert_eq!(session.gate(&shell("two"), "0s").await.code, Some(0));
+    assert!(is_silent(&session.wake("claude", "1h").await));
+}
+
+#[tokio::test]
+async fn only_codex_wake_takes_over_from_a_waiting_call() {
+    let (session, call) = (Session::start().await, shell("one"));
+    let id = session.hold(&call).await;
+    let (gated, woken) = tokio::join!(session.gate(&call, "1h"), async {
+        session.until_recorded(&format!("waiting-{id}")).await;
+        assert!(is_silent(&session.wake("claude", "1h").await));
+        let approve = async {
+            session.until_recorded("waiter").await;
+            session.alice.approve(&id).await
+        };
+        tokio::join!(session.wake("codex", "1h"), approve).0
+    });
+    assert!(refusal(&gated).starts_with("Held.") && woken.out.contains("Approved."), "{woken:?}");
+    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+    assert!(is_silent(&session.wake("codex", "1h").await));
+}
+
+#[tokio::test]
+async fn wake_and_report_exit_with_0_after_errors() {
+    let session = Session::start().await;
+    session.hold(&shell("one")).await;
+    for (arguments, input, words) in [
+        (&["wake", "claude", "--server", "127.0.0.1:1"][..], STOP, "cannot be reached"),
+        (&["wake", "claude", "--token-file", "/nowhere"], STOP, "/nowhere"),
+        (&["wake", "claude", "--unknown"], STOP, "--unknown"),
+        (&["wake", "claude"], "{", "not a valid"),
+        (&["report", "claude", "--unknown"], "", "--unknown"),
+        (&["report", "claude"], "{", "not a valid"),
+    ] {
+        let mut command = bare(&[&["hook"], arguments].concat());
+        command.env("XDG_STATE_HOME", session.state.path()).env("APPROVAL_AUTHORITY_TOKEN", "t");
+        let ran = hook(command, input).await;
+        assert!(ran.code == Some(0) && ran.out.is_empty() && ran.err.contains(words), "{ran:?}");
+    }
+    // No thread can have a stack of this size, so the runtime panics.
+    let mut panics = session.command(&["wake", "claude"]);
+    panics.env("RUST_MIN_STACK", (1_u64 << 60).to_string());
+    assert_eq!(hook(panics, STOP).await.code, Some(0));
+}
+
+#[tokio::test]
+async fn waiting_call_does_not_renew_a_closed_request() {
+    let (session, call) = (Session::start().await, shell("one"));
+    let withdraw = async { session.withdraw(&session.until_requested().await).await };
+    let (ran, ()) = tokio::join!(session.gate(&call, "1h"), withdraw);
+    assert!(refusal(&ran).contains("not executed"), "{ran:?}");
+    assert_eq!(session.approvals().await.len(), 1);
+}
+
+#[tokio::test]
+async fn emergency_stop_ends_a_waiting_call() {
+    let (session, call) = (Session::start().await, shell("one"));
+    let (ran, _) = tokio::join!(session.gate(&call, "1h"), async {
+        session.until_requested().await;
+        stop(&session.alice, "prod", "").await.expect("stopped")
+    });
+    assert!(refusal(&ran).contains("not executed"), "{ran:?}");
+}
+
+#[tokio::test]
+async fn wake_outlasts_a_crash_of_the_server() {
+    let mut session = Session::start().await;
+    let url = session.database.url.clone();
+    let mut server = Process::with_policy(&url, &format!("{}\n{}", policy_text(), actions())).await;
+    session.agent = Person::of("backend", server.address);
+    let id = session.hold(&shell("one")).await;
+    let (woken, _restarted) = tokio::join!(session.wake("claude", "1h"), async {
+        session.until_recorded("waiter").await;
+        server.child.kill().await.expect("killed");
+        session.alice.approve(&id).await;
+        Process::with_settings(&url, &[("SERVER__LISTEN", &server.address.to_string())]).await
+    });
+    assert!(woken.err.starts_with("Approved."), "{woken:?}");
+}
+
+#[tokio::test]
+async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
+    let session = Session::start().await;
+    let mut command = session.command(&["--workspace", "prod", "--wait", "1h"]);
+    command.stdin(stdin(&shell("one").to_string())).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut waiting = command.spawn().expect("started");
+    let id = session.until_requested().await;
+    drop(waiting.stdout.take());
+    session.alice.approve(&id).await;
+    assert_eq!(waiting.wait().await.expect("ended").code(), Some(2));
+    assert_eq!(session.state(&id).await, ApprovalState::Approved);
+}
+
+#[tokio::test]
+async fn result_is_reported_only_if_the_agent_states_one() {
+    use proto::Result::{Failed, Succeeded, Unknown, Unspecified};
+
+    let session = Session::start().await;
+    let (success, failure) = ("PostToolUse", "PostToolUseFailure");
+    let background = || event("Bash", json!({ "command": "one", "run_in_background": true }));
+    let write = || event("Write", json!({ "file_path": "a" }));
+    let response = |fields: Value| json!({ "tool_response": fields });
+    for (agent, call, name, fields, expected) in [
+        ("claude", shell("one"), success, json!({ "cwd": "/elsewhere" }), Succeeded),
+        ("qwen", shell("one"), failure, json!({}), Failed),
+        ("claude", shell("one"), failure, json!({ "is_interrupt": true }), Unknown),
+        ("claude", background(), success, json!({}), Unspecified),
+        (
+            "claude",
+            shell("one"),
+            success,
+            response(json!({ "backgroundTaskId": "b" })),
+            Unspecified,
+        ),
+        ("codex", shell("one"), success, response("output".into()), Unspecified),
+        ("kimi", shell("one"), success, json!({}), Unspecified),
+        ("codex", write(), success, json!({}), Succeeded),
+        ("gemini", shell("one"), "AfterTool", json!({}), Unspecified),
+        ("gemini", write(), "AfterTool", response(json!({ "error": {} })), Failed),
+        ("claude", shell("one"), success, json!({ "tool_use_id": "c2" }), Unspecified),
+    ] {
+        let id = session.hold(&call).await;
+        session.alice.approve(&id).await;
+        assert_eq!(session.gate(&call, "0s").await.code, Some(0));
+        let mut after = call.clone();
+        after["hook_event_name"] = name.into();
+        after.as_object_mut().expect("an object").extend(fields.as_object().cloned().expect("one"));
+        let ran = hook(session.command(&["report", agent]), &after.to_string()).await;
+        assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""));
+        assert_eq!(ran.out.contains("> as discussed"), matches!(agent, "gemini" | "qwen"));
+        assert_eq!(session.alice.get(&id).await.expect("found").result(), expected, "{after}");
+    }
+
+    // Kimi Code reports a refused call as failed. That is not the result of the earlier call.
+    let earlier = session.approvals().await.remove(0).id;
+    let mut refused = shell("one");
+    session.hold(&refused).await;
+    refused["hook_event_name"] = failure.into();
+    hook(session.command(&["report", "kimi"]), &refused.to_string()).await;
+    assert_eq!(session.alice.get(&earlier).await.expect("found").result(), Unspecified);
+}
