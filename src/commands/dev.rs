@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// Rewritten at each start. Its name tells the directories of `dev` and `init` apart.
-const DEV_CONFIG_FILE: &str = "dev.toml";
+pub(super) const DEV_CONFIG_FILE: &str = "dev.toml";
 const BACKEND: &str = "workspace-server";
 const AGENT: &str = "coding-agent";
 const FIRST_APPROVER: &str = "alice";

@@ -1,7 +1,11 @@
 //! `explain`: prints what happens to an HTTP request behind a proxy, or to an operation, without a
 //! server.
 
-use std::{collections::HashMap, fmt::Write, path::PathBuf};
+use std::{
+    collections::HashMap,
+    fmt::Write,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result, anyhow};
 use approval_api::{escape::Sentence, names::Principal};
@@ -13,7 +17,10 @@ use approval_core::policy::{
 use aws_lc_rs::hmac;
 use serde_json::Value;
 
-use super::{explain_budgets::Budgets, explain_operation, files};
+use super::{
+    dev::DEV_CONFIG_FILE, explain_budgets::Budgets, explain_operation, files,
+    init::templates::CONFIG_FILE,
+};
 use crate::config::RequestsConfig;
 
 /// Arguments of `explain`.
@@ -34,9 +41,10 @@ pub(super) struct ExplainArgs {
     /// The body, or @FILE for the content of a file.
     #[arg(long, default_value = "", hide_default_value = true)]
     body: String,
-    /// The configuration file. Without --principal, only policy.file, mcp and proxy matter.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
+    /// The configuration file. Without --principal, only policy.file, mcp and proxy matter
+    /// [default: approval-authority.toml, or dev.toml in the directory of dev]
+    #[arg(long)]
+    config: Option<PathBuf>,
     /// The caller, such as tokens:backend: reads the rest of its budgets from the database.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| Principal::parse(name))]
     principal: Option<Principal>,
@@ -50,12 +58,16 @@ fn header(text: &str) -> Result<(String, String), String> {
 }
 
 pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
-    let config = RequestsConfig::load(&arguments.config).map_err(|why| anyhow!(why))?;
+    let config_file = arguments.config.unwrap_or_else(|| {
+        let is_dev = Path::new(DEV_CONFIG_FILE).exists() && !Path::new(CONFIG_FILE).exists();
+        if is_dev { DEV_CONFIG_FILE } else { CONFIG_FILE }.into()
+    });
+    let config = RequestsConfig::load(&config_file).map_err(|why| anyhow!(why))?;
     let policy = match config.policy.file {
         Some(file) => files::read(&file, file::parse)?,
         None => file::parse(BUILT_IN).map_err(|_| anyhow!("the built-in policy is invalid"))?,
     };
-    let budgets = Budgets::of(arguments.principal, &arguments.config)?;
+    let budgets = Budgets::of(arguments.principal, &config_file)?;
     if let Some(explanation) = arguments.operation.explanation(&policy, &budgets).await? {
         print_line!("{explanation}");
         return Ok(());

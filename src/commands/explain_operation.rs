@@ -134,7 +134,7 @@ pub(super) fn case_explanation(
                 }
                 if !rest.is_empty() {
                     text += &format!(
-                        "\ncase {number} would allow it, but the route does not name {}. Add such values to its context, or ignore them",
+                        "\ncase {number} would allow it, but the route neither reads nor ignores {}",
                         Sentence(&unnamed.join(", "))
                     );
                 }

@@ -238,3 +238,26 @@ async fn dev_exits_when_its_terminal_closes() {
     }
     std::fs::remove_dir_all(dir).expect("removed");
 }
+
+#[tokio::test]
+async fn explain_finds_the_policy_and_the_database_in_the_directory_of_dev() {
+    let dev = Dev::start_fresh().await;
+    let file = dev.dir.join("policy.toml");
+    let restarts = r#"
+[actions.restart]
+[[actions.restart.cases]]
+when = "workspace == 'w1'"
+allow = true
+budget = { name = "restarts", calls = 3, within = "1h" }
+[[routes]]
+request = "POST /restart/{workspace_id}"
+action = "restart"
+"#;
+    std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts)
+        .expect("written");
+    let mut command = program();
+    command.args(["explain", "POST", "/restart/w1", "--principal", "tokens:workspace-server"]);
+    let output = command.current_dir(&dev.dir).output().await.expect("the program");
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+    assert!(text.starts_with("allow: restart in w1") && text.contains("3 of 3 calls"), "{text}");
+}

@@ -31,6 +31,7 @@ use crate::{
 mod outages;
 mod outcomes;
 mod protocol;
+mod spellings;
 
 const ROUTES: &str = r#"
 [[routes]]

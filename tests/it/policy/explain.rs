@@ -99,7 +99,7 @@ context = { amount = "body:/amount" }
             r#"{"amount": 10, "refund": {"amount": 5000}}"#,
             &[
                 "hold: refund in w1, until it is approved",
-                "case 1 would allow it, but the route does not name body:/refund, a second amount",
+                "case 1 would allow it, but the route neither reads nor ignores body:/refund, a second amount",
             ],
         ),
         (r#"{"amount": "50.00"}"#, &["hold: ", "case 1 does not match with amount = 50: context"]),

@@ -93,7 +93,7 @@ impl GateRule {
             );
         }
         let denied = json!([workspace_id, self.action, path, named, tool, plain]);
-        let ambiguous = resolved.map(|_| "the path, which has several readings".to_owned());
+        let ambiguous = resolved.map(|_| "the other readings of the path".to_owned());
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),

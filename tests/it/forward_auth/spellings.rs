@@ -1,0 +1,26 @@
+//! nginx and Caddy decode paths for their own routing, but must report them as they were sent.
+
+use super::{DELETE, ProxyKind, Scene, with_each_proxy};
+
+with_each_proxy!(escapes_pass_except_on_the_way_to_a_gated_route);
+
+async fn escapes_pass_except_on_the_way_to_a_gated_route(kind: ProxyKind) {
+    let (_database, scene) = Scene::new().await;
+    let proxy = scene.proxy(kind, &[]).await;
+    scene.approve(&proxy, DELETE, &[]).await;
+    for line in [
+        "DELETE /workspaces/w1%23x",
+        "DELETE /workspaces/w1%25",
+        "DELETE /workspaces/%25771",
+        "DELETE /%2577orkspaces/w1",
+        "GET /secrets/w1%23/x",
+        "GET /%2573ecrets/w1",
+    ] {
+        assert_eq!(proxy.send(line, &[], "").await.status, 403, "{line}");
+    }
+    let ordinary = ["GET /files/50%25%20off.png", "GET /files/issue%237.txt"];
+    for line in ordinary {
+        assert_eq!(proxy.send(line, &[], "").await.status, 200, "{line}");
+    }
+    assert_eq!(scene.backend.lines(), ordinary);
+}
