@@ -241,7 +241,9 @@ CREATE INDEX open_approvals_of_a_series ON approval_authority.open_approvals (na
     WHERE series_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_of_a_series IS 'Finds the approvals that a run makes stale';
 CREATE INDEX open_approvals_to_wake ON approval_authority.open_approvals (namespace, wake_time);
-COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the approvals that the deadlines job must look at';
+COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the due approvals of one namespace';
+CREATE INDEX open_approvals_due ON approval_authority.open_approvals (wake_time) WHERE namespace <> '*';
+COMMENT ON INDEX approval_authority.open_approvals_due IS 'Finds the due approvals of all namespaces';
 
 CREATE TABLE approval_authority.denials (
     namespace    text COLLATE "C" NOT NULL,
@@ -394,8 +396,11 @@ CREATE TABLE approval_authority.budget_uses (
     key          text COLLATE "C",
     request_hash bytea       NOT NULL,
     on_behalf_of text,
+    total_amount numeric     NOT NULL,
+    total_calls  bigint      NOT NULL,
     CONSTRAINT budget_uses_pkey PRIMARY KEY (namespace, revision),
-    CONSTRAINT budget_uses_give_nothing_back CHECK (amount >= 0)
+    CONSTRAINT budget_uses_give_nothing_back CHECK (amount >= 0),
+    CONSTRAINT budget_uses_amount_is_finite CHECK (amount - amount = 0)
 );
 COMMENT ON TABLE approval_authority.budget_uses IS
     'The operations that budgets have allowed. A trigger on events writes them, so the service can neither forget nor remove one';
@@ -409,8 +414,11 @@ COMMENT ON COLUMN approval_authority.budget_uses.end_time IS 'The end of its win
 COMMENT ON COLUMN approval_authority.budget_uses.key IS 'The idempotency key of the call; null: none';
 COMMENT ON COLUMN approval_authority.budget_uses.request_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.budget_uses.on_behalf_of IS 'The person for whom the principal asked; null: nobody';
-CREATE INDEX budget_uses_in_a_window ON approval_authority.budget_uses (namespace, budget, principal, use_time);
-COMMENT ON INDEX approval_authority.budget_uses_in_a_window IS 'Adds up a budget';
+COMMENT ON COLUMN approval_authority.budget_uses.total_amount IS
+    'The running total of the principal''s budget, in the order of use_time and revision. Only the difference between two rows has a meaning';
+COMMENT ON COLUMN approval_authority.budget_uses.total_calls IS 'The same for the number of uses';
+CREATE INDEX budget_uses_in_a_window ON approval_authority.budget_uses (namespace, budget, principal, use_time, revision);
+COMMENT ON INDEX approval_authority.budget_uses_in_a_window IS 'Finds the first and the last use in a window';
 CREATE UNIQUE INDEX budget_uses_one_per_attempt ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
 COMMENT ON INDEX approval_authority.budget_uses_one_per_attempt IS 'An idempotency key of a principal counts once';
 
@@ -758,18 +766,66 @@ COMMENT ON FUNCTION approval_authority.cut_log(text, bigint, integer) IS
 CREATE FUNCTION approval_authority.remember_use() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    used record;
+    before record;
 BEGIN
-    INSERT INTO approval_authority.budget_uses (namespace, revision, principal, budget, amount, use_time, end_time, key, request_hash,
-        on_behalf_of)
-    SELECT NEW.namespace, NEW.revision, NEW.actor, u.budget, u.amount, NEW.event_time, u.end_time, u.key, decode(u.request_hash, 'hex'),
-        NEW.requester
+    SELECT u.budget, u.amount, u.end_time, u.key, u.request_hash INTO used
     FROM jsonb_to_record(NEW.budget_use) AS u (budget text, amount numeric, end_time timestamptz, key text, request_hash text);
+    SELECT u.total_amount, u.total_calls, u.use_time INTO before FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor
+    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC LIMIT 1;
+    -- The clock has stepped back, so this use belongs before others.
+    IF before.use_time > NEW.event_time THEN
+        WITH later AS (
+            UPDATE approval_authority.budget_uses AS u SET total_amount = u.total_amount + used.amount, total_calls = u.total_calls + 1
+            WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor AND u.use_time > NEW.event_time
+            RETURNING u.total_amount - used.amount - u.amount AS total_amount, u.total_calls - 2 AS total_calls, u.use_time)
+        SELECT l.total_amount, l.total_calls, l.use_time INTO before FROM later AS l ORDER BY l.total_calls LIMIT 1;
+    END IF;
+    INSERT INTO approval_authority.budget_uses (namespace, revision, principal, budget, amount, use_time, end_time, key, request_hash,
+        on_behalf_of, total_amount, total_calls)
+    VALUES (NEW.namespace, NEW.revision, NEW.actor, used.budget, used.amount, NEW.event_time, used.end_time, used.key,
+        decode(used.request_hash, 'hex'), NEW.requester, coalesce(before.total_amount, 0) + used.amount,
+        coalesce(before.total_calls, 0) + 1);
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budget to budget_uses';
+COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budget to budget_uses, with its running totals';
 CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
     FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.remember_use();
+
+-- Retention usually deletes the oldest uses, and this changes nothing. But after a window was shortened, an older use can outlast
+-- newer ones. Raising its totals closes the gap, and leaves alone the last row, which a batch may be continuing.
+CREATE FUNCTION approval_authority.forget_uses() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    UPDATE approval_authority.budget_uses AS u SET total_amount = u.total_amount + gap.amount, total_calls = u.total_calls + gap.calls
+    FROM (
+        SELECT r.namespace, r.revision, sum(r.deleted_amount) OVER later AS amount, count(r.deleted_amount) OVER later AS calls
+        FROM (
+            SELECT d.namespace, d.budget, d.principal, d.use_time, d.revision, d.amount AS deleted_amount FROM deleted_uses AS d
+            UNION ALL
+            SELECT a.namespace, a.budget, a.principal, older.use_time, older.revision, NULL FROM (
+                SELECT d.namespace, d.budget, d.principal, max(d.use_time) AS use_time FROM deleted_uses AS d
+                GROUP BY d.namespace, d.budget, d.principal
+            ) AS a
+            CROSS JOIN LATERAL (
+                SELECT o.use_time, o.revision FROM approval_authority.budget_uses AS o
+                WHERE o.namespace = a.namespace AND o.budget = a.budget AND o.principal = a.principal AND o.use_time <= a.use_time OFFSET 0
+            ) AS older
+        ) AS r
+        WINDOW later AS (PARTITION BY r.namespace, r.budget, r.principal ORDER BY r.use_time DESC, r.revision DESC)
+    ) AS gap
+    WHERE u.namespace = gap.namespace AND u.revision = gap.revision AND gap.calls > 0;
+    RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.forget_uses() IS 'Keeps the running totals right when uses of a budget are deleted';
+CREATE TRIGGER budget_uses_deleted AFTER DELETE ON approval_authority.budget_uses
+    REFERENCING OLD TABLE AS deleted_uses
+    FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.forget_uses();
 
 CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -22,7 +22,6 @@ use approval_client::proto::{
 };
 use approval_core::policy::file::BUILT_IN;
 use futures_util::TryStreamExt;
-use measure::{Costs, Figures};
 use place::Operation;
 use prost_types::{Struct, Value, value::Kind};
 use tempfile::TempDir;
@@ -39,7 +38,7 @@ use tonic::{
 };
 
 /// The build under test.
-const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
+pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
 
 const BINDINGS: &str = r#"
 [[bindings]]
@@ -73,11 +72,28 @@ action = "delete_workspace"
 request = "GET /{rest...}"
 allow = true
 "#;
-const PROXY_CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n";
+
+/// The parts of a server's files that a bench can choose.
+pub struct Deployment {
+    /// Follows the built-in policy and the bindings of the callers.
+    pub policy: String,
+    /// Further sections of the configuration, with `[proxy]`.
+    pub config: String,
+    /// Other files, by name.
+    pub files: Vec<(&'static str, String)>,
+}
+
+impl Default for Deployment {
+    fn default() -> Self {
+        let config = "[proxy]\non_behalf_of = \"nobody\"\n".to_owned();
+        Self { policy: ROUTES.to_owned(), config, files: Vec::new() }
+    }
+}
 
 pub mod calls;
 pub mod measure;
 pub mod place;
+mod resources;
 pub mod simple;
 
 /// Whether a part was asked for: `make bench ARGS="-- catch-up"` runs that alone; without a name
@@ -137,16 +153,21 @@ impl Bench {
 
     /// The same for another build of the program, with its own schema.
     pub async fn start_build(program: &Path) -> Self {
+        Self::deploy(program, &Deployment::default()).await
+    }
+
+    /// The same with other files.
+    pub async fn deploy(program: &Path, files: &Deployment) -> Self {
         let postgres = tempfile::Builder::new().prefix("aa-bench-").tempdir().expect("a directory");
-        Self::start_with(program, &postgres.keep(), Keep::Nothing).await
+        Self::start_with(program, &postgres.keep(), Keep::Nothing, files).await
     }
 
     /// On the database of a directory, which is made if it is not there.
     pub async fn start_in(postgres: &Path, keep: Keep) -> Self {
-        Self::start_with(Path::new(CURRENT_BINARY), postgres, keep).await
+        Self::start_with(Path::new(CURRENT_BINARY), postgres, keep, &Deployment::default()).await
     }
 
-    async fn start_with(program: &Path, postgres: &Path, keep: Keep) -> Self {
+    async fn start_with(program: &Path, postgres: &Path, keep: Keep, files: &Deployment) -> Self {
         let (pg_bin, path) = postgres_search_paths();
         let installation =
             Installation::find(pg_bin, &path).expect("a PostgreSQL: see scripts/tool");
@@ -160,7 +181,7 @@ impl Bench {
             cluster.create_database("bench").await.expect("a database");
         }
         let dir = tempfile::tempdir().expect("a directory");
-        let config = deployment(&dir, &cluster.url_as("service", "bench"));
+        let config = files.write(dir.path(), &cluster.url_as("service", "bench"));
         let mut migrate = Command::new(program);
         migrate.arg("migrate").arg("--config").arg(&config);
         migrate.env("APPROVAL_AUTHORITY_DATABASE__URL", &url).stdout(Stdio::null());
@@ -176,6 +197,12 @@ impl Bench {
     /// Starts another server on the same database.
     pub async fn add_server(&mut self) {
         self.servers.push(Server::start(&self.program, &self.config).await);
+    }
+
+    /// Replaces the first server, which then reads the database as at any start.
+    pub async fn restart_server(&mut self) {
+        self.servers[0].process.kill().await.expect("killed");
+        self.servers[0] = Server::start(&self.program, &self.config).await;
     }
 
     /// Starts another one that proves events.
@@ -207,51 +234,6 @@ impl Bench {
         Caller(ApprovalServiceClient::with_interceptor(channel, Credential(token)))
     }
 
-    /// Memory that the first server holds.
-    pub fn server_kib(&self) -> i64 {
-        let pid = self.servers[0].process.id().expect("running");
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("a process");
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("its memory");
-        line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
-    }
-
-    /// Time that the first server has had processors to itself.
-    pub fn server_cpu(&self) -> Duration {
-        let pid = self.servers[0].process.id().expect("running");
-        ticks(&stat(&pid.to_string()).expect("a process"), 11..13)
-    }
-
-    /// Measures calls, and their costs for the database.
-    pub async fn with_costs(&self, measuring: impl Future<Output = Figures>) -> Figures {
-        let client = self.connect().await;
-        let wal = async || {
-            let written = "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint";
-            let row = client.query_one(written, &[]).await.expect("a position");
-            row.get::<_, i64>(0).cast_unsigned()
-        };
-        let (cpu, written) = (self.database_cpu(), wal().await);
-        let server_cpu = self.server_cpu();
-        let figures = measuring.await;
-        let calls = u32::try_from(figures.calls).expect("fits");
-        let cpu = (self.database_cpu() - cpu) / calls;
-        let server_cpu = (self.server_cpu() - server_cpu) / calls;
-        let database =
-            Costs { server_cpu, cpu, wal_bytes: (wal().await - written) / u64::from(calls) };
-        Figures { database, ..figures }
-    }
-
-    /// Time that all processes of the database have had processors to themselves, also those that
-    /// have ended.
-    fn database_cpu(&self) -> Duration {
-        let postmaster = self.cluster.pid().expect("running").to_string();
-        let processes = std::fs::read_dir("/proc").expect("a directory").flatten();
-        let names = processes.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        let stats = names.filter_map(|name| stat(&name));
-        let children = stats.filter(|fields| fields[1] == postmaster);
-        ticks(&stat(&postmaster).expect("a process"), 11..15)
-            + children.map(|fields| ticks(&fields, 11..13)).sum::<Duration>()
-    }
-
     /// Writes a log of so many events, two for each approval, as the service does.
     pub async fn fill_log(&self, namespace: &str, events: usize) {
         let fill =
@@ -281,36 +263,26 @@ impl Bench {
     }
 }
 
-/// The fields of a process in /proc/PID/stat, after its name in brackets (proc(5)). None: it has
-/// ended.
-fn stat(pid: &str) -> Option<Vec<String>> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let fields = stat.rsplit(')').next()?.split_whitespace();
-    Some(fields.map(str::to_owned).collect())
-}
-
-/// The sum of fields that count ticks of ten milliseconds.
-fn ticks(fields: &[String], which: std::ops::Range<usize>) -> Duration {
-    let ticks = fields[which].iter().map(|field| field.parse::<u64>().expect("a number"));
-    Duration::from_millis(10 * ticks.sum::<u64>())
-}
-
-fn deployment(dir: &TempDir, url: &str) -> PathBuf {
-    let entries = ["backend", "alice", "flood", "viewer"].map(|subject| {
-        tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).expect("a subject")
-    });
-    let url = toml::Value::from(url);
-    let config = format!(
-        "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
-         [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n\
-         {PROXY_CONFIG}[limits]\ncalls_per_principal = 10000\n"
-    );
-    let write =
-        |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
-    write("tokens.toml", &entries.join("\n"));
-    write("policy.toml", &format!("{BUILT_IN}{BINDINGS}{ROUTES}"));
-    write("approval-authority.toml", &config);
-    dir.path().join("approval-authority.toml")
+impl Deployment {
+    /// Returns the path of the configuration.
+    pub fn write(&self, dir: &Path, url: &str) -> PathBuf {
+        let entries = ["backend", "alice", "flood", "viewer"].map(|subject| {
+            tokens::entry(subject, &format!("{subject}-token-for-benches"), &[]).expect("a subject")
+        });
+        let url = toml::Value::from(url);
+        let config = format!(
+            "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
+             [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n\
+             {}[limits]\ncalls_per_principal = 10000\n",
+            self.config
+        );
+        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).expect("written");
+        write("tokens.toml", &entries.join("\n"));
+        write("policy.toml", &format!("{BUILT_IN}{BINDINGS}{}", self.policy));
+        write("approval-authority.toml", &config);
+        self.files.iter().for_each(|(name, text)| write(name, text));
+        dir.join("approval-authority.toml")
+    }
 }
 
 /// Adds a caller's credential to each call.
@@ -326,7 +298,7 @@ impl Interceptor for Credential {
 
 /// Somebody who calls the server.
 #[derive(Clone)]
-pub struct Caller(ApprovalServiceClient<InterceptedService<Channel, Credential>>);
+pub struct Caller(pub ApprovalServiceClient<InterceptedService<Channel, Credential>>);
 
 impl Caller {
     pub async fn require(&self, namespace: &str, workspace: &str) {

@@ -22,6 +22,7 @@ DROP TABLE approval_authority.approvals;
 DROP TABLE approval_authority.workspaces;
 DROP TABLE approval_authority.log_locks;
 DROP TABLE approval_authority.logs;
+DROP FUNCTION approval_authority.forget_uses();
 DROP FUNCTION approval_authority.remember_use();
 DROP FUNCTION approval_authority.check_stop();
 DROP FUNCTION approval_authority.check_move();

@@ -8,7 +8,7 @@ use approval_core::approval::{Decision, transition::Command};
 use approval_core::{
     approval::{Operation, people::Actor},
     error::Error,
-    policy::{Binding, Confirmation, Policy, Role, Selector},
+    policy::{Binding, Confirmation, Policy, Selector},
 };
 use jiff::{SignedDuration, Timestamp};
 
@@ -55,7 +55,7 @@ pub enum Credential {
     Token(TokenHash),
     /// A client certificate. The handshake verified it.
     Certificate(Arc<Certificate>),
-    Jwt(Verified),
+    Jwt(Arc<Verified>),
     /// A session of the inbox page.
     Session(Box<Identity>),
 }
@@ -187,6 +187,7 @@ impl Access {
             identity;
         let (policy, commits) = (self.policy.clone(), self.commits.clone());
         Caller {
+            bindings: policy.bindings_of(&principal, &groups),
             principal,
             groups,
             credential,
@@ -232,6 +233,8 @@ pub struct Caller {
     pub policy: Arc<Policy>,
     /// Commits under that policy.
     pub commits: Commits,
+    /// Its bindings in that policy, looked up once for the call.
+    bindings: Vec<usize>,
 }
 
 /// The approvals of a namespace that a caller may see.
@@ -282,15 +285,15 @@ impl Caller {
         if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
     }
 
-    /// Whether [`Caller::renewed`] would change nothing. Without a look, it is unknown for
-    /// credentials whose source changes by itself.
+    /// Whether [`Caller::renewed`] is known to change nothing.
     pub fn is_current(&self, access: &Access, now: Timestamp) -> bool {
-        let is_fixed = match &self.credential {
+        let is_valid = match &self.credential {
             Credential::Token(_) | Credential::Certificate(_) => true,
-            Credential::Jwt(_) | Credential::Session(_) => false,
+            Credential::Jwt(verified) => access.issuers.is_valid(verified, now),
+            Credential::Session(_) => false,
         };
         // A reload replaces the policy together with the credentials.
-        is_fixed
+        is_valid
             && Arc::ptr_eq(&self.policy, &access.policy)
             && self.expires.is_none_or(|expires| now < expires)
     }
@@ -457,12 +460,7 @@ impl Caller {
 
     /// The caller's bindings. A distrusted principal is no approver.
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
-        let distrusted = self.policy.people().distrusted.contains(&self.principal);
-        self.policy.bindings().iter().filter(move |binding| {
-            let is_bound = binding.principals.contains(&self.principal)
-                || binding.groups.iter().any(|group| self.groups.contains(group));
-            is_bound && !(distrusted && binding.role == Role::Approver)
-        })
+        self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index))
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
     fs,
     io::{ErrorKind, Write},
     path::{Path, PathBuf},
@@ -48,13 +49,16 @@ impl CheckpointFile {
 
     /// Writes the file. A crash leaves the old one or the new one.
     pub(super) fn save(&self) -> Result<(), String> {
+        let mut text = String::new();
+        for (namespace, seen) in &self.checkpoints {
+            for SavedCheckpoint { epoch, size, root } in seen {
+                // Writing to a string cannot fail.
+                let _ = writeln!(text, "{namespace} {epoch} {size} {}", hex::encode(root));
+            }
+        }
         let write = || {
             let mut file = fs::File::create(&self.temp_file)?;
-            for (namespace, seen) in &self.checkpoints {
-                for SavedCheckpoint { epoch, size, root } in seen {
-                    writeln!(file, "{namespace} {epoch} {size} {}", hex::encode(root))?;
-                }
-            }
+            file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&self.temp_file, &self.file)
         };
@@ -85,6 +89,10 @@ impl CheckpointFile {
                 Ok(store.root_at(tree, size).await? == seen[index].root)
             }
         }
+    }
+
+    pub(super) fn has(&self, namespace: &Namespace) -> bool {
+        self.checkpoints.contains_key(namespace)
     }
 
     /// The namespaces with a checkpoint.

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::{store::Store, telemetry::metrics::METRICS};
 
-/// The time between two counts.
+/// The shortest time between two counts.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Counts until it is dropped.
@@ -21,6 +21,6 @@ pub(super) async fn run(store: &Store) {
             }
             Err(failure) => failure.log("cannot count the pending approvals"),
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(store.sweep_interval().await.unwrap_or_default().max(INTERVAL)).await;
     }
 }

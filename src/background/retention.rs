@@ -10,7 +10,7 @@ use crate::{
     telemetry::metrics::METRICS,
 };
 
-/// The time between two rounds.
+/// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Chunks that are deleted from one log before the next log has its turn.
@@ -25,7 +25,10 @@ pub(super) async fn run(store: &Store, age: SignedDuration) {
         }
         match done {
             Ok(RemainingWork::More) => {}
-            Ok(RemainingWork::Nothing) => tokio::time::sleep(INTERVAL).await,
+            Ok(RemainingWork::Nothing) => {
+                let interval = store.sweep_interval().await.unwrap_or_default().max(INTERVAL);
+                tokio::time::sleep(interval).await;
+            }
             Err(failure) => {
                 failure.log("cannot delete all old data yet");
                 tokio::time::sleep(INTERVAL).await;

@@ -1,12 +1,15 @@
-//! Signs a checkpoint of each log once a second.
+//! Signs a checkpoint of each changed log once a second.
 //!
 //! Every server has a signer. For each log, the one that locks its tree first does the work of this
 //! second. If all signers are down, approvals continue, and the next signer catches up.
 
-use std::{path::Path, time::Duration};
+use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
+use approval_core::{
+    evidence::{checkpoint::Checkpoint, note::PrivateKey, origin},
+    policy::Selector,
+};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -15,6 +18,7 @@ use crate::{
     store::{
         Store, StoreError,
         evidence::trees::{Tree, TreeRoot},
+        log::changed::ChangedLogs,
     },
     telemetry::metrics::METRICS,
 };
@@ -47,6 +51,7 @@ pub struct Signer {
     store: Store,
     key: PrivateKey,
     seen: CheckpointFile,
+    changed: Arc<ChangedLogs>,
     /// Whether checkpoints that another key has signed are signed again. Only at start: during a
     /// rotation, servers have different keys.
     replaces_checkpoints: bool,
@@ -56,15 +61,20 @@ impl Signer {
     /// A signer for all logs. The file holds the last checkpoints.
     pub fn new(store: &Store, key: PrivateKey, heads_file: &Path) -> Result<Self, String> {
         let seen = CheckpointFile::open(heads_file)?;
-        Ok(Self { store: store.for_background(), key, seen, replaces_checkpoints: true })
+        let changed = store.announcer().changed_logs();
+        Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
     }
 
-    /// The trees of all logs. If one does not extend the last checkpoint that this server has seen,
+    /// The trees of some logs. If one does not extend the last checkpoint that this server has seen,
     /// the store refuses to write from now on.
-    pub async fn check(&self) -> Result<Vec<Tree>, SignerError> {
-        let trees = self.store.trees(None).await?;
-        let is_there = |seen: &Namespace| trees.iter().any(|tree| tree.namespace == *seen);
-        let mut restored = self.seen.namespaces().find(|seen| !is_there(seen));
+    pub async fn check(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, SignerError> {
+        let trees = self.store.trees_of(logs).await?;
+        let found: HashSet<&Namespace> = trees.iter().map(|tree| &tree.namespace).collect();
+        let is_lost = |log: &&Namespace| !found.contains(log) && self.seen.has(log);
+        let mut restored = match logs {
+            Selector::All(_) => self.seen.namespaces().find(is_lost),
+            Selector::Some(logs) => logs.iter().find(is_lost),
+        };
         for tree in &trees {
             if restored.is_none() && !self.seen.is_extended(&self.store, tree).await? {
                 restored = Some(&tree.namespace);
@@ -101,9 +111,16 @@ impl Signer {
     /// Signs each log that has new events. Returns whether every event is below a signed
     /// checkpoint.
     async fn round(&mut self) -> Result<bool, SignerError> {
-        let trees = self.check().await?;
+        let logs = self.changed.take(&self.store).await?;
+        if logs == Selector::Some(Vec::new()) {
+            return Ok(true);
+        }
+        let mut trees = self.check(&logs).await.inspect_err(|_| self.changed.insert_all())?;
         // Another server may have signed them.
         let is_new = self.remember(&trees);
+        trees.retain(|tree| self.replaces_checkpoints || tree.signed_size() < tree.newest);
+        // Until a round finds them signed, here or by another server.
+        trees.iter().for_each(|tree| self.changed.insert(&tree.namespace));
         let signing =
             stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(MAX_CONCURRENCY);
         let (mut trees, mut failure) = (Vec::new(), None);

@@ -165,15 +165,16 @@ impl Stops {
     ) -> Result<(), Error> {
         loop {
             let stops = self.in_force().await?;
-            for stop in stops.iter().filter(|stop| stop.namespace == *namespace) {
-                if subject.is_stopped_by(stop)
-                    && (stop.is_everywhere()
-                        || self
-                            .store
-                            .path(namespace, workspace)
-                            .await?
-                            .contains(&stop.workspace_id))
-                {
+            let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
+                .iter()
+                .filter(|stop| stop.namespace == *namespace && subject.is_stopped_by(stop))
+                .partition(|stop| stop.is_everywhere());
+            if let Some(stop) = everywhere.first() {
+                return Err(Error::stopped(stop));
+            }
+            if !below.is_empty() {
+                let path = self.store.path(namespace, workspace).await?;
+                if let Some(stop) = below.iter().find(|stop| path.contains(&stop.workspace_id)) {
                     return Err(Error::stopped(stop));
                 }
             }

@@ -173,10 +173,7 @@ impl EndpointWorker {
         digest: &mut Digest,
         decided: &mpsc::Sender<Notice>,
     ) -> Result<(), Error> {
-        let endpoint = &self.endpoint;
-        for (namespace, cursor) in
-            self.store.logs_with_undelivered_events(lease, &endpoint.namespaces).await?
-        {
+        for (namespace, cursor) in self.undelivered_logs(lease).await? {
             let mut after = digest.positions.get(&namespace).copied().unwrap_or(cursor);
             while digest.notices.len() < MAX_NOTICES_PER_MESSAGE && !self.draining.is_cancelled() {
                 let (_, page) = self.read(&namespace, after).await?;

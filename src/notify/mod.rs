@@ -64,6 +64,7 @@ impl Notifier {
             outage: Outage::of(format!("the endpoint {}", endpoint.name).into()),
             endpoint,
             store: store.clone(),
+            changed: store.announcer().changed_logs(),
             access: access.clone(),
             public_url: public_url.cloned(),
             has_passkeys,

@@ -30,9 +30,8 @@ impl EndpointWorker {
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
-        let endpoint = &self.endpoint;
         while !self.draining.is_cancelled() {
-            let news = self.store.logs_with_undelivered_events(lease, &endpoint.namespaces).await?;
+            let news = self.undelivered_logs(lease).await?;
             if news.is_empty() {
                 self.metrics.waiting_since.set(0);
                 self.sleep_unless_draining(POLL_INTERVAL).await;

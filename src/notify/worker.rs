@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_core::error::Error;
+use approval_core::{error::Error, policy::Selector};
 use prometheus::{IntCounter, IntGauge};
 use tokio::{
     sync::watch,
@@ -22,7 +22,7 @@ use crate::{
     store::{
         Store,
         endpoints::{EndpointLease, LEASE},
-        log::{Position, events::LoggedEvent},
+        log::{Position, changed::ChangedLogs, events::LoggedEvent},
     },
     telemetry::{log_retry, metrics::METRICS, outage::Outage},
 };
@@ -36,6 +36,7 @@ const PAGE_SIZE: i64 = 64;
 pub(super) struct EndpointWorker {
     pub(super) endpoint: Endpoint,
     pub(super) store: Store,
+    pub(super) changed: Arc<ChangedLogs>,
     pub(super) access: watch::Receiver<Arc<Access>>,
     pub(super) public_url: Option<PublicUrl>,
     /// Whether people sign in with passkeys, so that there can be new ones to announce.
@@ -83,6 +84,7 @@ impl EndpointWorker {
         let Some(lease) = store.take_endpoint(&endpoint.name, false).await? else {
             return Ok(());
         };
+        self.changed.insert_all();
         let deliver = async {
             if !store.begin_cursors(&lease, &endpoint.namespaces).await? {
                 return Ok(());
@@ -116,6 +118,28 @@ impl EndpointWorker {
                 Ok(Ok(false) | Err(_)) | Err(_) => return,
             }
         }
+    }
+
+    /// The changed logs with events after the endpoint's saved cursor, and that cursor.
+    pub(super) async fn undelivered_logs(
+        &self,
+        lease: &EndpointLease,
+    ) -> Result<Vec<(Namespace, Position)>, Error> {
+        let subscribed = &self.endpoint.namespaces;
+        let logs = match self.changed.take(&self.store).await? {
+            Selector::All(_) => subscribed.clone(),
+            Selector::Some(mut logs) => {
+                logs.retain(|log| subscribed.selects(log));
+                if logs.is_empty() {
+                    return Ok(Vec::new());
+                }
+                Selector::Some(logs)
+            }
+        };
+        let undelivered = self.store.logs_with_undelivered_events(lease, &logs).await?;
+        // Until the cursor has reached the end.
+        undelivered.iter().for_each(|(log, _)| self.changed.insert(log));
+        Ok(undelivered)
     }
 
     /// Reads the events after a position, or after the beginning of the log if the position is no

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{
     Store, StoreError,
     client::rows::{Columns, interval_milliseconds},
-    log::Position,
+    log::{Position, changed::names_or_null},
 };
 
 /// How long an endpoint waits for a server that has died.
@@ -52,9 +52,9 @@ ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, ta
 
 const UNDELIVERED_LOGS: &str = "-- logs_with_news(): that end elsewhere than an endpoint's cursor
 SELECT l.namespace, coalesce(c.revision, 0), coalesce(c.tag, 0) FROM approval_authority.endpoints AS h
-CROSS JOIN approval_authority.logs AS l
+CROSS JOIN unnest(coalesce($3::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS l (namespace)
 LEFT JOIN approval_authority.endpoint_cursors AS c ON c.endpoint = h.name AND c.namespace = l.namespace
-WHERE h.name = $1 AND h.holder = $2 AND ($3::text[] IS NULL OR l.namespace = ANY ($3)) AND coalesce(c.revision, 0) <> (
+WHERE h.name = $1 AND h.holder = $2 AND coalesce(c.revision, 0) <> (
     SELECT e.revision FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1)
 ORDER BY l.namespace";
@@ -155,10 +155,7 @@ impl Store {
         lease: &EndpointLease,
         namespaces: &Selector<Namespace>,
     ) -> Result<Vec<(Namespace, Position)>, StoreError> {
-        let namespaces: Option<Vec<&str>> = match namespaces {
-            Selector::All(_) => None,
-            Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),
-        };
+        let namespaces = names_or_null(namespaces);
         let parameters: [&(dyn ToSql + Sync); 3] = [&lease.endpoint, &lease.id, &namespaces];
         let rows = self.reading_connection().await?.rows(UNDELIVERED_LOGS, &parameters).await?;
         rows.iter()

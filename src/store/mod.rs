@@ -83,6 +83,7 @@ pub struct Store {
     /// The connection permits by principal, while it reads.
     shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
     announcer: log::wakeup::Announcer,
+    log_count: log::changed::LogCount,
     /// The callers whose aliases are stored.
     stored_aliases: Arc<Mutex<HashSet<Actor>>>,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
@@ -131,6 +132,7 @@ impl Store {
             share: None,
             shares: Arc::default(),
             announcer,
+            log_count: Arc::default(),
             stored_aliases: Arc::default(),
             writes_new_history: false,
             writes_leaves: false,

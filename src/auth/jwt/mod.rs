@@ -13,13 +13,15 @@ use approval_core::{approval::people::join_aliases, error::Error};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
-use self::members::JsonObject;
+use self::{cache::TokenCache, members::JsonObject};
 use super::{
     Identity,
     jwks::{KeySet, Keys, Thumbprint},
 };
 
+mod cache;
 mod members;
 
 /// Longer tokens are refused before they are decoded.
@@ -340,6 +342,8 @@ impl ExpectedLogin<'_> {
 pub struct Issuers {
     by_issuer: HashMap<String, Arc<Issuer>>,
     refusals: Arc<RefusalLogLimiter>,
+    /// Starts empty after a reload, which can change what a token means.
+    verified: Arc<TokenCache>,
 }
 
 /// Refusals logged per second. Attackers must not fill the log.
@@ -377,7 +381,7 @@ impl FromIterator<Issuer> for Issuers {
     /// The configuration guarantees that no two have the same `iss`.
     fn from_iter<I: IntoIterator<Item = Issuer>>(issuers: I) -> Self {
         let by_issuer = issuers.into_iter().map(|one| (one.issuer.clone(), Arc::new(one)));
-        Self { by_issuer: by_issuer.collect(), refusals: Arc::default() }
+        Self { by_issuer: by_issuer.collect(), ..Self::default() }
     }
 }
 
@@ -404,7 +408,7 @@ impl Issuers {
     ) -> Result<Identity, Error> {
         let verified = self.authenticate(token, now).await?;
         match login.check(token) {
-            Ok(()) => Ok(verified.identity),
+            Ok(()) => Ok(verified.identity.clone()),
             Err(why) => {
                 tracing::warn!(issuer = login.issuer, %why, "refused an ID token");
                 Err(Error::Unauthenticated)
@@ -428,8 +432,19 @@ impl Issuers {
         }
     }
 
-    /// Verifies a token. Logs refusals without the token.
-    pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Verified, Error> {
+    /// Verifies a token, unless it was verified before and is still valid. Logs refusals without
+    /// the token.
+    pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<Verified>, Error> {
+        let digest = Sha256::digest(token).into();
+        if let Some(verified) = self.verified.get(&digest).filter(|one| self.is_valid(one, now)) {
+            return Ok(verified);
+        }
+        let verified = Arc::new(self.verify(token, now).await?);
+        self.verified.insert(digest, verified.clone());
+        Ok(verified)
+    }
+
+    async fn verify(&self, token: &str, now: Timestamp) -> Result<Verified, Error> {
         if self.by_issuer.is_empty() {
             return Err(Error::Unauthenticated);
         }
@@ -445,14 +460,19 @@ impl Issuers {
         verified.map_err(|why| refused(Some(&issuer.name), why))
     }
 
-    /// The holder of a verified token, if it is still valid: the token expires, and its issuer or
-    /// key can be removed.
-    pub fn revalidate(&self, verified: &Verified, now: Timestamp) -> Result<Identity, Error> {
+    /// Whether a verified token is still valid: it expires, and its issuer or key can be removed.
+    pub fn is_valid(&self, verified: &Verified, now: Timestamp) -> bool {
         let Verified { identity, key } = verified;
         let authenticator = identity.principal.authenticator();
         let issuer = self.by_issuer.values().find(|issuer| issuer.name == authenticator);
-        let is_signed = issuer.is_some_and(|issuer| issuer.keys.current().contains(key));
-        if is_signed && identity.expires.is_some_and(|expires| now < expires) {
+        issuer.is_some_and(|issuer| issuer.keys.current().contains(key))
+            && identity.expires.is_some_and(|expires| now < expires)
+    }
+
+    /// The holder of a verified token, if it is still valid.
+    pub fn revalidate(&self, verified: &Verified, now: Timestamp) -> Result<Identity, Error> {
+        let identity = &verified.identity;
+        if self.is_valid(verified, now) {
             Ok(identity.clone())
         } else {
             tracing::info!(principal = %identity.principal, "a JWT is no longer valid");

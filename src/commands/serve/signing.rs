@@ -1,6 +1,7 @@
 //! Starts to sign checkpoints of the logs, if the configuration says so.
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use approval_core::policy::Selector;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::DATABASE_RETRY_DELAY;
@@ -18,7 +19,7 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.heads_file")?;
     loop {
-        match signer.check().await {
+        match signer.check(&Selector::all()).await {
             Ok(_) => break,
             Err(SignerError::Restored(why)) => bail!(why),
             Err(SignerError::Store(failure)) => {

@@ -22,9 +22,15 @@ const MAX_PENDING_COUNT: i64 = 1000;
 /// Most due approvals of one namespace at once.
 pub const LIMIT_PER_NAMESPACE: i64 = 128;
 
-/// One index lookup for each namespace, in random order, so that busy namespaces do not delay the
-/// others.
+/// One index lookup. The namespace `*` has only samples for the planner.
 const DUE: &str = "-- due(): open approvals that may have to expire or escalate
+SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
+WHERE o.namespace <> '*' AND o.wake_time <= $2 ORDER BY o.wake_time LIMIT $1";
+
+/// For a backlog: one index lookup for each namespace, in random order, so that busy namespaces do
+/// not delay the others.
+const DUE_BY_NAMESPACE: &str =
+    "-- due_by_namespace(): open approvals that may have to expire or escalate
 SELECT d.namespace, d.approval_id FROM (
     SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()
 ) AS l
@@ -70,7 +76,11 @@ impl Store {
     pub async fn due(&self, limit: i64) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
         let now = self.clock().await?;
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(DUE, &[&LIMIT_PER_NAMESPACE, &limit, &now]).await?;
+        let few = limit.min(LIMIT_PER_NAMESPACE);
+        let mut rows = lease.rows(DUE, &[&few, &now]).await?;
+        if rows.len() as i64 == few {
+            rows = lease.rows(DUE_BY_NAMESPACE, &[&LIMIT_PER_NAMESPACE, &limit, &now]).await?;
+        }
         rows.iter()
             .map(|row| {
                 let mut columns = Columns::of(row);

@@ -169,14 +169,13 @@ impl PageScan<'_> {
                 Some(subtrees(self.on, self.namespace, roots, MAX_SCANNED_WORKSPACES + 1).await?)
             }
         };
-        Ok(match candidates {
-            Some(candidates) if candidates.len() <= MAX_SCANNED_WORKSPACES => {
-                ListSource::Of(candidates)
-            }
-            _ if !states.is_empty() && states.iter().all(|state| state.is_open()) => {
-                ListSource::Open
-            }
-            _ => ListSource::All,
+        let candidates = candidates.filter(|all| all.len() <= MAX_SCANNED_WORKSPACES);
+        let is_open = !states.is_empty() && states.iter().all(|state| state.is_open());
+        Ok(match (candidates, is_open) {
+            (Some(candidates), true) => ListSource::OpenOf(candidates),
+            (Some(candidates), false) => ListSource::Of(candidates),
+            (None, true) => ListSource::Open,
+            (None, false) => ListSource::All,
         })
     }
 

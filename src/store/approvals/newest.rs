@@ -1,6 +1,6 @@
-//! The newest approvals of a namespace: of all, of the open ones, or of some workspaces.
+//! The newest approvals of a namespace: of all, of the open ones, or of those in some workspaces.
 //!
-//! Ids are UUIDv7, and so in order of time. There are three statements because each reads another
+//! Ids are UUIDv7, and so in order of time. There are four statements because each reads another
 //! index, and names all its columns.
 
 use std::collections::BTreeSet;
@@ -54,6 +54,26 @@ CROSS JOIN LATERAL (
 ORDER BY a.id DESC"
 );
 
+/// The index is not in the order of ids, so this reads all open approvals of the workspaces.
+/// `max_pending` keeps them few.
+const OPEN_OF_WORKSPACES: &str = concat!(
+    "-- newest_open_approvals_of_workspaces()
+SELECT a.id, a.workspace_id, a.action, a.state, a.text_bytes, a.names FROM (
+    SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
+    CROSS JOIN LATERAL (
+        SELECT o.approval_id FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = $1 AND o.workspace_id = w.workspace_id OFFSET 0
+    ) AS o
+    WHERE o.approval_id < $2 ORDER BY o.approval_id DESC LIMIT $3
+) AS o
+CROSS JOIN LATERAL (
+    SELECT ",
+    listed!("$5"),
+    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
+) AS a
+ORDER BY a.id DESC"
+);
+
 /// Begins with the newest approval of each workspace (`heads`). Only the workspaces that lead to
 /// the result are read further.
 const OF_WORKSPACES: &str = concat!(
@@ -102,6 +122,8 @@ pub(in crate::store) enum ListSource {
     Open,
     /// Those of some workspaces.
     Of(Vec<WorkspaceId>),
+    /// The open ones of some workspaces.
+    OpenOf(Vec<WorkspaceId>),
 }
 
 /// At most `limit` approvals that are older than `before`, newest first.
@@ -117,13 +139,14 @@ pub(in crate::store) async fn newest(
     let rows = match source {
         ListSource::All => on.rows(OF_ALL, &[&namespace, &before, &limit, &with_names]).await?,
         ListSource::Open => on.rows(OF_OPEN, &[&namespace, &before, &limit, &with_names]).await?,
-        ListSource::Of(workspaces) => {
+        ListSource::Of(workspaces) | ListSource::OpenOf(workspaces) => {
+            let is_open = matches!(source, ListSource::OpenOf(_));
             // Duplicates would be listed twice.
             let workspaces = BTreeSet::from_iter(workspaces.iter().map(WorkspaceId::as_str));
             let workspaces = Vec::from_iter(workspaces);
             let parameters: [&(dyn ToSql + Sync); 5] =
                 [&namespace, &before, &limit, &workspaces, &with_names];
-            on.rows(OF_WORKSPACES, &parameters).await?
+            on.rows(if is_open { OPEN_OF_WORKSPACES } else { OF_WORKSPACES }, &parameters).await?
         }
     };
     rows.iter().map(listed).collect()

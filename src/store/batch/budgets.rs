@@ -16,16 +16,24 @@ use crate::store::{
     client::rows::{Columns, column, milliseconds},
 };
 
-/// Uses from the future count, too: after a failover, the clock can be behind.
+/// The difference between the running totals of the first and the last use in the window. Uses from
+/// the future count, too: after a failover, the clock can be behind.
 const USAGES: &str = "-- usages(): of some budgets, within their windows
-SELECT u.sum::text, u.calls::integer, u.since,
+SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text,
+    coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer, oldest.use_time,
     (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time)
 FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
 CROSS JOIN LATERAL (SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time) AS w
-CROSS JOIN LATERAL (
-    SELECT coalesce(sum(u.amount), 0) AS sum, count(*) AS calls, min(u.use_time) AS since FROM approval_authority.budget_uses AS u
+LEFT JOIN LATERAL (
+    SELECT u.total_amount, u.total_calls, u.amount, u.use_time FROM approval_authority.budget_uses AS u
     WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal AND u.use_time > w.begin_time
-) AS u
+    ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision LIMIT 1
+) AS oldest ON true
+LEFT JOIN LATERAL (
+    SELECT u.total_amount, u.total_calls FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal
+    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC LIMIT 1
+) AS newest ON true
 ORDER BY q.ordinal";
 
 pub(super) const END_BLOCKS: &str = "-- end_budget_blocks(): of operations that have consumed an approval

@@ -7,15 +7,19 @@
 use std::collections::BTreeSet;
 
 use approval_api::names::Namespace;
-use approval_core::evidence::{
-    checkpoint::Checkpoint,
-    tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
+use approval_core::{
+    evidence::{
+        checkpoint::Checkpoint,
+        tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
+    },
+    policy::Selector,
 };
 use uuid::Uuid;
 
 use crate::store::{
     Lease, Store, StoreError,
     client::{rows::Columns, transaction::Transaction},
+    log::changed::names_or_null,
 };
 
 /// Most leaves that one transaction appends to a tree.
@@ -52,13 +56,13 @@ pub struct TreeRoot {
 const TREES: &str = "-- trees(): how far each log has come, and its tree
 SELECT l.namespace, l.epoch, coalesce(t.size, 0), t.signed_head,
     coalesce(e.revision, l.floor_revision)
-FROM approval_authority.logs AS l
+FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
+JOIN approval_authority.logs AS l ON l.namespace = n.namespace
 LEFT JOIN approval_authority.trees AS t ON t.namespace = l.namespace AND t.epoch = l.epoch
 LEFT JOIN LATERAL (
     SELECT e.revision FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
 ) AS e ON true
-WHERE $1::text IS NULL OR l.namespace = $1
 ORDER BY l.namespace";
 
 const BEGIN: &str = "-- begin_tree(): an empty one
@@ -95,8 +99,13 @@ WHERE namespace = $1 AND epoch = $2 AND signed_size <= $3";
 impl Store {
     /// The trees of all logs, or of one.
     pub async fn trees(&self, namespace: Option<&Namespace>) -> Result<Vec<Tree>, StoreError> {
-        let name = namespace.map(Namespace::as_str);
-        let rows = self.reading_connection().await?.rows(TREES, &[&name]).await?;
+        let namespaces = namespace.map(|one| Selector::Some(vec![one.clone()]));
+        self.trees_of(&namespaces.unwrap_or_else(Selector::all)).await
+    }
+
+    /// The trees of some logs, sorted by namespace.
+    pub async fn trees_of(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, StoreError> {
+        let rows = self.reading_connection().await?.rows(TREES, &[&names_or_null(logs)]).await?;
         rows.iter().map(tree).collect()
     }
 

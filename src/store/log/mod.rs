@@ -15,6 +15,7 @@ use super::{
 };
 
 pub mod append;
+pub mod changed;
 pub mod events;
 pub mod retention;
 pub mod wakeup;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
@@ -11,6 +11,7 @@ use futures_util::StreamExt;
 use tokio::sync::{Notify, broadcast};
 use tokio_postgres::AsyncMessage;
 
+use super::changed::ChangedLogs;
 use crate::store::{Store, StoreError, schema::new_history};
 
 const CHANNEL: &str = "approval_authority_log";
@@ -28,10 +29,11 @@ const CHANNEL_CAPACITY: usize = 1024;
 const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
 SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
 
-/// Passes wake-ups to the tails of this server, and collects those for other servers.
+/// Passes wake-ups to the tails and jobs of this server, and collects those for other servers.
 #[derive(Clone)]
 pub struct Announcer {
     local: broadcast::Sender<Namespace>,
+    jobs: Arc<Mutex<Vec<Weak<ChangedLogs>>>>,
     outgoing: Arc<Mutex<BTreeSet<Namespace>>>,
     has_outgoing: Arc<Notify>,
 }
@@ -40,6 +42,7 @@ impl Default for Announcer {
     fn default() -> Self {
         Self {
             local: broadcast::channel(CHANNEL_CAPACITY).0,
+            jobs: Arc::default(),
             outgoing: Arc::default(),
             has_outgoing: Arc::default(),
         }
@@ -49,8 +52,7 @@ impl Default for Announcer {
 impl Announcer {
     /// Announces a committed change.
     pub fn announce(&self, namespace: &Namespace) {
-        // Nobody may be listening.
-        let _ = self.local.send(namespace.clone());
+        self.wake(namespace);
         self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
         self.has_outgoing.notify_one();
     }
@@ -58,6 +60,24 @@ impl Announcer {
     /// The wake-ups of all namespaces, from all servers.
     pub fn listen(&self) -> broadcast::Receiver<Namespace> {
         self.local.subscribe()
+    }
+
+    /// Collects the logs that change from now on, on any server. Its first round is a sweep.
+    pub fn changed_logs(&self) -> Arc<ChangedLogs> {
+        let changed = Arc::default();
+        self.jobs.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&changed));
+        changed
+    }
+
+    fn wake(&self, namespace: &Namespace) {
+        // Nobody may be listening.
+        let _ = self.local.send(namespace.clone());
+        self.for_each_job(|changed| changed.insert(namespace));
+    }
+
+    fn for_each_job(&self, update: impl Fn(&ChangedLogs)) {
+        let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        jobs.retain(|job| job.upgrade().inspect(|changed| update(changed)).is_some());
     }
 
     fn take(&self) -> Vec<Namespace> {
@@ -103,12 +123,14 @@ impl Store {
                 if let AsyncMessage::Notification(notification) = message
                     && let Ok(namespace) = Namespace::parse(notification.payload())
                 {
-                    let _ = announcer.local.send(namespace);
+                    announcer.wake(&namespace);
                 }
             }
         });
         with_timeout(client.batch_execute(&new_history::hold_server_lock())).await?;
         with_timeout(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
+        // The database may also have been restored meanwhile, which the signer must notice.
+        self.announcer.for_each_job(ChangedLogs::insert_all);
         connected();
         loop {
             tokio::select! {

@@ -346,3 +346,26 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
     assert_eq!(listed, expected);
     assert_eq!(pages, [17, 17, 17, 9], "of 60 KB each, in 1 MiB");
 }
+
+#[tokio::test]
+async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let pending = crate::harness::id(&backend.require("w1", "delete_workspace").await);
+    let close = "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
+            requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest,
+            recent_denials, create_time, state, version, expire_time)
+        SELECT 'default', ('0f' || md5(n::text)::varchar(30))::uuid, 'w1', 'delete_workspace', '{}', sha256(''),
+            'tokens:backend', '', '', 1, 1, 1, '', 0, clock_timestamp(), 'EXPIRED', 1, clock_timestamp()
+        FROM generate_series(1, 11000) AS n";
+    database.connect().await.batch_execute(close).await.expect("filled");
+    let list = ListApprovalsRequest {
+        workspace_ids: vec!["w1".to_owned()],
+        include_descendants: true,
+        states: vec![ApprovalState::Pending.into()],
+        ..Default::default()
+    };
+    let page = server.caller("alice").await.list(list).await.expect("a page");
+    let listed: Vec<String> = page.approvals.into_iter().map(|approval| approval.id).collect();
+    assert_eq!((listed, page.next_page_token), (vec![pending], String::new()));
+}

@@ -12,11 +12,12 @@ use crate::{
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
-const BACKGROUND_STATEMENTS: [&str; 14] = [
+const BACKGROUND_STATEMENTS: [&str; 15] = [
     "SET",
     "-- check_server()",
     "-- clock()",
     "-- compatibility()",
+    "-- count_logs()",
     "-- due()",
     "-- heads()",
     "-- log()",

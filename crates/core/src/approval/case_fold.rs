@@ -1,5 +1,7 @@
 //! Compares names and texts without regard to case, width and invisible characters.
 
+use std::{collections::BTreeSet, ops::Bound};
+
 use approval_api::escape::is_invisible;
 use unicode_normalization::UnicodeNormalization;
 
@@ -17,6 +19,7 @@ pub fn fold(text: &str) -> String {
 }
 
 /// The words of a text, folded, with one space between them.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Words {
     folded: String,
     words: String,
@@ -33,10 +36,7 @@ impl Words {
     /// Whether a name stands in the text as whole words: as it is, or without its path, mail domain
     /// or mail tag.
     pub(super) fn mentions(&self, name: &str) -> bool {
-        let subject = name.rsplit([':', '\\', '/', '|']).next().unwrap_or(name);
-        let mailbox = subject.split('@').next().unwrap_or(subject);
-        let untagged = mailbox.split('+').next().unwrap_or(mailbox);
-        [name, subject, mailbox, untagged].into_iter().any(|name| self.contains(&Self::of(name)))
+        short_forms(name).into_iter().any(|name| self.contains(&Self::of(name)))
     }
 
     fn contains(&self, name: &Self) -> bool {
@@ -44,12 +44,71 @@ impl Words {
             // A name of symbols alone has no words.
             return !name.folded.trim().is_empty() && self.folded.contains(name.folded.trim());
         }
-        self.words.match_indices(&name.words).any(|(start, found)| {
+        self.contains_words(&name.words)
+    }
+
+    fn contains_words(&self, words: &str) -> bool {
+        self.words.match_indices(words).any(|(start, found)| {
             let before = self.words[..start].chars().next_back();
             let after = self.words[start + found.len()..].chars().next();
             !is_one_word(before, found.chars().next())
                 && !is_one_word(found.chars().next_back(), after)
         })
+    }
+}
+
+/// A name as it is, without its path, without its mail domain, and without its mail tag.
+fn short_forms(name: &str) -> [&str; 4] {
+    let subject = name.rsplit([':', '\\', '/', '|']).next().unwrap_or(name);
+    let mailbox = subject.split('@').next().unwrap_or(subject);
+    let untagged = mailbox.split('+').next().unwrap_or(mailbox);
+    [name, subject, mailbox, untagged]
+}
+
+/// Many names, to search a text for all of them at once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct NameSet {
+    words: BTreeSet<String>,
+    /// The rare names that have no words.
+    symbols: Vec<Words>,
+}
+
+impl<'a> FromIterator<&'a str> for NameSet {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(names: I) -> Self {
+        let mut set = Self::default();
+        for name in names.into_iter().flat_map(short_forms).map(Words::of) {
+            if !name.words.is_empty() {
+                set.words.insert(name.words);
+            } else if !set.symbols.contains(&name) {
+                set.symbols.push(name);
+            }
+        }
+        set
+    }
+}
+
+impl NameSet {
+    /// Whether [`Words::mentions`] holds for any of the names.
+    pub(super) fn is_mentioned_in(&self, text: &Words) -> bool {
+        let all = &text.words;
+        let begins_word = |(start, first): &(usize, char)| {
+            !is_one_word(all[..*start].chars().next_back(), Some(*first))
+        };
+        let starts = all.char_indices().filter(begins_word);
+        let mut candidates = starts.flat_map(|(start, _)| self.prefixes_of(&all[start..]));
+        candidates.any(|name| text.contains_words(name))
+            || self.symbols.iter().any(|name| text.contains(name))
+    }
+
+    /// The names with which a text begins.
+    fn prefixes_of<'t>(&self, text: &'t str) -> impl Iterator<Item = &'t str> {
+        let prefixes = text.char_indices().map(|(at, last)| &text[..at + last.len_utf8()]);
+        let begins_a_name = |prefix: &'t str| {
+            let from = (Bound::Included(prefix), Bound::Unbounded);
+            let next = self.words.range::<str, _>(from).next()?;
+            next.starts_with(prefix).then_some((next == prefix).then_some(prefix))
+        };
+        prefixes.map_while(begins_a_name).flatten()
     }
 }
 

@@ -129,10 +129,10 @@ impl Verdict {
 impl Approval {
     /// How many of some people can approve it, with those who have. Does not count beyond the
     /// quorum.
-    pub fn count_eligible(&self, approvers: &[Actor], people: &People) -> usize {
+    pub fn count_eligible(&self, approvers: impl Iterator<Item = Actor>, people: &People) -> usize {
         let verdicts = self.status.verdicts.iter().map(Verdict::actor);
         let mut eligible: Vec<Actor> = Vec::new();
-        for approver in verdicts.chain(approvers.iter().cloned()) {
+        for approver in verdicts.chain(approvers) {
             if eligible.len() >= self.request.approvals_required as usize {
                 break;
             }

@@ -31,11 +31,9 @@ impl Policy {
     /// people besides the requester.
     pub fn obstacle(&self, approval: &Approval) -> Option<String> {
         let (request, people) = (&approval.request, self.people());
-        let bindings = self.bindings().iter().filter(|binding| {
-            binding.namespaces.selects(&request.namespace)
-                && binding.actions.selects(&request.operation.action)
-        });
-        let able = approval.count_eligible(&named(bindings, people)?, people);
+        let named =
+            self.binding_index.named_approvers(&request.namespace, &request.operation.action)?;
+        let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
         (able < needed as usize).then(|| {
             let able = if able == 1 { "1 person".to_owned() } else { format!("{able} people") };
@@ -57,9 +55,8 @@ impl Policy {
         let bindings = self.bindings().iter().filter(|binding| binding.decides(action));
         let Some(approvers) = named(bindings, self.people()) else { return false };
         // With `self_approval`, only the calling principal cannot approve.
-        let can_be_requester =
-            !rule.self_approval || approvers.iter().any(|one| self.may_request(one));
-        can_be_requester && self.people().count(&approvers) == rule.approvals_required as usize
+        self.people().count(&approvers) == rule.approvals_required as usize
+            && (!rule.self_approval || approvers.iter().any(|one| self.may_request(one)))
     }
 
     /// Whether a person may hold the role of a requester.

@@ -16,6 +16,7 @@ use crate::{
 
 mod approvers;
 pub mod backend;
+mod binding_index;
 mod case;
 pub mod condition;
 pub mod file;
@@ -28,8 +29,8 @@ pub mod title;
 
 pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
-    backend::Backends, case::context_fields, condition::Members, routes::Routes,
-    severity::Severity, title::Title,
+    backend::Backends, binding_index::BindingIndex, case::context_fields, condition::Members,
+    routes::Routes, severity::Severity, title::Title,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -164,7 +165,7 @@ impl Role {
 }
 
 /// Some names, or all of them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, serde::Deserialize)]
 #[serde(
     untagged,
     try_from = "Vec<String>",
@@ -177,7 +178,7 @@ pub enum Selector<T> {
 }
 
 /// The word `*`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum Star {
     #[serde(rename = "*")]
     Star,
@@ -261,6 +262,7 @@ pub struct Policy {
     defaults: Rule,
     unlisted_actions: UnlistedActions,
     bindings: Vec<Binding>,
+    binding_index: BindingIndex,
     people: Arc<People>,
     backends: Backends,
     link_hosts: Vec<String>,
@@ -297,6 +299,7 @@ impl Policy {
             actions,
             defaults,
             unlisted_actions,
+            binding_index: BindingIndex::new(&bindings, &people),
             bindings,
             people,
             backends,

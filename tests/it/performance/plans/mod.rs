@@ -315,6 +315,7 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 /// Uses all of the service on a database, and looks at what each statement did there.
 async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, max_rows: f64) {
     let plan_log = explain(database).await;
+    assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
     let server = TestServer::on(&database.url).await;
     use_all(database, &server, of_subtree).await;
     server.drain().await;

@@ -14,7 +14,7 @@ use crate::approval::{
 const JOINERS: [char; 3] = ['.', '-', '_'];
 
 /// The principals and names that a stop's `requester` matches.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Target {
     /// Principals, folded. A subject with a colon looks like one, so each can also be a complete
     /// subject, such as `system:serviceaccount:prod:agent-7`.
@@ -41,6 +41,14 @@ impl Target {
     /// Whom a name means: a principal, or a name as it stands in `on_behalf_of`. If it is a name of
     /// somebody whom the policy lists, it means their other names, too.
     pub fn new(name: &OnBehalfOf, people: &People) -> Self {
+        let target = Self::written(name);
+        let keys = target.principals.iter().chain(target.names.iter().map(|name| &name.mailbox));
+        let candidates: Vec<&Person> = people.candidates(keys).map(|(_, person)| person).collect();
+        target.with_names_of(candidates.into_iter())
+    }
+
+    /// The name alone, without the policy.
+    pub(in crate::approval) fn written(name: &OnBehalfOf) -> Self {
         let text = normalize(name.as_str());
         let mut target = Self::default();
         for form in [Some(&*text), significant_part(&text)].into_iter().flatten() {
@@ -52,22 +60,29 @@ impl Target {
                 Err(_) => target.names.push(Name::of(form)),
             }
         }
-        let listed: Vec<&Person> = people.listed.iter().filter(|one| target.means(one)).collect();
-        for person in listed {
-            let names = person.aliases.iter().chain([&person.name]);
-            target.others.extend(names.map(|name| Name::of(&normalize(name.as_str()))));
-            for principal in &person.principals {
-                target.principals.push(normalize(principal.as_str()));
-                target.subjects.push(Name::of(&normalize(principal.subject())));
-            }
-        }
         target
     }
 
+    /// Adds the other names of those people whom it means.
+    pub(in crate::approval) fn with_names_of<'a>(
+        mut self,
+        people: impl Iterator<Item = &'a Person>,
+    ) -> Self {
+        let listed: Vec<&Person> = people.filter(|one| self.means(one)).collect();
+        for person in listed {
+            let names = person.aliases.iter().chain([&person.name]);
+            self.others.extend(names.map(|name| Name::of(&normalize(name.as_str()))));
+            for principal in &person.principals {
+                self.principals.push(normalize(principal.as_str()));
+                self.subjects.push(Name::of(&normalize(principal.subject())));
+            }
+        }
+        self
+    }
+
     fn means(&self, person: &Person) -> bool {
-        let principals = person.principals.iter().map(Principal::as_str);
         let mut names = person.names().map(|name| Name::of(&normalize(name)));
-        principals.chain(person.names()).any(|one| self.principals.contains(&normalize(one)))
+        person.names_and_principals().any(|one| self.principals.contains(&normalize(one)))
             || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
     }
 
@@ -111,6 +126,12 @@ impl Target {
         };
         self.all().flat_map(keys).collect()
     }
+}
+
+/// The forms of a listed name or principal by which [`Target::new`] looks its person up.
+pub(in crate::approval) fn lookup_keys(name: &str) -> [String; 2] {
+    let name = normalize(name);
+    [Name::of(&name).mailbox, name]
 }
 
 /// The part of a stop's name that decides whom the stop reaches, folded.

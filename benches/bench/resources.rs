@@ -1,0 +1,74 @@
+//! What the first server and the database use, from `/proc` (proc(5)).
+
+use std::{fs, time::Duration};
+
+use nix::{time::clock_getcpuclockid, unistd::Pid};
+
+use super::{
+    Bench,
+    measure::{Costs, Figures},
+};
+
+impl Bench {
+    pub fn server_pid(&self) -> Pid {
+        Pid::from_raw(self.servers[0].process.id().expect("running").cast_signed())
+    }
+
+    pub fn server_kib(&self) -> i64 {
+        self.server_counter("status", "VmRSS:")
+    }
+
+    /// The number of calls to `write` and its relatives so far.
+    pub fn server_writes(&self) -> i64 {
+        self.server_counter("io", "syscw:")
+    }
+
+    fn server_counter(&self, file: &str, name: &str) -> i64 {
+        let text = fs::read_to_string(format!("/proc/{}/{file}", self.server_pid()));
+        let text = text.expect("a process");
+        let line = text.lines().find(|line| line.starts_with(name)).expect("the counter");
+        line.split_whitespace().nth(1).and_then(|count| count.parse().ok()).expect("a number")
+    }
+
+    pub fn server_cpu(&self) -> Duration {
+        cpu_time(self.server_pid()).expect("a process")
+    }
+
+    /// The processor time of all processes of the database, also those that have ended.
+    pub fn database_cpu(&self) -> Duration {
+        let postmaster = self.cluster.pid().expect("running").to_string();
+        let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"));
+        let children = children.expect("a process");
+        let running = children.split_whitespace().chain([&*postmaster]);
+        let running = running.filter_map(|pid| cpu_time(Pid::from_raw(pid.parse().ok()?)));
+        // After the name in brackets, fields 14 and 15 count ended children, in ticks of 10 ms.
+        let stat = fs::read_to_string(format!("/proc/{postmaster}/stat")).expect("a process");
+        let ended = stat.rsplit(')').next().expect("fields").split_whitespace().skip(13).take(2);
+        let ticks: u64 = ended.map(|field| field.parse::<u64>().expect("a number")).sum();
+        running.sum::<Duration>() + Duration::from_millis(10 * ticks)
+    }
+
+    /// Measures calls, and their costs for the database.
+    pub async fn with_costs(&self, measuring: impl Future<Output = Figures>) -> Figures {
+        let client = self.connect().await;
+        let wal = async || {
+            let written = "SELECT (pg_current_wal_insert_lsn() - '0/0')::bigint";
+            let row = client.query_one(written, &[]).await.expect("a position");
+            row.get::<_, i64>(0).cast_unsigned()
+        };
+        let (cpu, written) = (self.database_cpu(), wal().await);
+        let server_cpu = self.server_cpu();
+        let figures = measuring.await;
+        let calls = u32::try_from(figures.calls).expect("fits");
+        let cpu = self.database_cpu().saturating_sub(cpu) / calls;
+        let server_cpu = (self.server_cpu() - server_cpu) / calls;
+        let database =
+            Costs { server_cpu, cpu, wal_bytes: (wal().await - written) / u64::from(calls) };
+        Figures { database, ..figures }
+    }
+}
+
+/// `None`: the process has ended.
+fn cpu_time(pid: Pid) -> Option<Duration> {
+    clock_getcpuclockid(pid).and_then(|clock| clock.now()).ok().map(Duration::from)
+}

@@ -1,0 +1,114 @@
+//! Compares each lookup in the index with a scan of all people.
+
+use proptest::{collection::vec, option, prelude::*, sample::select};
+
+use super::*;
+use crate::approval::stop::target::Target;
+
+/// Few parts, so that names often collide in one spelling or another.
+const PARTS: [&str; 24] = [
+    "sam",
+    "Sam",
+    "ｓａｍ",
+    "sam\u{200c}",
+    "kim",
+    "7",
+    "山田",
+    "太郎",
+    "★",
+    "ß",
+    "ss",
+    " ",
+    "  ",
+    ".",
+    "+ci",
+    "@",
+    "@a.example",
+    "@b.example",
+    ":",
+    "corp:",
+    "/",
+    " <",
+    ">",
+    " (",
+];
+
+fn text() -> impl Strategy<Value = String> {
+    prop_oneof![2 => vec(select(&PARTS[..11]), 1..2), 3 => vec(select(&PARTS[..]), 1..5)]
+        .prop_map(|parts| parts.concat())
+}
+
+fn principal() -> impl Strategy<Value = Principal> {
+    (select(&["corp", "tokens"][..]), text())
+        .prop_filter_map("invalid", |(issuer, subject)| Principal::new(issuer, &subject).ok())
+}
+
+fn alias() -> impl Strategy<Value = Alias> {
+    text().prop_filter_map("invalid", |text| Alias::parse(text).ok())
+}
+
+fn name() -> impl Strategy<Value = OnBehalfOf> {
+    let text = prop_oneof![text(), principal().prop_map(String::from)];
+    text.prop_filter_map("invalid", |text| OnBehalfOf::parse(text).ok())
+}
+
+fn actor() -> impl Strategy<Value = Actor> {
+    (principal(), option::of(alias())).prop_map(|(principal, alias)| Actor { principal, alias })
+}
+
+fn people() -> impl Strategy<Value = People> {
+    let person = (alias(), vec(principal(), 0..3), vec(alias(), 0..3))
+        .prop_map(|(name, principals, aliases)| Person { name, principals, aliases });
+    vec(person, 0..6).prop_map(|listed| People::new(listed, Vec::new()))
+}
+
+fn scan(people: &People, matches: impl Fn(&Person) -> bool) -> Vec<usize> {
+    (0..people.listed.len()).filter(|index| matches(&people.listed[*index])).collect()
+}
+
+proptest! {
+    #[test]
+    fn actor_resolves_as_in_a_scan(people in people(), actor in actor()) {
+        let listed = scan(&people, |person| {
+            person.principals.contains(&actor.principal)
+                || actor.aliases().any(|alias| person.has_name(&fold(alias)))
+        });
+        let own = actor.aliases().chain([actor.principal.subject()]);
+        let mut names: BTreeSet<String> = own.flat_map(spellings).collect();
+        let namesakes = scan(&people, |person| person.spellings().any(|one| names.contains(&one)));
+        let related = if listed.is_empty() { &namesakes } else { &listed };
+        names.extend(related.iter().flat_map(|index| people.listed[*index].spellings()));
+        let resolved = people.resolve(&actor);
+        prop_assert_eq!((resolved.listed, resolved.names), (listed, names));
+    }
+
+    #[test]
+    fn name_is_found_as_in_a_scan(people in people(), name in name()) {
+        let folded = fold(name.as_str());
+        let exact = scan(&people, |one| one.names_and_principals().any(|own| fold(own) == folded));
+        prop_assert_eq!(people.find_all_by_name(&folded), exact);
+
+        let words = Words::of(name.as_str());
+        let mentioned = scan(&people, |person| person.names().any(|own| words.mentions(own)));
+        prop_assert_eq!(people.mentions_listed(&name), !mentioned.is_empty());
+
+        let scanned = Target::written(&name).with_names_of(people.listed.iter());
+        prop_assert_eq!(Target::new(&name, &people), scanned);
+    }
+
+    #[test]
+    fn persons_are_those_of_comparing_all_pairs(people in people(), actors in vec(actor(), 0..7)) {
+        let mut expected: Vec<Vec<usize>> = Vec::new();
+        for (index, actor) in actors.iter().enumerate() {
+            let is_same = |person: &mut Vec<usize>| {
+                person.iter().any(|other| people.are_same_person(&actors[*other], actor))
+            };
+            let mut person: Vec<usize> = expected.extract_if(.., is_same).flatten().collect();
+            person.push(index);
+            person.sort_unstable();
+            expected.push(person);
+        }
+        expected.sort();
+        prop_assert_eq!(people.persons(&actors), expected);
+    }
+}

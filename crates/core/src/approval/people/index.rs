@@ -1,0 +1,39 @@
+//! Finds listed people by name, so that a call costs the same however many there are.
+
+use std::collections::{BTreeSet, HashMap};
+
+use super::{Person, spellings};
+use crate::approval::{
+    case_fold::{NameSet, fold},
+    stop::target,
+};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct PeopleIndex {
+    /// The indices of people, by each folded form in which a rule compares their names and
+    /// principals.
+    by_key: HashMap<String, Vec<usize>>,
+    /// The names of all people.
+    pub(super) names: NameSet,
+}
+
+impl PeopleIndex {
+    pub(super) fn new(listed: &[Person]) -> Self {
+        let mut by_key: HashMap<String, Vec<usize>> = HashMap::new();
+        for (index, person) in listed.iter().enumerate() {
+            let keys = |name| spellings(name).chain([fold(name)]).chain(target::lookup_keys(name));
+            for key in person.names_and_principals().flat_map(keys).collect::<BTreeSet<_>>() {
+                by_key.entry(key).or_default().push(index);
+            }
+        }
+        Self { by_key, names: listed.iter().flat_map(Person::names).collect() }
+    }
+
+    pub(super) fn candidates(&self, keys: impl IntoIterator<Item: AsRef<str>>) -> BTreeSet<usize> {
+        keys.into_iter()
+            .filter_map(|key| self.by_key.get(key.as_ref()))
+            .flatten()
+            .copied()
+            .collect()
+    }
+}

@@ -1,0 +1,135 @@
+//! Tells background jobs which logs have changed, so that they need not visit every log each
+//! second.
+//!
+//! Wake-ups name the changed logs. They can be lost, so a sweep also visits all logs: every second
+//! in a small installation, and less often the more logs there are.
+
+use std::{
+    collections::BTreeSet,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use approval_api::names::Namespace;
+use approval_core::policy::Selector;
+use tokio::time::Instant;
+
+use crate::store::{Store, StoreError, client::rows::Columns};
+
+/// How much each log adds to the time between two sweeps.
+const SWEEP_INTERVAL_PER_LOG: Duration = Duration::from_millis(5);
+
+/// With a job's own interval, a change without a wake-up is noticed within 30 seconds.
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(25);
+
+/// How long the number of logs is cached.
+const LOG_COUNT_TTL: Duration = Duration::from_mins(1);
+
+/// Beyond this many changed logs, the job sweeps instead.
+const MAX_CHANGED_LOGS: usize = 10_000;
+
+const COUNT_LOGS: &str = "-- count_logs()
+SELECT count(*)::integer FROM approval_authority.logs AS l";
+
+/// The logs that one job has yet to look at.
+#[derive(Debug, Default)]
+pub struct ChangedLogs(Mutex<Changes>);
+
+#[derive(Debug, Default)]
+struct Changes {
+    namespaces: BTreeSet<Namespace>,
+    /// `None`: a sweep is due now.
+    last_sweep: Option<Instant>,
+}
+
+impl ChangedLogs {
+    pub fn insert(&self, namespace: &Namespace) {
+        let mut changes = self.lock();
+        changes.namespaces.insert(namespace.clone());
+        if changes.namespaces.len() > MAX_CHANGED_LOGS {
+            *changes = Changes::default();
+        }
+    }
+
+    /// Makes the next round a sweep. Call it when wake-ups may have been lost, or a round failed.
+    pub fn insert_all(&self) {
+        *self.lock() = Changes::default();
+    }
+
+    /// The logs for the next round, possibly none. Insert those again that the round does not
+    /// finish.
+    pub async fn take(&self, store: &Store) -> Result<Selector<Namespace>, StoreError> {
+        Ok(self.take_at(Instant::now(), store.sweep_interval().await?))
+    }
+
+    fn take_at(&self, now: Instant, sweep_interval: Duration) -> Selector<Namespace> {
+        let mut changes = self.lock();
+        let namespaces = mem::take(&mut changes.namespaces);
+        if changes.last_sweep.is_some_and(|last| now < last + sweep_interval) {
+            return Selector::Some(namespaces.into_iter().collect());
+        }
+        changes.last_sweep = Some(now);
+        Selector::all()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Changes> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The number of logs, and when they were counted.
+pub(in crate::store) type LogCount = Arc<Mutex<Option<(u32, Instant)>>>;
+
+impl Store {
+    /// The shortest time between two visits of all logs by one job: 5 ms for each log, and at most
+    /// 25 s.
+    pub async fn sweep_interval(&self) -> Result<Duration, StoreError> {
+        let cached = *self.log_count.lock().unwrap_or_else(PoisonError::into_inner);
+        let logs = match cached {
+            Some((logs, counted)) if counted.elapsed() < LOG_COUNT_TTL => logs,
+            Some(_) | None => {
+                let lease = self.reading_connection().await?;
+                let row = lease.with_timeout(lease.query_one(COUNT_LOGS, &[])).await?;
+                let logs = Columns::of(&row).count()?;
+                *self.log_count.lock().unwrap_or_else(PoisonError::into_inner) =
+                    Some((logs, Instant::now()));
+                logs
+            }
+        };
+        Ok((SWEEP_INTERVAL_PER_LOG * logs).min(MAX_SWEEP_INTERVAL))
+    }
+}
+
+/// The parameter of a statement about some logs: their names, or null for all.
+pub(in crate::store) fn names_or_null(namespaces: &Selector<Namespace>) -> Option<Vec<&str>> {
+    match namespaces {
+        Selector::All(_) => None,
+        Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sweep_finds_a_change_whose_wake_up_was_lost() {
+        let (changed, start) = (ChangedLogs::default(), Instant::now());
+        let take =
+            |seconds| changed.take_at(start + Duration::from_secs(seconds), MAX_SWEEP_INTERVAL);
+        let default = Namespace::default_namespace();
+        assert_eq!(take(0), Selector::all());
+        changed.insert(&default);
+        changed.insert(&default);
+        assert_eq!(take(1), Selector::Some(vec![default]));
+        assert_eq!(take(24), Selector::Some(Vec::new()));
+        assert_eq!(take(25), Selector::all());
+        changed.insert_all();
+        assert_eq!(take(26), Selector::all());
+        for number in 0..=MAX_CHANGED_LOGS {
+            changed.insert(&Namespace::parse(number.to_string()).expect("a name"));
+        }
+        assert_eq!(take(27), Selector::all());
+    }
+}
