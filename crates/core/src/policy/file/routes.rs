@@ -87,7 +87,7 @@ pub(super) fn routes(
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
         let gate = table.rule(Some(&request), defaults, actions, &span, errors);
-        read.routes.push(Route { request, gate });
+        read.add_route(Route { request, gate });
     }
     for table in tools {
         let span = table.span();
@@ -103,7 +103,7 @@ pub(super) fn routes(
             errors.add(&span, message);
         }
         let gate = table.rule(None, defaults, actions, &span, errors);
-        read.tools.push(Tool { tool, gate });
+        read.add_tool(Tool { tool, gate });
     }
     read
 }

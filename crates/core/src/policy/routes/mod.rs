@@ -21,7 +21,8 @@ pub(super) use self::path::glob_matches;
 use self::{
     body::{Body, BodyKind},
     closed::closing_gate,
-    form_fields::pairs,
+    form_fields::{Field, pairs},
+    index::RouteIndex,
     path::{Path, is_same},
     request::names_method,
     source::RequestParts,
@@ -43,6 +44,7 @@ mod credentials;
 mod form_fields;
 #[cfg(test)]
 mod fuzz_tests;
+mod index;
 mod operation;
 mod path;
 mod request;
@@ -80,6 +82,8 @@ pub struct Routes {
     /// In the order of the file: the first that matches a request counts.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
+    #[serde(skip)]
+    index: RouteIndex,
 }
 
 /// A kind of request.
@@ -196,11 +200,26 @@ impl Routes {
         settings: &Settings,
     ) -> (Treatment, Option<ClientRequest>) {
         let mcp: &[Template] = if self.tools.is_empty() { &[] } else { &settings.mcp };
-        let gated = self.routes.iter().filter(|route| route.gate.is_some());
-        let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
+        let (query, destination) =
+            (pairs(request.query().unwrap_or_default()), request.destination());
+        let routes = self
+            .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
+        let gated = routes.iter().filter(|route| route.gate.is_some());
+        let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
-        let read = ParsedRequest { policy: self, settings, gates, request, path, body, is_for_mcp };
+        let read = ParsedRequest {
+            policy: self,
+            settings,
+            routes,
+            gates,
+            request,
+            path,
+            query,
+            destination,
+            body,
+            is_for_mcp,
+        };
         let (treatment, call) = match read.check() {
             Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
             Err(refusal) => (Err(refusal), None),
@@ -213,10 +232,14 @@ impl Routes {
 struct ParsedRequest<'a> {
     policy: &'a Routes,
     settings: &'a Settings,
-    /// The gated routes, and the paths of the MCP server.
+    /// The routes that a backend may find in the request, in the order of the file.
+    routes: Vec<&'a Route>,
+    /// The gated ones among them, and the paths of the MCP server.
     gates: Vec<&'a Template>,
     request: &'a HttpRequest<'a>,
     path: Path<'a>,
+    query: Vec<Field>,
+    destination: Option<Path<'a>>,
     body: Body<'a>,
     is_for_mcp: bool,
 }
@@ -252,7 +275,7 @@ impl ParsedRequest<'_> {
                 is_message || gate.is_some_and(GateRule::reads_body),
             )?;
         }
-        let has_gates = policy.tools.iter().any(|tool| tool.gate.is_some());
+        let has_gates = policy.index.has_gated_tools;
         let call = match body.error {
             Some(why) if is_read && !is_message => Err(why.to_owned()),
             _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
@@ -285,7 +308,7 @@ impl ParsedRequest<'_> {
 
     /// The first tool that matches a name.
     fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
-        let tool = self.policy.tools.iter().find(|tool| glob_matches(&tool.tool, name));
+        let tool = self.policy.find_tool(name);
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
     }
 
@@ -324,7 +347,7 @@ impl ParsedRequest<'_> {
     fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let method = self.request.method;
         let (mut too_narrow, mut closed_by) = (None, None);
-        let routes = self.policy.routes.iter().filter(|route| route.request.is_for(method));
+        let routes = self.routes.iter().copied().filter(|route| route.request.is_for(method));
         for route in routes.filter(|route| route.request.matches(path)) {
             match (route.request.takes_escapes_of(path), &route.gate) {
                 (true, Some(_)) => return Ok(route),
@@ -358,10 +381,9 @@ impl ParsedRequest<'_> {
     /// Refuses a request that names a second path or method. Returns whether some backends find a
     /// gated path in it.
     fn check_fields(&self) -> Result<bool, Refusal> {
-        let Self { request, path, body, gates, .. } = self;
+        let Self { policy, request, path, query, destination, body, gates, .. } = self;
         let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
-        let query = pairs(request.query().unwrap_or_default());
-        let (fields, destination) = (query.iter().chain(&body.form), request.destination());
+        let fields = query.iter().chain(&body.form);
         let mut is_on_gated_path = path.segments.is_none();
         for gate in gates {
             let is_named =
@@ -379,7 +401,7 @@ impl ParsedRequest<'_> {
         // In JSON, `method` is often a field of its own, for example of a webhook.
         let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
         let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
-        let methods = gates.iter().map(|gate| &*gate.method).chain(METHODS);
+        let methods = policy.index.gated_methods.iter().map(String::as_str).chain(METHODS);
         let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
         for (name, value) in fields.filter(|(name, _)| names_method(name)) {
             // Backends disagree about where the value of a part begins, so its name is enough.

@@ -169,7 +169,7 @@ pub(super) fn may_end_with(segment: &str, suffix: &str) -> bool {
     rests.any(|rest| !rest.starts_with(is_name_char))
 }
 
-fn is_name_char(c: char) -> bool {
+pub(super) fn is_name_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_' || c == '-'
 }
 

@@ -72,6 +72,11 @@ impl Template {
         &self.text[self.method.len() + 1..]
     }
 
+    /// The last fixed segment. Every form in which a backend may find the template has it.
+    pub(super) fn last_literal(&self) -> Option<&str> {
+        literals(&self.path).last()
+    }
+
     /// Whether a path is exactly what the template says.
     pub(super) fn matches(&self, path: &Path<'_>) -> bool {
         let Some(segments) = &path.segments else {
