@@ -27,6 +27,7 @@ mod explain_operation;
 mod files;
 mod generate;
 mod health;
+mod heap;
 mod init;
 mod logs;
 mod migrate;

@@ -47,9 +47,13 @@ fn alias() -> impl Strategy<Value = Alias> {
     text().prop_filter_map("invalid", |text| Alias::parse(text).ok())
 }
 
-fn name() -> impl Strategy<Value = OnBehalfOf> {
-    let text = prop_oneof![text(), principal().prop_map(String::from)];
-    text.prop_filter_map("invalid", |text| OnBehalfOf::parse(text).ok())
+/// Every listed name, also cut off and joined with other text. Random names would seldom match.
+fn names_near(people: &People, other: &str) -> Vec<OnBehalfOf> {
+    let near = people.listed.iter().flat_map(Person::names_and_principals).flat_map(|name| {
+        let start = name.split(['@', '+']).next().unwrap_or(name);
+        [name, start, &format!("{name}{other}"), &format!("{other}{name}")].map(OnBehalfOf::parse)
+    });
+    near.chain([OnBehalfOf::parse(other)]).flatten().collect()
 }
 
 fn actor() -> impl Strategy<Value = Actor> {
@@ -83,17 +87,19 @@ proptest! {
     }
 
     #[test]
-    fn name_is_found_as_in_a_scan(people in people(), name in name()) {
-        let folded = fold(name.as_str());
-        let exact = scan(&people, |one| one.names_and_principals().any(|own| fold(own) == folded));
-        prop_assert_eq!(people.find_all_by_name(&folded), exact);
+    fn name_is_found_as_in_a_scan(people in people(), other in text()) {
+        for name in names_near(&people, &other) {
+            let folded = fold(name.as_str());
+            let has_name = |one: &Person| one.names_and_principals().any(|own| fold(own) == folded);
+            prop_assert_eq!(people.find_all_by_name(&folded), scan(&people, has_name));
 
-        let words = Words::of(name.as_str());
-        let mentioned = scan(&people, |person| person.names().any(|own| words.mentions(own)));
-        prop_assert_eq!(people.mentions_listed(&name), !mentioned.is_empty());
+            let words = Words::of(name.as_str());
+            let mentioned = scan(&people, |person| person.names().any(|own| words.mentions(own)));
+            prop_assert_eq!(people.mentions_listed(&name), !mentioned.is_empty());
 
-        let scanned = Target::written(&name).with_names_of(people.listed.iter());
-        prop_assert_eq!(Target::new(&name, &people), scanned);
+            let scanned = Target::written(&name).with_names_of(people.listed.iter());
+            prop_assert_eq!(Target::new(&name, &people), scanned);
+        }
     }
 
     #[test]
