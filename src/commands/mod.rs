@@ -30,6 +30,7 @@ mod health;
 mod heap;
 mod init;
 mod logs;
+mod mcp;
 mod migrate;
 mod notify;
 mod open_store;
@@ -158,6 +159,9 @@ Examples:
     Notify(NotifyCommand),
     #[command(flatten)]
     People(Box<approval_cli::Command>),
+    /// Start an MCP server that speaks stdio, and hold its tool calls until a person has approved
+    /// them.
+    Mcp(Box<mcp::McpArgs>),
     /// Print the completion script for a shell.
     Completions(generate::Completions),
     /// Print the manual page.
@@ -252,6 +256,7 @@ pub fn main() -> ExitCode {
         // These commands print text for people and have no log.
         Command::People(_)
         | Command::Policy(PolicyCommand::Compare(_))
+        | Command::Mcp(_)
         | Command::Completions(_)
         | Command::Man(_) => {}
         _ => logs::init(LogFormat::Human),
@@ -300,6 +305,7 @@ pub fn main() -> ExitCode {
                 startup_failure_code
             });
         }
+        Command::Mcp(arguments) => return mcp::main(*arguments).unwrap_or_else(report_error),
         Command::Completions(completions) => return exit::exit_code(completions.run()),
         Command::Man(man) => return exit::exit_code(man.run()),
     };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use approval_core::{
     parse::document,
     policy::{
-        backend::Backends,
+        backend::{Backend, Backends},
         routes::{Settings, Template},
     },
 };
@@ -25,7 +25,8 @@ const POLICY_KEYS: [&str; 7] =
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProxyConfig {
-    /// Where a proxy says who sent a request. A policy with routes or tools needs it.
+    /// Where a proxy says who sent a request. A policy with routes needs it, and so does one
+    /// with tools at `mcp.path`.
     pub on_behalf_of: Option<UserSource>,
     /// The longest body that the proxy sends, in bytes.
     pub longest_body: usize,
@@ -160,8 +161,8 @@ impl TryFrom<String> for UserSource {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct McpConfig {
-    /// The paths of the MCP server behind a proxy: one string, or a list. A policy with tools needs
-    /// it.
+    /// The paths of the MCP server behind a proxy: one string, or a list. A policy with both tools
+    /// and routes needs it.
     pub path: McpPaths,
 }
 
@@ -201,7 +202,13 @@ impl TryFrom<Vec<String>> for McpPaths {
 /// errors.
 pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backends) -> Vec<String> {
     let mut missing = Vec::new();
-    if proxy.on_behalf_of.is_none() && !backends.is_empty() {
+    // Without routes or `mcp.path`, no HTTP request passes. The tools then serve only the command
+    // `mcp`, which names its user.
+    let has_routes = |backend: &Backend| !backend.routes.routes.is_empty();
+    let has_tools = |backend: &Backend| !backend.routes.tools.is_empty();
+    let serves_http =
+        |backend: &Backend| has_routes(backend) || has_tools(backend) && !mcp.path.0.is_empty();
+    if proxy.on_behalf_of.is_none() && backends.iter().any(serves_http) {
         missing.push(
             "the policy gates requests behind a proxy, so set proxy.on_behalf_of: users could otherwise approve their own \
              requests, and use each other's approvals"
@@ -211,9 +218,11 @@ pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backend
     if proxy.hiding_key_file.is_none() && backends.gate_rules().any(|gate| !gate.hide.is_empty()) {
         missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
     }
-    if mcp.path.0.is_empty() && backends.iter().any(|backend| !backend.routes.tools.is_empty()) {
+    if mcp.path.0.is_empty() && backends.iter().any(|one| has_tools(one) && has_routes(one)) {
         missing.push(
-            "the policy gates tools, so set mcp.path to the path of the MCP server".to_owned(),
+            "the policy has tools beside routes, so set mcp.path to the path of the MCP server; \
+             tools for the command `mcp` can have a backend of their own instead"
+                .to_owned(),
         );
     }
     missing

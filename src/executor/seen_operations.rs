@@ -18,10 +18,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::approval::{
-    Approval, Operation,
-    gate::{Consumes, Require},
-};
+use approval_core::approval::{Approval, Operation, gate::Require};
 use uuid::Uuid;
 
 /// Operations that are remembered. They use half a megabyte. If there are more, some evict others.
@@ -63,7 +60,7 @@ impl SeenOperations {
 
     /// The approval that a call will probably use. No other call gets it.
     pub(super) fn take_approved(&self, call: &Require) -> Option<Uuid> {
-        if call.consumes == Consumes::Nothing {
+        if !call.consumes.may_consume() {
             return None;
         }
         let hash = self.hash(&call.namespace, &call.operation);

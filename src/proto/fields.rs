@@ -13,7 +13,7 @@ use prost_types::Duration as ProtoDuration;
 use uuid::Uuid;
 
 /// Longest wait for a decision.
-const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
+pub(crate) const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The most violations that an error names in one list. The error must fit into HTTP headers and
 /// leave room for violations in other fields.

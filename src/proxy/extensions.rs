@@ -1,28 +1,207 @@
-//! The settings that a proxy sends in `context_extensions`. They come from its own configuration,
-//! so no client can choose them.
+//! The `context_extensions` of a check: what the proxy itself states about a request.
+//!
+//! No header of a client reaches them, so they are trusted as far as the proxy's credential is.
+//! `docs/proxy.md` describes the keys.
 
-use approval_core::policy::{backend::Backend, routes::Refusal};
+use std::{collections::HashMap, time::Duration};
 
-use crate::{auth::Caller, proto::envoy::AttributeContext};
+use approval_api::names::{OnBehalfOf, Text};
+use approval_core::{
+    approval::gate::Consumes,
+    error::Error,
+    parse::duration,
+    policy::{
+        backend::Backend,
+        routes::{Refusal, Transport},
+    },
+};
+use uuid::Uuid;
 
-/// The key for the name of the backend.
-pub(super) const BACKEND_KEY: &str = "backend";
+use crate::{auth::Caller, proto::fields::MAX_WAIT};
 
-/// The backend that the proxy names, if it may.
-pub(super) fn backend<'a>(
-    attributes: &AttributeContext,
-    caller: &'a Caller,
-) -> Result<&'a Backend, Refusal> {
-    let name = attributes.context_extensions.get(BACKEND_KEY).map(String::as_str);
-    let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
-    let Some(name) = name else { return Ok(backend) };
-    let why = if !backend.principals.selects(&caller.principal) {
-        format!("the proxy is not among the principals of the backend {name}")
-    } else if caller.scope(&backend.namespace).is_none() {
-        // Its ungated requests would escape the stops of that namespace.
-        format!("the proxy is not a requester in the namespace of the backend {name}")
-    } else {
-        return Ok(backend);
-    };
-    Err(Refusal::Unlisted(why))
+const BACKEND: &str = "backend";
+const USER: &str = "user";
+const TRANSPORT: &str = "transport";
+const MAX_BODY_BYTES: &str = "max_body_bytes";
+const WARNING: &str = "warning";
+const REQUEST_ID: &str = "request_id";
+const APPROVAL_ID: &str = "approval_id";
+const CONSUME: &str = "consume";
+const WAIT: &str = "wait";
+
+/// The transport of a single MCP message, without HTTP around it.
+const MCP_STDIO: &str = "mcp-stdio";
+
+/// The longest warning. It shares the 2,000 characters of a reason with the requester's words.
+pub(crate) const MAX_WARNING_CHARS: usize = 600;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Extensions {
+    /// The backend whose routes and tools apply.
+    pub(crate) backend: Option<String>,
+    /// The sender of the request. It replaces `proxy.on_behalf_of`.
+    pub(crate) user: Option<OnBehalfOf>,
+    pub(crate) transport: Transport,
+    /// The longest body that this proxy sends. It replaces `proxy.longest_body`.
+    pub(crate) max_body_bytes: Option<usize>,
+    /// Approvers read it before the reason. The approval does not cover it.
+    pub(crate) warning: Option<Text>,
+    /// The same in all checks of one request, so that a check can be retried after a lost response.
+    pub(crate) request_id: Option<String>,
+    /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
+    pub(crate) consumes: Consumes,
+    /// How long a pending check waits for a decision.
+    pub(crate) wait: Duration,
+}
+
+impl Extensions {
+    /// Fails on an unknown key, too: a misspelled `backend` or `consume` must not select a default.
+    pub(crate) fn parse(map: &HashMap<String, String>) -> Result<Self, Error> {
+        let mut parsed = Self::default();
+        let problems = map.iter().filter_map(|(key, value)| {
+            parsed.set(key, value).err().map(|why| format!("{key:?} {why}"))
+        });
+        let mut problems: Vec<String> = problems.collect();
+        if parsed.transport == Transport::McpStdio && !map.contains_key(USER) {
+            problems.push(format!("{USER:?} is required with the transport {MCP_STDIO}"));
+        }
+        if problems.is_empty() {
+            return Ok(parsed);
+        }
+        problems.sort();
+        Err(Error::invalid("attributes.context_extensions", problems.join("; ")))
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match (key, value) {
+            (BACKEND, name) => self.backend = Some(name.to_owned()),
+            (_, "") => return Err("must not be empty".to_owned()),
+            (USER, name) => self.user = Some(OnBehalfOf::parse(name)?),
+            (TRANSPORT, "http") => self.transport = Transport::Http,
+            (TRANSPORT, MCP_STDIO) => self.transport = Transport::McpStdio,
+            (TRANSPORT, _) => return Err(format!("must be http or {MCP_STDIO}")),
+            (MAX_BODY_BYTES, bytes) => {
+                self.max_body_bytes = Some(bytes.parse().map_err(|_| "must be a number of bytes")?);
+            }
+            (WARNING, text) if text.chars().count() > MAX_WARNING_CHARS => {
+                return Err(format!("must have at most {MAX_WARNING_CHARS} characters"));
+            }
+            (WARNING, text) => self.warning = Some(Text::parse(text)?),
+            (REQUEST_ID, id) => self.request_id = Some(id.to_owned()),
+            (APPROVAL_ID, id) => {
+                let id = Uuid::try_parse(id).map_err(|_| "must be a UUID")?;
+                self.consumes = Consumes::new(Some(id), self.consumes.may_consume());
+            }
+            (CONSUME, flag) => {
+                let may_consume = flag.parse().map_err(|_| "must be true or false")?;
+                self.consumes = Consumes::new(self.consumes.named(), may_consume);
+            }
+            (WAIT, text) => {
+                let wait = Duration::try_from(duration::parse(text)?).ok();
+                self.wait = wait.filter(|wait| *wait <= MAX_WAIT).ok_or("must be 0s to 60s")?;
+            }
+            _ => return Err("is not a known key".to_owned()),
+        }
+        Ok(())
+    }
+
+    /// The map that [`Self::parse`] reads, without the keys that have their default.
+    pub(crate) fn to_map(&self) -> HashMap<String, String> {
+        let Self { backend, user, transport, max_body_bytes, warning, request_id, consumes, wait } =
+            self;
+        let entries = [
+            (BACKEND, backend.clone()),
+            (USER, user.as_ref().map(ToString::to_string)),
+            (TRANSPORT, (*transport == Transport::McpStdio).then(|| MCP_STDIO.to_owned())),
+            (MAX_BODY_BYTES, max_body_bytes.map(|bytes| bytes.to_string())),
+            (WARNING, warning.as_ref().map(ToString::to_string)),
+            (REQUEST_ID, request_id.clone()),
+            (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
+            (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
+            (WAIT, (!wait.is_zero()).then(|| format!("{}ms", wait.as_millis()))),
+        ];
+        entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+    }
+
+    /// The backend that the proxy names, if it may.
+    pub(super) fn backend<'a>(&self, caller: &'a Caller) -> Result<&'a Backend, Refusal> {
+        let name = self.backend.as_deref();
+        let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
+        let Some(name) = name else { return Ok(backend) };
+        let why = if !backend.principals.selects(&caller.principal) {
+            format!("the proxy is not among the principals of the backend {name}")
+        } else if caller.scope(&backend.namespace).is_none() {
+            // Its ungated requests would escape the stops of that namespace.
+            format!("the proxy is not a requester in the namespace of the backend {name}")
+        } else {
+            return Ok(backend);
+        };
+        Err(Refusal::Unlisted(why))
+    }
+
+    /// The reason that approvers read. The warning comes first, so that no long reason displaces
+    /// it.
+    pub(super) fn reason(&self, reason: Text) -> Result<Text, Error> {
+        let Some(warning) = &self.warning else { return Ok(reason) };
+        let text = format!("Warning: {warning}\n{reason}");
+        Text::parse(text.chars().take(Text::MAX_CHARS).collect::<String>()).map_err(Error::internal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(entries: &[(&str, &str)]) -> Result<Extensions, Error> {
+        Extensions::parse(&entries.iter().map(|&(key, value)| (key.into(), value.into())).collect())
+    }
+
+    #[test]
+    fn extensions_survive_the_wire() {
+        let id = Uuid::from_u128(7);
+        for consumes in [Consumes::Any, Consumes::Nothing, Consumes::Only(id), Consumes::NotYet(id)]
+        {
+            let extensions = Extensions {
+                backend: Some("files".to_owned()),
+                user: OnBehalfOf::parse("sam").ok(),
+                transport: Transport::McpStdio,
+                max_body_bytes: Some(1024),
+                warning: Text::parse("look twice").ok(),
+                request_id: Some("r1".to_owned()),
+                consumes,
+                wait: Duration::from_millis(44_500),
+            };
+            assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
+        }
+        assert!(Extensions::default().to_map().is_empty());
+    }
+
+    #[test]
+    fn error_names_every_invalid_or_unknown_key() {
+        let long = "x".repeat(MAX_WARNING_CHARS + 1);
+        let invalid = [
+            ("request_id", ""),
+            ("user", "a\nb"),
+            ("transport", "smtp"),
+            ("max_body_bytes", "-1"),
+            ("warning", &long),
+            ("approval_id", "7"),
+            ("consume", "no"),
+            ("wait", "61s"),
+            ("consumes", "false"),
+        ];
+        let error = parse(&invalid).expect_err("invalid").to_string();
+        for (key, _) in invalid {
+            assert!(error.contains(&format!("{key:?} ")), "{key}: {error}");
+        }
+        assert!(parse(&[("transport", "mcp-stdio")]).is_err(), "it names no user");
+    }
+
+    #[test]
+    fn longest_reason_does_not_displace_the_warning() {
+        let extensions = parse(&[("warning", "look twice")]).expect("valid");
+        let reason = Text::parse("x".repeat(Text::MAX_CHARS)).expect("valid");
+        let reason = extensions.reason(reason).expect("a reason");
+        assert!(reason.as_str().starts_with("Warning: look twice\nxxx"));
+    }
 }

@@ -14,7 +14,7 @@ use tower::{Service, service_fn};
 
 use super::{
     AuthorizationService, ProxyCheck,
-    extensions::BACKEND_KEY,
+    extensions::Extensions,
     response::{Rejection, ResponseFormat},
     text,
 };
@@ -80,9 +80,7 @@ async fn serve(
     let backend = request.extensions_mut().remove::<NamedBackend>();
     let decide = |authenticated, headers, body| async move {
         let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
-        if let Some(NamedBackend(name)) = backend {
-            check.attributes.context_extensions.insert(BACKEND_KEY.to_owned(), name);
-        }
+        check.extensions.backend = backend.map(|NamedBackend(name)| name);
         service.decide(authenticated, check).await.map(write)
     };
     Ok(auth.serve_http(request, decide, failure).await)
@@ -123,7 +121,8 @@ fn read(
     let request = Some(envoy::Request { http: Some(http) });
     let attributes = AttributeContext { request, ..Default::default() };
     let metadata = MetadataMap::from_headers(headers);
-    Ok(ProxyCheck { attributes, metadata, deadline: None, sent, request_id })
+    let extensions = Extensions { request_id, ..Extensions::default() };
+    Ok(ProxyCheck { attributes, metadata, deadline: None, sent, extensions })
 }
 
 /// Removes a header of the proxy. If it occurs twice, one of them may be the client's.

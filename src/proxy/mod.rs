@@ -23,12 +23,15 @@ use approval_core::{
     error::Error,
     policy::{
         backend::Backend,
-        routes::{BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Treatment},
+        routes::{
+            BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Transport, Treatment,
+        },
     },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
+    extensions::Extensions,
     other_headers::other_headers,
     response::{Hints, Rejection, ResponseFormat},
     user::{names, user},
@@ -50,10 +53,10 @@ use crate::{
     },
 };
 
-mod extensions;
+pub(crate) mod extensions;
 pub(crate) mod forward_auth;
 mod other_headers;
-mod response;
+pub(crate) mod response;
 mod user;
 
 /// The header with which clients make repeated requests recognisable.
@@ -95,8 +98,7 @@ struct ProxyCheck {
     metadata: MetadataMap,
     deadline: Option<Duration>,
     sent: BodySent,
-    /// The same in all checks of one request. The client cannot choose it.
-    request_id: Option<String>,
+    extensions: Extensions,
 }
 
 /// What to do after a request was matched with the policy.
@@ -135,8 +137,8 @@ impl authorization_server::Authorization for AuthorizationService {
         }
         let (metadata, _, request) = call.into_parts();
         let attributes = request.attributes.unwrap_or_default();
-        let check =
-            ProxyCheck { attributes, metadata, deadline, sent: BodySent::Body, request_id: None };
+        let extensions = Extensions::parse(&attributes.context_extensions).map_err(to_status)?;
+        let check = ProxyCheck { attributes, metadata, deadline, sent: BodySent::Body, extensions };
         Ok(Response::new(self.decide(authenticated, check).await.map_err(to_status)?))
     }
 }
@@ -162,8 +164,12 @@ impl AuthorizationService {
             Step::Ask { call, idempotent, has_proxy_key, format, removed, unnamed } => {
                 let policy = caller.policy.clone();
                 let (namespace, held) = (call.namespace.clone(), call.operation.clone());
+                let may_consume = call.consumes.may_consume();
                 // Boxed, so that other requests need no memory for it.
                 match Box::pin(self.approvals.run_gate(deadline, &slot, caller, *call)).await {
+                    Ok(answer) if !may_consume && response::would_pass(&answer) => {
+                        Rejection::ready(&answer).response(&format)
+                    }
                     Ok(answer) => {
                         let hints = match answer.outcome() {
                             Outcome::Pending => Hints {
@@ -202,29 +208,40 @@ impl AuthorizationService {
         caller: &Caller,
         stops: Result<Arc<[Stop]>, Error>,
     ) -> Result<Step, Error> {
-        let ProxyCheck { attributes, metadata, sent, request_id, .. } = check;
+        let ProxyCheck { attributes, metadata, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
         let http = http.ok_or_else(|| Error::invalid("attributes.request.http", "is missing"))?;
         let headers = headers(http);
         let headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-        let request = self.request(http, &headers, *sent);
-        let backend = match extensions::backend(attributes, caller) {
+        let request = match extensions.transport {
+            Transport::Http => self.request(http, &headers, *sent),
+            Transport::McpStdio => HttpRequest::stdio(&http.raw_body),
+        };
+        let backend = match extensions.backend(caller) {
             Ok(backend) => backend,
             Err(refusal) => {
                 let format = self.format(&request);
                 return Ok(Step::Respond(Rejection::from(refusal).response(&format)));
             }
         };
-        let (gating, client) = backend.routes.gating(&request, &self.proxy.requests);
-        let consumes = client.as_ref().and_then(|client| client.shown);
-        let consumes = consumes.map_or(Consumes::Any, Consumes::Only);
+        let mut settings = Cow::Borrowed(&self.proxy.requests);
+        if let Some(bytes) = extensions.max_body_bytes {
+            settings.to_mut().longest_body = bytes;
+        }
+        // This proxy does not set the header, so there it is the client's.
+        if extensions.user.is_some() && settings.user_header.is_some() {
+            settings.to_mut().user_header = None;
+        }
+        let (gating, client) = backend.routes.gating(&request, &settings);
+        let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
+        let consumes = Consumes::new(named, extensions.consumes.may_consume());
         let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
         let removed = || response::removed(&request);
         Ok(match gating {
             Treatment::Ungated => {
                 caller.check_again()?;
-                match self.is_stopped(backend, &request, attributes, caller, &stops?) {
+                match self.is_stopped(backend, &request, check, caller, &stops?) {
                     true => Step::Respond(Rejection::stopped().response(&format)),
                     false => Step::Respond(response::allow(None, removed())),
                 }
@@ -236,15 +253,17 @@ impl AuthorizationService {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
                 let unnamed = gated.unnamed.clone();
-                match self.gate_call(backend, *gated, &request, attributes, caller) {
+                match self.gate_call(backend, *gated, &request, check, caller) {
                     Ok(mut call) => {
                         // An approval stores one key. The client's also protects its own retries.
-                        if let (None, Some(id)) = (&call.key, request_id) {
+                        if let (None, Some(id)) = (&call.key, &extensions.request_id) {
                             // No key of a client has a space.
                             call.key = Some(gate_key("", &format!("request {id}"))?);
                             has_proxy_key = true;
                         }
-                        let call = Box::new(ParsedRequire { consumes, ..call });
+                        // A key could replay an approval, and so let the request pass.
+                        let key = call.key.take().filter(|_| consumes.may_consume());
+                        let call = Box::new(ParsedRequire { key, consumes, ..call });
                         Step::Ask {
                             call,
                             idempotent,
@@ -292,6 +311,7 @@ impl AuthorizationService {
             body: if http.body.is_empty() { &http.raw_body } else { http.body.as_bytes() },
             // agentgateway says so in this way, and not with a header.
             sent: if http.size == -1 { BodySent::Part } else { sent },
+            transport: Transport::Http,
         }
     }
 
@@ -301,7 +321,7 @@ impl AuthorizationService {
         &self,
         backend: &Backend,
         request: &HttpRequest<'_>,
-        attributes: &AttributeContext,
+        check: &ProxyCheck,
         caller: &Caller,
         stops: &[Stop],
     ) -> bool {
@@ -314,8 +334,11 @@ impl AuthorizationService {
         if stops.is_empty() {
             return false;
         }
-        let names = names(&self.proxy.on_behalf_of, request, attributes).into_iter();
-        let names = names.filter(|name| !name.is_empty());
+        let names = match &check.extensions.user {
+            Some(user) => vec![user.to_string()],
+            None => names(&self.proxy.on_behalf_of, request, &check.attributes),
+        };
+        let names = names.into_iter().filter(|name| !name.is_empty());
         let Ok(mut names) = names.map(OnBehalfOf::parse).collect::<Result<Vec<_>, _>>() else {
             // Nobody can say who this is.
             return true;
@@ -334,11 +357,15 @@ impl AuthorizationService {
         backend: &Backend,
         gated: GatedRequest,
         request: &HttpRequest<'_>,
-        attributes: &AttributeContext,
+        check: &ProxyCheck,
         caller: &Caller,
     ) -> Result<ParsedRequire, Rejection> {
-        let on_behalf_of = user(&self.proxy.on_behalf_of, request, attributes);
-        let on_behalf_of = on_behalf_of.map_err(Rejection::unknown_user)?;
+        let ProxyCheck { attributes, extensions, .. } = check;
+        let on_behalf_of = match &extensions.user {
+            Some(user) => Some(user.clone()),
+            None => user(&self.proxy.on_behalf_of, request, attributes)
+                .map_err(Rejection::unknown_user)?,
+        };
         // Users choose their keys independently, and for each backend.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
         let owner = format!("{}\0{user}", backend.name.as_ref().map_or("", |name| name.as_str()));
@@ -346,8 +373,8 @@ impl AuthorizationService {
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
         let GatedRequest { namespace, reason, .. } = gated;
-        let consumes = Consumes::Any;
-        Ok(ParsedRequire { namespace, operation, reason, key, consumes, wait: Duration::ZERO })
+        let (reason, consumes) = (extensions.reason(reason)?, Consumes::Any);
+        Ok(ParsedRequire { namespace, operation, reason, key, consumes, wait: extensions.wait })
     }
 }
 

@@ -13,6 +13,7 @@ mod gate;
 mod guarantees;
 mod harness;
 mod inbox;
+mod mcp;
 mod notify;
 mod performance;
 mod permissions;

@@ -80,11 +80,11 @@ pub struct ConnectionArgs {
 
 /// The authority, for one caller in one namespace.
 pub struct Authority {
-    pub(super) gate: Gate,
+    pub gate: Gate,
     /// The authority's URL.
-    pub(super) server: String,
+    pub server: String,
     /// Empty for the default namespace.
-    pub(super) namespace: String,
+    pub namespace: String,
 }
 
 impl ConnectionArgs {

@@ -24,7 +24,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 const MAX_DEADLINE: Duration = Duration::from_secs(3_600);
 
 /// The longest `wait` that the API accepts.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The configuration of a gate, from [`Gate::builder`].
 pub struct Builder {

@@ -261,6 +261,23 @@ impl Gate {
     {
         self.0.call(Duration::ZERO, |_| request.clone(), call).await
     }
+
+    /// As [`Gate::call`] for another service of the authority, such as Envoy's `Check`.
+    ///
+    /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
+    /// `request` makes the message of each attempt from the part of `wait` that is left.
+    pub async fn call_service<Request: Namespaced, Response, Responding>(
+        &self,
+        wait: Duration,
+        request: impl Fn(Duration) -> Request,
+        call: impl Fn(Channel, tonic::Request<Request>) -> Responding,
+    ) -> Result<Response, Fault>
+    where
+        Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
+    {
+        let wait = wait.min(builder::MAX_WAIT);
+        self.0.call_channel(wait, self.0.deadline + wait, request, call).await
+    }
 }
 
 /// The authority knows more rules than this crate, such as the fields that the policy requires.

@@ -31,7 +31,7 @@ pub struct Servers {
     /// The server that answered last.
     preferred: AtomicUsize,
     token: Option<Token>,
-    deadline: Duration,
+    pub(super) deadline: Duration,
     pub(super) wait: Duration,
 }
 
@@ -61,8 +61,24 @@ impl Servers {
         Req: Namespaced,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
+        let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
+        self.call_channel(wait, self.deadline, message, call).await
+    }
+
+    /// [`Self::call`] for any service, with a deadline of its own.
+    pub(super) async fn call_channel<Req, Resp, Fut>(
+        &self,
+        wait: Duration,
+        deadline: Duration,
+        message: impl Fn(Duration) -> Req,
+        call: impl Fn(Channel, Request<Req>) -> Fut,
+    ) -> Result<Resp, Fault>
+    where
+        Req: Namespaced,
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
         let started = Instant::now();
-        let (waited, end) = (started + wait, started + self.deadline);
+        let (waited, end) = (started + wait, started + deadline);
         let mut server = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::default();
         let mut tried = 0;
@@ -76,10 +92,9 @@ impl Servers {
                 (wait + left.saturating_sub(wait) / 2).max(MIN_ATTEMPT_TIMEOUT).min(left);
             let channel = &self.channels[server];
             let send = |credential: Option<Credential>| {
-                let approvals = ApprovalServiceClient::new(channel.clone());
                 let mut request = self.request(message(wait), credential);
                 request.set_timeout(attempt_timeout);
-                call(approvals, request)
+                call(channel.clone(), request)
             };
             let status = match timeout(attempt_timeout, self.attempt(send)).await {
                 Ok(Ok(answer)) => {

@@ -120,6 +120,11 @@ name!(
     check_text
 );
 
+impl Text {
+    /// The longest text, in characters.
+    pub const MAX_CHARS: usize = MAX_TEXT_CHARS;
+}
+
 impl Namespace {
     /// The namespace of deployments for one organisation.
     pub fn default_namespace() -> Self {

@@ -188,7 +188,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
     let limits = limits(config)?;
-    // Without it, the policy has no routes: it would have been refused.
+    // Without it, no HTTP request passes: see `missing_settings`.
     let on_behalf_of = config.proxy.on_behalf_of.clone().unwrap_or(UserSource::Nobody);
     let requests = config.proxy.settings(&config.mcp).map_err(|why| anyhow!(why))?;
     let request_id = config.proxy.request_id.clone().map(|header| header.0);

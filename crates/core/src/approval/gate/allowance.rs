@@ -58,7 +58,7 @@ pub(super) fn allow(
         budgets.find(|(charge, usage)| charge.excess(usage).is_none())?;
     let operation = &call.operation;
     match call.consumes {
-        Consumes::Only(_) => None,
+        Consumes::Only(_) | Consumes::NotYet(_) => None,
         Consumes::Nothing => Some(Allowance::Unused),
         Consumes::Any => Some(Allowance::Used(Box::new(AllowedEvent {
             workspace_id: operation.workspace_id.clone(),

@@ -22,13 +22,30 @@ pub enum Consumes {
     Any,
     /// This one. If it has ended, nobody is asked again: the operation may have run already.
     Only(Uuid),
+    /// None. The call follows this approval, and nobody is asked again if it has ended.
+    NotYet(Uuid),
 }
 
 impl Consumes {
+    pub fn new(named: Option<Uuid>, may_consume: bool) -> Self {
+        match may_consume {
+            true => named.map_or(Self::Any, Self::Only),
+            false => named.map_or(Self::Nothing, Self::NotYet),
+        }
+    }
+
+    /// Whether the call may consume an approval or use a budget.
+    pub fn may_consume(self) -> bool {
+        match self {
+            Self::Any | Self::Only(_) => true,
+            Self::Nothing | Self::NotYet(_) => false,
+        }
+    }
+
     /// The approval that the call names.
     pub fn named(self) -> Option<Uuid> {
         match self {
-            Self::Only(id) => Some(id),
+            Self::Only(id) | Self::NotYet(id) => Some(id),
             Self::Nothing | Self::Any => None,
         }
     }

@@ -76,7 +76,7 @@ pub fn require(
                 State::Pending => return join_pending(call, open, now),
                 State::Approved if open.has_quorum(people) => {
                     return match call.consumes {
-                        Consumes::Nothing => {
+                        Consumes::Nothing | Consumes::NotYet(_) => {
                             Outcome::unchanged(Ok(Permission::Unused(open.clone())))
                         }
                         Consumes::Any | Consumes::Only(_) => consume(call, open, now),

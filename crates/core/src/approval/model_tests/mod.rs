@@ -365,11 +365,13 @@ impl Model for Approvals {
                 })
             }),
             always("whoever only asks consumes nothing", |model, current| {
-                let asking =
-                    Require { consumes: Consumes::Nothing, ..model.other_calls[0].clone() };
-                let outcome = current.world.clone().require(&asking);
-                outcome.events.iter().all(|event| event.kind != EventKind::Consumed)
-                    && !matches!(outcome.answer, Ok(Permission::Approved { .. }))
+                let newest = current.world.approvals.last().map(|one| Consumes::NotYet(one.id()));
+                [Consumes::Nothing].into_iter().chain(newest).all(|consumes| {
+                    let asking = Require { consumes, ..model.other_calls[0].clone() };
+                    let outcome = current.world.clone().require(&asking);
+                    outcome.events.iter().all(|event| event.kind != EventKind::Consumed)
+                        && !matches!(outcome.answer, Ok(Permission::Approved { .. }))
+                })
             }),
             always(
                 "an approval that a call names is consumed, or nobody is asked",

@@ -30,8 +30,9 @@ use self::{
 };
 pub use self::{
     closed::ClosedPath,
-    request::{BodySent, HttpRequest, is_cgi_alias},
+    request::{BodySent, HttpRequest, Transport, is_cgi_alias},
     source::Source,
+    stdio::StdioMessage,
     template::Template,
     tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
 };
@@ -49,6 +50,7 @@ mod operation;
 mod path;
 mod request;
 mod source;
+mod stdio;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -220,7 +222,11 @@ impl Routes {
             body,
             is_for_mcp,
         };
-        let (treatment, call) = match read.check() {
+        let checked = match request.transport {
+            Transport::Http => read.check(),
+            Transport::McpStdio => read.check_stdio().map(|call| (None, call)),
+        };
+        let (treatment, call) = match checked {
             Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
             Err(refusal) => (Err(refusal), None),
         };

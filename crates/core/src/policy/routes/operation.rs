@@ -12,7 +12,7 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
-    GateRule, GatedRequest, REQUEST_FIELD, Settings,
+    GateRule, GatedRequest, REQUEST_FIELD, Settings, Transport,
     body::BodyKind,
     covered::Covered,
     form_fields::{Field, pairs},
@@ -25,9 +25,6 @@ use crate::approval::case_fold::fold;
 
 /// Most characters of the request's line in a reason.
 const MAX_REQUEST_LINE_CHARS: usize = 500;
-
-/// Most characters of a reason.
-const MAX_REASON_CHARS: usize = 2_000;
 
 /// Context fields that a hash can replace if they make it too long.
 const HASHABLE_FIELDS: [&str; 2] = ["arguments", "body"];
@@ -122,6 +119,9 @@ impl GateRule {
         settings: &Settings,
     ) -> Result<Map<String, Value>, String> {
         let (request, key) = (parts.request, settings.hiding_key.as_ref());
+        if request.transport == Transport::McpStdio {
+            return Ok(Map::new());
+        }
         if request.target.contains(char::REPLACEMENT_CHARACTER) {
             return Err("has a path or a query that is not UTF-8".to_owned());
         }
@@ -266,7 +266,10 @@ impl GateRule {
         parts: &RequestParts<'_>,
         call: Option<&ToolCall<'_>>,
     ) -> Result<Text, String> {
-        let mut text = format!("{} {}", parts.request.method, parts.request.path());
+        let mut text = match parts.request.transport {
+            Transport::Http => format!("{} {}", parts.request.method, parts.request.path()),
+            Transport::McpStdio => "MCP".to_owned(),
+        };
         if let Some(call) = call {
             text = format!("{text}: the tool {}", call.name);
         }
@@ -293,7 +296,7 @@ impl GateRule {
             }
             (None, _) => {}
         }
-        let text = text.chars().take(MAX_REASON_CHARS).collect::<String>();
+        let text = text.chars().take(Text::MAX_CHARS).collect::<String>();
         Text::parse(text).map_err(|why| format!("the request {why}"))
     }
 }

@@ -26,6 +26,17 @@ pub struct HttpRequest<'a> {
     pub body: &'a [u8],
     /// How much of the body the proxy has sent.
     pub sent: BodySent,
+    pub transport: Transport,
+}
+
+/// How a request reached the proxy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Transport {
+    #[default]
+    Http,
+    /// The body is one line of an MCP client, and nothing else of the request counts. Only tools
+    /// apply to it, and no route.
+    McpStdio,
 }
 
 /// How much of a body a proxy has sent, by its own word.

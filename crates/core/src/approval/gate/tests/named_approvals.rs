@@ -44,3 +44,17 @@ fn a_call_that_names_a_denied_approval_reads_the_denial_after_the_cooldown_too()
     let stranger = call.clone().by("stranger");
     assert_eq!(outcome(&stranger).answer, Err(Error::ApprovalNotFound));
 }
+
+#[test]
+fn a_call_that_follows_an_approval_neither_consumes_nor_requests() {
+    let approved = Approval::example_in(State::Approved);
+    let call = Require { consumes: Consumes::NotYet(approved.id()), ..Require::example() };
+    let now = approved.last_moment();
+    let outcome = |inputs| require(&call, &inputs, &People::default(), NEW_ID, now);
+    let unused = Outcome::unchanged(Ok(Permission::Unused(approved.clone())));
+    assert_eq!(outcome(no_inputs().open(approved.clone())), unused);
+    for state in [State::Consumed, State::Expired, State::Withdrawn, State::Revoked] {
+        let ended = RequireInputs { named: Some(Approval::example_in(state)), ..no_inputs() };
+        assert_eq!(outcome(ended), Outcome::unchanged(Err(Error::NotApproved(state))));
+    }
+}

@@ -28,7 +28,13 @@ use crate::{
 };
 
 /// The header that tells the backend which approval was used. Senders cannot set it.
-const APPROVAL_ID_HEADER: &str = "x-approval-id";
+pub(crate) const APPROVAL_ID_HEADER: &str = "x-approval-id";
+
+/// The header with the label of a [`RejectionKind`].
+pub(crate) const STATUS_HEADER: &str = "x-approval-status";
+
+/// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
+pub(crate) const NAMESPACE_FIELD: &str = "namespace";
 
 /// Headers with which some senders can make Envoy send a request twice. It asks about the request
 /// only once.
@@ -62,8 +68,10 @@ pub(super) enum ResponseFormat {
 
 /// Why a request does not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RejectionKind {
+pub(crate) enum RejectionKind {
     Pending,
+    /// The request would pass, but the check consumes nothing.
+    Ready,
     Denied,
     Refused,
     Repeated,
@@ -74,10 +82,15 @@ enum RejectionKind {
 }
 
 impl RejectionKind {
+    pub(crate) fn label(self) -> &'static str {
+        self.codes().1
+    }
+
     /// The HTTP status, the machine-readable label, and the gRPC code.
     fn codes(self) -> (i32, &'static str, Code) {
         match self {
             Self::Pending => (403, "pending_approval", Code::FailedPrecondition),
+            Self::Ready => (409, "ready", Code::FailedPrecondition),
             Self::Denied => (403, "denied", Code::PermissionDenied),
             Self::Refused => (403, "refused", Code::PermissionDenied),
             Self::Repeated => (409, "repeated", Code::AlreadyExists),
@@ -98,6 +111,19 @@ struct ApprovalSummary {
     title: String,
     /// Its page. Empty: there is none, or nobody need look at it.
     url: String,
+}
+
+impl ApprovalSummary {
+    fn of(answer: &RequireApprovalResponse) -> Option<Box<Self>> {
+        let approval = answer.approval.as_ref()?;
+        Some(Box::new(Self {
+            id: approval.id.clone(),
+            namespace: approval.namespace.clone(),
+            action: approval.action.clone(),
+            title: approval.title.clone(),
+            url: answer.url.clone(),
+        }))
+    }
 }
 
 /// A response to the sender of a request that does not pass.
@@ -154,7 +180,14 @@ pub(super) fn allow(approval_id: Option<&str>, mut removed: Vec<String>) -> Chec
     CheckResponse {
         status: Some(Status { code: Code::Ok.into() }),
         http_response: Some(HttpResponse::OkResponse(changes)),
+        dynamic_metadata: None,
     }
+}
+
+/// Whether the request of a check that consumes nothing would pass.
+pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
+    let state = answer.approval.as_ref().map(proto::Approval::state);
+    answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
 }
 
 /// The response for the gate's answer. `idempotent`: the backend recognises repeated requests
@@ -182,20 +215,16 @@ pub(super) fn of(
     let about = |kind, reason: &str, retry_after| Rejection {
         kind,
         reason: reason.to_owned(),
-        approval: Some(Box::new(ApprovalSummary {
-            id: approval.id.clone(),
-            namespace: approval.namespace.clone(),
-            action: approval.action.clone(),
-            title: approval.title.clone(),
-            url: answer.url.clone(),
-        })),
+        approval: ApprovalSummary::of(answer),
         obstacle: answer.obstacle.clone(),
         hints: hints.clone(),
         retry_after,
     };
     let answer = match outcome {
         Outcome::Approved if !answer.replayed || idempotent => {
-            return allow(Some(&approval.id), removed);
+            let namespace = (NAMESPACE_FIELD.to_owned(), approval.namespace.clone().into());
+            let dynamic_metadata = Some(prost_types::Struct { fields: [namespace].into() }.into());
+            return CheckResponse { dynamic_metadata, ..allow(Some(&approval.id), removed) };
         }
         Outcome::Approved => about(RejectionKind::Repeated, REPEATED_MESSAGE, None),
         Outcome::Pending => {
@@ -231,6 +260,12 @@ impl Rejection {
             retry_after: Some(FAILURE_RETRY_SECONDS),
             ..Self::plain(RejectionKind::Unavailable, reason)
         }
+    }
+
+    /// For a check that consumes nothing, if its request [would pass](would_pass).
+    pub(super) fn ready(answer: &RequireApprovalResponse) -> Self {
+        let why = "the request is permitted, but has not run yet; repeat it";
+        Self { approval: ApprovalSummary::of(answer), ..Self::plain(RejectionKind::Ready, why) }
     }
 
     /// For an ungated request while everything is stopped. Its sender need not know more.
@@ -274,22 +309,20 @@ impl Rejection {
                 (200, self.grpc_headers(content_type), String::new())
             }
             ResponseFormat::JsonRpc(client) => {
-                let result = self.elicitation(client).unwrap_or_else(|| {
-                    let content = json!([{ "type": "text", "text": self.message() }]);
-                    // Clients of the specification of 2026-07-28 refuse a result without its type.
-                    json!({ "resultType": "complete", "content": content, "isError": true })
-                });
+                let result =
+                    self.elicitation(client).unwrap_or_else(|| tool_error(&self.message()));
                 let body = json!({ "jsonrpc": "2.0", "id": client.id, "result": result });
                 (200, vec![json], body.to_string())
             }
         };
-        headers.push(header("x-approval-status", label));
+        headers.push(header(STATUS_HEADER, label));
         headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
         headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
         let response = DeniedHttpResponse { status: Some(HttpStatus { code }), headers, body };
         CheckResponse {
             status: Some(Status { code: Code::PermissionDenied.into() }),
             http_response: Some(HttpResponse::DeniedResponse(response)),
+            dynamic_metadata: None,
         }
     }
 
@@ -297,7 +330,8 @@ impl Rejection {
     /// people take longer than clients repeat calls.
     fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
         let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
-        let can_be_given = !url.is_empty() && self.obstacle.is_empty();
+        let is_pending = self.kind == RejectionKind::Pending;
+        let can_be_given = is_pending && !url.is_empty() && self.obstacle.is_empty();
         if !can_be_given || !client.shows_pages || client.shown.is_some() {
             return None;
         }
@@ -369,7 +403,8 @@ impl Rejection {
             RejectionKind::Denied => {
                 format!("A person denied this call: {reason}. Nothing was executed.{wait}")
             }
-            RejectionKind::Refused
+            RejectionKind::Ready
+            | RejectionKind::Refused
             | RejectionKind::Repeated
             | RejectionKind::Invalid
             | RejectionKind::Incomplete
@@ -415,6 +450,13 @@ impl From<Error> for Rejection {
     }
 }
 
+/// The result of an MCP tool call that did not run, with a message for the model.
+pub(crate) fn tool_error(message: &str) -> Value {
+    let content = json!([{ "type": "text", "text": message }]);
+    // Clients of the specification of 2026-07-28 refuse a result without its type.
+    json!({ "resultType": "complete", "content": content, "isError": true })
+}
+
 /// A header that replaces those of the same name.
 fn header(name: &str, value: &str) -> HeaderValueOption {
     HeaderValueOption {
@@ -428,45 +470,4 @@ fn header(name: &str, value: &str) -> HeaderValueOption {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_request_that_passes_loses_the_headers_that_could_change_it() {
-        let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
-        let headers = headers.map(|name| (name, "x"));
-        let request = HttpRequest { headers: &headers, ..HttpRequest::default() };
-        for (approval, forged) in [(None, &["x-approval-id"][..]), (Some("id"), &[])] {
-            let Some(HttpResponse::OkResponse(changes)) =
-                allow(approval, removed(&request)).http_response
-            else {
-                panic!("it passes");
-            };
-            let expected = ["x-envoy-retry-on"].iter().chain(forged);
-            assert_eq!(changes.headers_to_remove, expected.copied().collect::<Vec<_>>());
-        }
-    }
-
-    #[test]
-    fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
-        let denied = |format| {
-            let response =
-                Rejection::plain(RejectionKind::Pending, "x").response(&format).http_response;
-            let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is held") };
-            let headers = denied.headers.into_iter().filter_map(|header| header.header);
-            let types = headers.filter(|header| header.key == "content-type");
-            let types: Vec<String> = types.map(|header| header.value).collect();
-            (denied.status.map(|status| status.code), types.join(","))
-        };
-        let http = denied(ResponseFormat::Http(PendingStatus(202)));
-        assert_eq!(http, (Some(202), "application/json".to_owned()));
-        let web = "application/grpc-web+proto".to_owned();
-        assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
-    }
-
-    #[test]
-    fn internal_errors_are_not_revealed_to_senders() {
-        let answer = Rejection::from(Error::internal("password=hunter2 at 10.0.0.7"));
-        assert!(!answer.reason.contains("hunter2"), "{answer:?}");
-    }
-}
+mod tests;

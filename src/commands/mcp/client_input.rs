@@ -1,0 +1,159 @@
+//! Reads the client's lines, and forwards, holds or refuses each.
+//!
+//! Nothing here waits for the authority or the server, so a cancellation takes effect at once.
+
+use std::sync::Arc;
+
+use approval_api::{escape::Sentence, json};
+use approval_core::policy::routes::StdioMessage;
+use serde_json::{Value, json, value::RawValue};
+use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
+
+use super::{
+    log,
+    session::{Session, ToServer},
+};
+
+/// The longest line of the client, with its line feed.
+const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
+
+/// JSON-RPC 2.0, section 5.1.
+const INVALID_REQUEST: i32 = -32600;
+
+/// Serves the client until it closes our stdin.
+pub(super) async fn read(session: Arc<Session>, to_server: ToServer) {
+    let mut input = BufReader::new(io::stdin());
+    loop {
+        match next_line(&mut input).await {
+            Ok(Line::Complete(line)) if line.trim_ascii().is_empty() => {}
+            Ok(Line::Complete(line)) => dispatch(&session, &to_server, line),
+            Ok(Line::TooLong) => {
+                let why = format!("the line is longer than {} MiB", MAX_LINE_BYTES >> 20);
+                Envelope::default().refuse(&session, &to_server, &why);
+            }
+            Ok(Line::End) => break,
+            Err(error) => {
+                log(format_args!("cannot read stdin: {error}"));
+                break;
+            }
+        }
+    }
+    session.close();
+}
+
+#[derive(Debug, PartialEq)]
+enum Line {
+    /// Without its line feed.
+    Complete(Vec<u8>),
+    /// It was skipped.
+    TooLong,
+    End,
+}
+
+async fn next_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Line> {
+    let (mut line, mut is_too_long) = (Vec::new(), false);
+    loop {
+        let length = (&mut *input).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).await?;
+        if line.pop_if(|last| *last == b'\n').is_some() || length < MAX_LINE_BYTES {
+            return Ok(match length {
+                _ if is_too_long => Line::TooLong,
+                0 => Line::End,
+                _ => Line::Complete(line),
+            });
+        }
+        is_too_long = true;
+        line.clear();
+    }
+}
+
+fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
+    let envelope = Envelope::read(&line);
+    match StdioMessage::classify(&line) {
+        Err(why) => envelope.refuse(session, to_server, &format!("the line {why}")),
+        // Its response would be taken for the result of the open call.
+        Ok(_) if !envelope.is_response && session.is_open(&envelope.id) => {
+            let why = "the id belongs to a tool call that is still open";
+            Envelope::default().refuse(session, to_server, why);
+        }
+        Ok(StdioMessage::ToolCall { id, name, arguments }) => {
+            let warning = session.warning(&name, arguments);
+            session.start_call(id, line.into(), warning, to_server.clone());
+        }
+        Ok(StdioMessage::Answer) => {
+            let (session, to_server) = (session.clone(), to_server.clone());
+            tokio::spawn(async move {
+                match session.check_answer(line.clone().into()).await {
+                    Ok(()) => drop(to_server.send(line)),
+                    Err(why) => envelope.refuse(&session, &to_server, &why),
+                }
+            });
+        }
+        Ok(StdioMessage::Other) => {
+            if let Some(id) = &envelope.cancels {
+                session.cancel(id);
+            }
+            // If the server is gone, this process is about to exit.
+            let _ = to_server.send(line);
+        }
+    }
+}
+
+/// What is needed to answer a line. It never decides that a line passes, so it is read leniently.
+#[derive(Default)]
+struct Envelope {
+    /// Null if the line has none.
+    id: Value,
+    /// Whether the line answers a request of the server.
+    is_response: bool,
+    /// The id of the request that the line cancels.
+    cancels: Option<Value>,
+}
+
+impl Envelope {
+    fn read(line: &[u8]) -> Self {
+        let message = serde_json::from_slice::<&RawValue>(line).ok();
+        let message = message.and_then(json::members).unwrap_or_default();
+        let id_in = |raw: &RawValue| {
+            let id = serde_json::from_str::<Value>(raw.get()).ok();
+            id.filter(|id| id.is_string() || id.is_number())
+        };
+        let id = message.get("id").and_then(|id| id_in(id));
+        let method = message.get("method").and_then(|method| json::text(method));
+        let is_cancellation = method.as_deref() == Some("notifications/cancelled");
+        let params = message.get("params").filter(|_| is_cancellation);
+        let cancels = params.and_then(|params| id_in(json::members(params)?.remove("requestId")?));
+        let has_outcome = message.contains_key("result") || message.contains_key("error");
+        let is_response = id.is_some() && method.is_none() && has_outcome;
+        Self { id: id.unwrap_or_default(), is_response, cancels }
+    }
+
+    /// Sends an error to the side that waits for a response with this id.
+    fn refuse(self, session: &Session, to_server: &ToServer, why: &str) {
+        log(format_args!("refused a message of the client: {}", Sentence(why)));
+        let error =
+            json!({ "code": INVALID_REQUEST, "message": format!("approval-authority: {why}") });
+        let response = json!({ "jsonrpc": "2.0", "id": self.id, "error": error });
+        if self.is_response {
+            let _ = to_server.send(response.to_string().into_bytes());
+        } else {
+            session.respond(&response);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn no_part_of_an_overlong_line_is_taken_for_a_line() {
+        let longest = "x".repeat(MAX_LINE_BYTES - 1);
+        let input = format!("a\r\n{longest}\n{longest}x\n{longest}x{longest}xb\nc");
+        let mut input = input.as_bytes();
+        let complete = |text: &str| Line::Complete(text.into());
+        let (first, last) = (complete("a\r"), complete("c"));
+        for expected in [first, complete(&longest), Line::TooLong, Line::TooLong, last, Line::End] {
+            assert!(next_line(&mut input).await.expect("read") == expected);
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! `mcp`: starts an MCP server that speaks stdio, and asks the authority about each tool call.
+//!
+//! ```text
+//! client ── stdin ──▶ session ── what may pass ──▶ server
+//!    ▲                 │   ▲                         │
+//!    │◀── refusals ────┘   └── results, schemas ─────┤
+//!    └───────────── server_output, unchanged ◀───────┘
+//! ```
+
+use std::{
+    ffi::OsString,
+    fs::File,
+    io::{self, BufReader, Write},
+    os::unix::process::ExitStatusExt,
+    process::{ExitCode, ExitStatus, Stdio},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, anyhow};
+use approval_api::names::OnBehalfOf;
+use approval_cli::{authority::ConnectionArgs, exit::exit_code};
+use approval_core::parse::duration;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::{Pid, User, getuid},
+};
+use tokio::{
+    io::AsyncWriteExt,
+    process::{Child, ChildStdin, Command},
+    signal::unix::{SignalKind, signal},
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+use self::{check::Checker, session::Session};
+
+mod check;
+mod client_input;
+mod schemas;
+mod server_output;
+mod session;
+
+/// The variables with our credential. With it, the server could request and consume approvals.
+const CREDENTIAL_VARIABLES: [&str; 2] =
+    ["APPROVAL_AUTHORITY_TOKEN", "APPROVAL_AUTHORITY_TOKEN_FILE"];
+
+/// How long the server's output is still copied after its exit. A process that it has left behind
+/// can keep the pipe open.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the last checks and reports may take. A client that reads nothing blocks our responses.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
+
+const MAX_WAIT: Duration = Duration::from_hours(24);
+
+#[derive(clap::Args)]
+#[command(after_help = "\
+Put it before the server's command in the settings of an MCP client. The policy's [[tools]] say which calls need an \
+approval. Give it the token of a requester. It exits with the server's exit code.
+
+Examples:
+  approval-authority mcp --token-file agent.token -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
+pub(super) struct McpArgs {
+    /// The person for whom the client acts [default: the system's user]
+    #[arg(long, value_name = "NAME", value_parser = |name: &str| OnBehalfOf::parse(name))]
+    user: Option<OnBehalfOf>,
+    /// The policy's backend whose tools apply [default: the top-level tools]
+    #[arg(long, value_name = "NAME")]
+    backend: Option<String>,
+    /// How long a held call waits for a decision. The client's own timeout must be 15 s longer.
+    #[arg(long, value_name = "DURATION", value_parser = wait, default_value = "45s")]
+    wait: Duration,
+    /// The server's command and its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+fn wait(text: &str) -> Result<Duration, String> {
+    let wait = Duration::try_from(duration::parse(text)?).ok();
+    wait.filter(|wait| *wait <= MAX_WAIT).ok_or_else(|| "must be 0s to 24h".to_owned())
+}
+
+pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {
+    // `Session` relies on the single thread: no cancellation can come between its last look at a
+    // call and the forwarding.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let exit = runtime.block_on(run(arguments));
+    // A thread may still be reading stdin.
+    runtime.shutdown_background();
+    exit
+}
+
+async fn run(arguments: McpArgs) -> Result<ExitCode> {
+    let McpArgs { user, backend, wait, command, connection } = arguments;
+    let authority = match connection.open().await {
+        Ok(authority) => authority,
+        Err(failure) => return Ok(exit_code(Err(failure))),
+    };
+    let user = user.map_or_else(system_user, Ok)?;
+    let session = Arc::new(Session::new(Checker::new(authority, user, backend), wait));
+
+    let mut server = start(&command)?;
+    let input = server.stdin.take().context("the server has no stdin")?;
+    let output = server.stdout.take().context("the server has no stdout")?.into_owned_fd()?;
+    let (to_server, lines) = mpsc::unbounded_channel();
+    tokio::spawn(write_lines(lines, input));
+    tokio::spawn(client_input::read(session.clone(), to_server));
+    let (copying, copied) = oneshot::channel::<()>();
+    let observer = session.clone();
+    thread::Builder::new().spawn(move || {
+        let output = BufReader::new(File::from(output));
+        // After an error the client is gone, and so there is nobody to tell.
+        let _ = server_output::copy(output, || io::stdout().lock(), |seen| observer.observe(seen));
+        observer.close();
+        drop(copying);
+    })?;
+
+    let status = supervise(&mut server, &session).await?;
+    session.close();
+    let _ = timeout(DRAIN_TIMEOUT, copied).await;
+    let _ = timeout(FINISH_TIMEOUT, session.finish()).await;
+    // As shells report a signal.
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+}
+
+/// The name of the system's user. An agent can set `$USER`.
+fn system_user() -> Result<OnBehalfOf> {
+    let id = getuid();
+    // Containers can run as a user without a name.
+    let name = User::from_uid(id)?.map_or_else(|| id.to_string(), |user| user.name);
+    OnBehalfOf::parse(name).map_err(|why| anyhow!("the system's user name {why}; set --user"))
+}
+
+fn start(command: &[OsString]) -> Result<Child> {
+    let (program, arguments) = command.split_first().context("COMMAND is missing")?;
+    let mut server = Command::new(program);
+    for variable in CREDENTIAL_VARIABLES {
+        server.env_remove(variable);
+    }
+    server.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    server.spawn().with_context(|| format!("cannot start {}", program.display()))
+}
+
+/// Writes lines to the server. Its stdin is closed when the last sender is dropped.
+async fn write_lines(mut lines: mpsc::UnboundedReceiver<Vec<u8>>, mut input: ChildStdin) {
+    while let Some(mut line) = lines.recv().await {
+        line.push(b'\n');
+        if input.write_all(&line).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Waits for the server's exit, and passes on the signals with which clients stop it.
+async fn supervise(server: &mut Child, session: &Session) -> io::Result<ExitStatus> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    loop {
+        let received = tokio::select! {
+            status = server.wait() => return status,
+            _ = terminate.recv() => Signal::SIGTERM,
+            _ = interrupt.recv() => Signal::SIGINT,
+            _ = hangup.recv() => Signal::SIGHUP,
+        };
+        session.close();
+        if let Some(id) = server.id().and_then(|id| i32::try_from(id).ok()) {
+            // It may have exited just now.
+            let _ = kill(Pid::from_raw(id), received);
+        }
+    }
+}
+
+/// Writes to stderr, which clients keep as the server's log.
+fn log(message: std::fmt::Arguments<'_>) {
+    let _ = writeln!(io::stderr(), "approval-authority: {message}");
+}

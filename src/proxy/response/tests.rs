@@ -1,0 +1,40 @@
+use super::*;
+
+#[test]
+fn a_request_that_passes_loses_the_headers_that_could_change_it() {
+    let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
+    let headers = headers.map(|name| (name, "x"));
+    let request = HttpRequest { headers: &headers, ..HttpRequest::default() };
+    for (approval, forged) in [(None, &["x-approval-id"][..]), (Some("id"), &[])] {
+        let Some(HttpResponse::OkResponse(changes)) =
+            allow(approval, removed(&request)).http_response
+        else {
+            panic!("it passes");
+        };
+        let expected = ["x-envoy-retry-on"].iter().chain(forged);
+        assert_eq!(changes.headers_to_remove, expected.copied().collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
+    let denied = |format| {
+        let response =
+            Rejection::plain(RejectionKind::Pending, "x").response(&format).http_response;
+        let Some(HttpResponse::DeniedResponse(denied)) = response else { panic!("it is held") };
+        let headers = denied.headers.into_iter().filter_map(|header| header.header);
+        let types = headers.filter(|header| header.key == "content-type");
+        let types: Vec<String> = types.map(|header| header.value).collect();
+        (denied.status.map(|status| status.code), types.join(","))
+    };
+    let http = denied(ResponseFormat::Http(PendingStatus(202)));
+    assert_eq!(http, (Some(202), "application/json".to_owned()));
+    let web = "application/grpc-web+proto".to_owned();
+    assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
+}
+
+#[test]
+fn internal_errors_are_not_revealed_to_senders() {
+    let answer = Rejection::from(Error::internal("password=hunter2 at 10.0.0.7"));
+    assert!(!answer.reason.contains("hunter2"), "{answer:?}");
+}

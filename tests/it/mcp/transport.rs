@@ -1,0 +1,125 @@
+//! The lines between client and server, and the server's process.
+
+use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::{Value, json};
+
+use super::{Peer, Scene, call, text, wrapper};
+use crate::{
+    cli::{bare, run},
+    gate::Token,
+};
+
+/// Nothing listens here. Only tool calls need the authority.
+const NO_AUTHORITY: &str = "127.0.0.1:1";
+
+#[tokio::test]
+async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
+    let scene = Scene::new().await;
+    let mut client = scene.around_cat(&[]);
+    let unusual = r#" {"params": {"name":"\u0077rite", "arguments":{"n":1.50}}, "id":1.0,"method":"tools\/call","jsonrpc":"2.0"} "#;
+    client.send(format!("{unusual}\r")).await;
+    scene.alice.approve(&scene.pending("1.50").await.id).await;
+    assert_eq!(client.line().await, format!("{unusual}\r\n"));
+
+    let read = call(2, "read_file", json!({})).to_string();
+    for (line, id) in [
+        (format!("{read}{read}"), Value::Null),
+        (format!("[{read}]"), Value::Null),
+        (read.replace(',', ",\r"), json!(2)),
+        (read.replace("{}", r#"{"a":1,"a":2}"#), json!(2)),
+        (read.replace(r#""id":2,"#, ""), Value::Null),
+        // The id of the approved call, which has no response yet.
+        (read.replace(r#""id":2"#, r#""id":1"#), Value::Null),
+        (read[..20].to_owned(), Value::Null),
+    ] {
+        let refusal = client.exchange(&line).await;
+        assert_eq!((&refusal["error"]["code"], &refusal["id"]), (&json!(-32600), &id), "{line}");
+    }
+    // More than `proxy.longest_body`, which does not apply.
+    let large = |id, kib: usize| call(id, "read_file", json!({ "a": "x".repeat(kib * 1024) }));
+    client.passes(&large(3, 499)).await;
+    assert!(text(&client.exchange(large(4, 500)).await).contains("shorter than 500 KiB"));
+}
+
+#[tokio::test]
+async fn server_gets_the_environment_without_our_credential() {
+    let script = r#"echo "$OTHER ${APPROVAL_AUTHORITY_TOKEN-no} ${APPROVAL_AUTHORITY_TOKEN_FILE-no}"; echo log >&2"#;
+    let (mut command, token) = (bare(&["mcp", "--", "sh", "-c", script]), Token::of("backend"));
+    command.env("OTHER", "kept").env("APPROVAL_AUTHORITY_TOKEN", "secret");
+    command.env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
+    let done = run(command).await;
+    assert_eq!((done.code, &*done.out, &*done.err), (Some(0), "kept no no\n", "log\n"));
+}
+
+#[tokio::test]
+async fn wrapper_ends_with_its_server() {
+    let token = Token::of("backend");
+    let start = |server: &[&str]| Peer::start(wrapper(NO_AUTHORITY, &token, &[], server));
+    assert_eq!(start(&["sh", "-c", "exit 3"]).exit_code().await, Some(3), "although stdin is open");
+
+    let mut client = start(&["cat"]);
+    client.passes(&json!({ "jsonrpc": "2.0", "id": 1, "method": "ping" })).await;
+    let wrapper_id = Pid::from_raw(client.child.id().expect("running") as i32);
+    kill(wrapper_id, Signal::SIGTERM).expect("sent");
+    assert_eq!(client.exit_code().await, Some(128 + 15), "the signal has ended `cat`");
+
+    let missing = run(wrapper(NO_AUTHORITY, &token, &[], &["/nowhere/server"])).await;
+    assert!(missing.code == Some(1) && missing.err.contains("cannot start"), "{missing:?}");
+}
+
+#[tokio::test]
+async fn large_result_is_not_held_in_memory() {
+    const RESULT_KIB: usize = 8 * 1024;
+    let script = format!(
+        r#"echo ready; read go; printf '{{"id":1,"result":{{"content":"%0{}d"}}}}\n' 0; cat"#,
+        RESULT_KIB * 1024
+    );
+    let token = Token::of("backend");
+    let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &["sh", "-c", &script]));
+    let status = format!("/proc/{}/status", client.child.id().expect("running"));
+    let peak_kib = || -> usize {
+        let status = std::fs::read_to_string(&status).expect("a process");
+        let peak = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next());
+        peak.and_then(|kib| kib.parse().ok()).expect("a number")
+    };
+    client.line().await;
+    let before = peak_kib();
+    client.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" })).await;
+    assert!(client.line().await.len() > RESULT_KIB * 1024);
+    assert!(peak_kib() < before + RESULT_KIB / 2, "{before} KiB, then {}", peak_kib());
+}
+
+#[tokio::test]
+async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming() {
+    let scene = Scene::new().await;
+    let backend = scene.server.caller("backend").await;
+    let passes = async |more: &[(&str, &str)]| {
+        let raw_body = call(1, "write", json!({ "path": "a.txt" })).to_string().into();
+        let http = Some(envoy::HttpRequest { raw_body, ..Default::default() });
+        let extensions = [("transport", "mcp-stdio"), ("user", "sam")].iter().chain(more);
+        let attributes = Some(AttributeContext {
+            request: Some(envoy::Request { http }),
+            context_extensions: extensions
+                .map(|&(key, value)| (key.into(), value.into()))
+                .collect(),
+            ..Default::default()
+        });
+        let response = backend.authorization.clone().check(CheckRequest { attributes }).await;
+        response.ok().map(|response| response.into_inner().status.expect("a status").code == 0)
+    };
+    assert_eq!(passes(&[]).await, Some(false));
+    let id = scene.alice.approve(&scene.pending("a.txt").await.id).await.id;
+    assert_eq!(passes(&[("consumes", "false")]).await, None, "an unknown key");
+    assert_eq!(passes(&[("consume", "false")]).await, Some(false));
+    for (request_id, consume, expected) in
+        [("r1", "true", true), ("r1", "true", true), ("r1", "false", false), ("r2", "true", false)]
+    {
+        let more = [("approval_id", &*id), ("request_id", request_id), ("consume", consume)];
+        assert_eq!(passes(&more).await, Some(expected), "{more:?}");
+    }
+    assert_eq!(scene.approvals().await.len(), 1);
+}
