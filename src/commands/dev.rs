@@ -289,9 +289,9 @@ approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approval-authority approve w1
 approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
-To hold the commands of a coding agent, make this line its hook, as docs/coding-agents.md says:
+To hold the commands of Claude Code, run this. For other agents, see docs/coding-agents.md.
 
-{executable_path} hook --server {address} --token-file {token} --workspace w1
+{executable_path} hook install claude --server {address} --token-file {token} --workspace w1
 
 The policy is {dir}/policy.toml. It gates every action. org_token_mint takes two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
 Ctrl-C stops the server; the data stays."#,

@@ -12,7 +12,7 @@ use approval_client::{
     Builder, Gate, Token, is_this_machine,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
-        ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
+        GetPolicyResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
         approval_service_client::ApprovalServiceClient,
     },
 };
@@ -225,6 +225,11 @@ impl Authority {
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.
     pub(super) async fn rule_of(&self, action: &str) -> Result<ActionPolicy, CommandFailure> {
+        let mut actions = self.policy().await?.actions.into_iter();
+        Ok(actions.find(|rule| rule.action == action).unwrap_or_default())
+    }
+
+    pub(super) async fn policy(&self) -> Result<GetPolicyResponse, CommandFailure> {
         // The request has no namespace, but a proxy may need one to route it.
         let namespace = match self.namespace.as_str() {
             "" => "default",
@@ -236,8 +241,7 @@ impl Authority {
             }
             approvals.get_policy(request).await
         });
-        let mut actions = policy.await?.actions.into_iter();
-        Ok(actions.find(|rule| rule.action == action).unwrap_or_default())
+        policy.await
     }
 
     pub(super) async fn get(&self, id: &str) -> Result<Approval, CommandFailure> {

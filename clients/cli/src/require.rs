@@ -69,7 +69,7 @@ fn context(text: &str) -> Result<Value, String> {
 }
 
 /// Parses how long the authority may wait for a decision.
-pub(super) fn wait(text: &str) -> Result<Duration, String> {
+fn wait(text: &str) -> Result<Duration, String> {
     let wait: SignedDuration = text.parse().map_err(|_| "must be a duration, such as 30s")?;
     let wait = Duration::try_from(wait).map_err(|_| "must not be negative")?;
     if wait > Duration::from_secs(60) { Err("may be 60s at most".to_owned()) } else { Ok(wait) }

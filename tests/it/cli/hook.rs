@@ -307,12 +307,19 @@ async fn without_a_valid_answer_the_command_is_blocked() {
 #[tokio::test]
 async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     let dev = Dev::start_fresh().await;
-    let line = dev.output.lines().find(|line| line.contains(" hook --server ")).expect("printed");
-    let ask = async |id: &str| {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{line} --wait 0s")]);
-        hook(shell, &call("terraform apply", id)).await
+    let install = dev.output.lines().find(|line| line.contains(" hook install ")).expect("printed");
+    let home = tempfile::tempdir().expect("a directory");
+    let shell = |line: &str| {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", line]).env_clear().env("HOME", home.path());
+        shell
     };
+    let installed = run(shell(&format!("{install} --wait 0s"))).await;
+    assert_eq!((installed.code, installed.err.as_str()), (Some(0), ""));
+    let settings = std::fs::read(home.path().join(".claude/settings.json")).expect("written");
+    let settings: Value = serde_json::from_slice(&settings).expect("JSON");
+    let line = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().expect("a line");
+    let ask = async |id: &str| hook(shell(line), &call("terraform apply", id)).await;
     let held = ask("t1").await;
     assert_eq!(held.code, Some(2), "{held:?}");
     let alice = dev.caller("alice").await;

@@ -204,6 +204,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
         (&Person::of("nobody-known", server.address), &["claude"], "valid credential"),
         (&Person::of("viewer", server.address), &["claude"], "cannot request run_command in prod"),
         (&Person::of("alice", server.address), &["claude"], "is an approver's"),
+        (&agent, &["claude", "--tool", "Write"], "add [actions.use_tool]"),
         (&agent, &["kimi", "--wait", "10m"], "at most 570s"),
     ] {
         let ran = home.install(person, arguments).await;

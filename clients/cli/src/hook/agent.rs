@@ -81,7 +81,10 @@ impl Agent {
                  change to them, Codex runs all commands without asking for approval.",
                 TIMEOUT,
             ],
-            Self::Gemini | Self::Copilot | Self::Qwen | Self::Kimi => &[TIMEOUT],
+            Self::Gemini => {
+                &["Gemini CLI runs hooks only in directories that you have trusted.", TIMEOUT]
+            }
+            Self::Copilot | Self::Qwen | Self::Kimi => &[TIMEOUT],
         }
     }
 

@@ -11,7 +11,7 @@ use std::{
 
 use approval_client::{
     Held, Outcome,
-    proto::{DecideRequest, Decision},
+    proto::{DecideRequest, Decision, UnlistedActions},
 };
 use clap::Args;
 use serde_json::json;
@@ -127,21 +127,22 @@ async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFail
     if gate.tools.is_some() {
         actions.push((USE_TOOL, "{tool}", json!({ "tool": BINARY_NAME, "cwd": "/", "input": {} })));
     }
+    let policy = authority.policy().await?;
     for (action, placeholder, context) in actions {
-        let operation = gate.operation(authority, action)?.context(context).reason("a test");
-        let rule = authority.rule_of(action).await?;
-        match authority.gate.require_approval(operation, &unknown_id).await {
-            Outcome::Held(Held::Unavailable(fault)) if fault.reason() != "APPROVAL_NOT_FOUND" => {
-                let what = format!("cannot request {action} in {}", gate.workspace);
-                return Err(CommandFailure::from(fault).at(&authority.server).about(&what));
-            }
-            Outcome::Permitted(_) if rule.action.is_empty() => {
-                let why = format!("the policy allows every {action}; add [actions.{action}] to it");
-                return Err(CommandFailure::new(Exit::Refused, why));
-            }
-            Outcome::Permitted(_) | Outcome::Held(_) => {}
+        let rule = policy.actions.iter().find(|rule| rule.action == action);
+        if rule.is_none() && policy.unlisted_actions() != UnlistedActions::Gate {
+            let why = format!("the policy does not gate {action}; add [actions.{action}] to it");
+            return Err(CommandFailure::new(Exit::Refused, why));
         }
-        if !rule.title.contains(placeholder) {
+        let operation = gate.operation(authority, action)?.context(context).reason("a test");
+        let outcome = authority.gate.require_approval(operation, &unknown_id).await;
+        if let Outcome::Held(Held::Unavailable(fault)) = outcome
+            && fault.reason() != "APPROVAL_NOT_FOUND"
+        {
+            let what = format!("cannot request {action} in {}", gate.workspace);
+            return Err(CommandFailure::from(fault).at(&authority.server).about(&what));
+        }
+        if !rule.is_some_and(|rule| rule.title.contains(placeholder)) {
             warn(&format!(
                 "Add {placeholder} to the title of {action} in the policy, so that approvers see \
                  it in lists and notifications."
