@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, IsTerminal},
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     pin::pin,
@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use approval_api::names::Principal;
 use approval_cli::private_file;
 use approval_core::policy::file::BUILT_IN;
 use nix::unistd::geteuid;
@@ -21,15 +22,18 @@ use tokio::{
 
 use super::{
     init::{
-        names::{Approver, quoted},
+        names::{Approver, passkey_url, quoted},
         templates::{
             self, CONFIG_FILE, DATA_DIR, HEADS_FILE, NTFY_FILE, NewFile, POLICY_FILE, Settings,
             TOKENS_FILE,
         },
     },
+    open_store::OwnerStore,
+    passkeys::print_invitation,
     serve::{serve, start_database, stop_signal, with_database},
 };
 use crate::{
+    auth::PASSKEYS,
     config::{self, Config, PublicUrl, default_data_dir},
     inbox::{
         self,
@@ -44,7 +48,7 @@ const AGENT: &str = "coding-agent";
 const FIRST_APPROVER: &str = "alice";
 /// The second approver, for actions that need two.
 const SECOND_APPROVER: &str = "bob";
-const DEFAULT_INBOX_ADDRESS: &str = "127.0.0.1:8080";
+const DEFAULT_INBOX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 /// How long the link to the inbox page works.
 const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
 const APPROVER_GROUP: &str = "approvers";
@@ -68,6 +72,10 @@ pub(super) struct DevArgs {
     /// The address of the inbox page [default: 127.0.0.1:8080, or another port if that is taken]
     #[arg(long, value_name = "ADDRESS")]
     inbox: Option<SocketAddr>,
+    /// The address of a tunnel that leads to the inbox page. You then sign in with a passkey, also
+    /// on a phone.
+    #[arg(long, value_name = "URL", value_parser = passkey_url)]
+    public_url: Option<PublicUrl>,
     /// Tell your phone about requests: the URL of an ntfy topic, such as https://ntfy.sh/TOPIC
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
@@ -95,11 +103,12 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         );
     }
     let _lock = lock(&dir)?;
-    let page = bind_inbox(arguments.inbox).await?;
+    // A tunnel leads to a fixed port, so there is no fallback to another one.
+    let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
     let settings = Settings {
         listen: arguments.listen,
         admin: None,
-        inbox: None,
+        inbox: arguments.public_url.clone().map(|url| (tunnel_target, url)),
         has_external_database: false,
         has_ntfy: arguments.ntfy.is_some(),
     };
@@ -119,12 +128,30 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         fs::remove_file(dir.join(HEADS_FILE))?;
     }
 
-    let (inbox, link) = inbox_with_link(page, read_token(&dir, FIRST_APPROVER)?)?;
+    let (inbox, link) = match &arguments.public_url {
+        Some(_) => None,
+        None => {
+            let listener = bind_inbox(arguments.inbox).await?;
+            Some(inbox_with_link(listener, read_token(&dir, FIRST_APPROVER)?)?)
+        }
+    }
+    .unzip();
     let on_listening = async |address: SocketAddr| {
-        welcome(address, &link, &dir, &environment(address, &dir)?);
+        let environment = environment(address, &dir)?;
+        println!("listening on {address}\ndata in {}", dir.display());
+        if let Some(link) = &link {
+            println!("inbox {link}\n");
+            println!("Open the link to decide as {FIRST_APPROVER}. It works once, within an hour.");
+        }
+        if let Some(url) = &arguments.public_url {
+            println!("inbox {}, through your tunnel to http://{tunnel_target}\n", url.join("/"));
+            let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
+            print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
+        }
+        welcome(address, &dir, &environment);
         Ok(())
     };
-    with_database(&database, serve(&config, Some(inbox), on_listening, stop)).await
+    with_database(&database, serve(&config, inbox, on_listening, stop)).await
 }
 
 /// Waits until the terminal is closed. Without one, SIGHUP only reads the policy and the tokens
@@ -140,7 +167,7 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-/// Writes the files of `init`, with sample data. Keys, tokens and the policy are kept if they exist.
+/// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
 fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> Result<Config> {
     let write =
         |name: &str, content: &str| private_file::write(&dir.join(name), content.trim_end());
@@ -271,14 +298,9 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
 }
 
 /// Prints the next steps.
-fn welcome(address: SocketAddr, link: &str, dir: &Path, environment: &Path) {
+fn welcome(address: SocketAddr, dir: &Path, environment: &Path) {
     println!(
-        r#"listening on {address}
-data in {dir}
-inbox {link}
-
-Open the link to decide as {FIRST_APPROVER}. It works once, within an hour.
-
+        r#"
 To play the backend, paste this line into another terminal:
 
 . {environment}

@@ -140,6 +140,11 @@ impl Store {
         })
     }
 
+    /// Closes the pool's connections, for all clones of this store.
+    pub fn close(&self) {
+        self.pool.close();
+    }
+
     /// The same database, where new events get leaves.
     pub fn with_leaves(self) -> Self {
         Self { writes_leaves: true, ..self }

@@ -53,24 +53,15 @@ impl fmt::Display for Approver {
 
 /// Parses the address of a page on which passkeys work.
 pub(in crate::commands) fn passkey_url(text: &str) -> Result<PublicUrl, String> {
-    if let Ok(url) = Url::parse(text)
-        && url.has_host()
-    {
-        let Some(domain) = url.domain() else {
-            return Err(
-                "a passkey belongs to a domain name, so an IP address cannot work".to_owned()
-            );
-        };
-        if !domain.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) {
-            return Err("a domain name has only letters, digits, '.' and '-'".to_owned());
-        }
-        if url.scheme() != "https" && (url.scheme(), domain) != ("http", "localhost") {
-            return Err(
-                "browsers offer passkeys only over https, or on http://localhost".to_owned()
-            );
-        }
+    if Url::parse(text).is_ok_and(|url| url.has_host() && !is_secure_url(&url)) {
+        return Err("browsers offer passkeys only over https, or on http://localhost".to_owned());
     }
-    PublicUrl::try_from(text.to_owned()).map_err(|why| format!("it {why}"))
+    let url = PublicUrl::try_from(text.to_owned()).map_err(|why| format!("it {why}"))?;
+    let host = url.passkey_host().map_err(|why| format!("it {why}"))?;
+    if !host.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) {
+        return Err("a host name has only letters, digits, '.' and '-'".to_owned());
+    }
+    Ok(url)
 }
 
 /// The URL of a random topic on an ntfy server. The error omits the URL, which can hold a token.

@@ -115,14 +115,14 @@ unlisted_actions = "gate"
 
 # A coding agent's shell command.
 [actions.run_command]
-title = "Run {{command}} in {{workspace}}"
+title = "Run {{command}} on {{workspace}}"
 members = {{ command = "text" }}
 self_approval = true    # you may approve what your own agent asks for
 # confirm = "login"     # asks for the passkey with every decision; set it if you sign in where an agent runs
 
 # Any other tool of a coding agent, such as a file write or an MCP tool.
 [actions.use_tool]
-title = "Use {{tool}} in {{workspace}}"
+title = "Use {{tool}} on {{workspace}}"
 members = {{ tool = "text" }}
 self_approval = true
 
@@ -202,8 +202,8 @@ pub(in crate::commands) fn keys(authority: &str) -> Result<[NewFile; 2]> {
 /// Serves the page and every gRPC service under one name.
 ///
 /// It leaves out `/check`, because Caddy would replace the `X-Forwarded-*` headers that describe
-/// the request. It sets no `flush_interval -1`: Caddy 2.6 would then keep a waiting call open after its
-/// client has gone, and the call would consume an approval for nobody.
+/// the request. It sets no `flush_interval -1`: Caddy 2.6 would then keep a waiting call open after
+/// its client has gone, and the call would consume an approval for nobody.
 pub(super) fn caddyfile(public_url: &PublicUrl, listen: SocketAddr, inbox: SocketAddr) -> String {
     let (options, bind) = match public_url.url().scheme() {
         "http" => ("\n\tservers {\n\t\tprotocols h1 h2 h2c\n\t}", "\n\tbind 127.0.0.1"),

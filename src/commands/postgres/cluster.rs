@@ -40,7 +40,7 @@ const STOP_SCRIPT: &str = r#"exec "$bin/pg_ctl" -D "$dir/data" stop -m fast --no
 ///
 /// The other arguments are the server's: on the command line, the settings that keep it off the
 /// network cannot be lost. The signal is repeated because a server that has just been started
-/// ignores it.
+/// ignores it. `kill 0` ends the subshell that sends it, so the script needs its own process group.
 const SUPERVISOR_SCRIPT: &str = r#"
 exec 3<&0 2>/dev/null
 afterwards=$1
@@ -51,7 +51,7 @@ mkdir -p "$dir/socket" && chmod 700 "$dir/socket"
 server=$!
 { exec >/dev/null 9<&-; read -r _ <&3; while kill -INT $server; do sleep 1; done; } &
 wait $server
-kill $!
+trap '' TERM; kill 0
 exec >/dev/null
 [ "$afterwards" = keep ] && exit
 read -r _

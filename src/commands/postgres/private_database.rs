@@ -127,7 +127,7 @@ impl PrivateDatabase {
     }
 }
 
-/// Opens a lock file, and never writes to one that exists: the directory may belong to another user.
+/// Opens a lock file. It never writes to an existing one, because the directory may not be ours.
 fn open_lock(path: &Path) -> Result<File> {
     match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => File::open(path),

@@ -152,7 +152,10 @@ pub(super) async fn serve(
         service_manager::stopping();
         deadline = Instant::now() + grace;
     };
+    let store = server.store.clone();
     server.run(listener, stop).await;
+    // Otherwise the idle connections would report the end of a private PostgreSQL as an outage.
+    store.close();
     if let Some(traces) = traces {
         traces.shutdown(deadline.saturating_duration_since(Instant::now())).await;
     }

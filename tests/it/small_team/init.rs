@@ -59,7 +59,7 @@ async fn init_overwrites_nothing() {
 async fn init_writes_nothing_if_an_argument_is_wrong() {
     let installation = Installation::empty();
     let by_address = installation.run(&["init", "https://192.0.2.1", "--approver", "a"]).await;
-    assert!(by_address.err.contains("an IP address cannot work"), "{by_address:?}");
+    assert!(by_address.err.contains("IP address"), "{by_address:?}");
     for (arguments, reason) in [
         (["--approver", "alice"], "twice"),
         (["--approver", "alice-agent"], "reserved"),
@@ -110,8 +110,10 @@ async fn external_database_gets_a_restricted_login() {
     }
     let service = connect(&service_url).await;
     assert!(service.batch_execute("DELETE FROM approval_authority.events").await.is_err());
-    let migrated = installation.run(&["migrate"]).await;
-    assert_eq!(migrated.code, Some(0), "it finds the owner's login: {migrated:?}");
+    for command in [&["migrate"][..], &["invite", "alice"], &["passkeys", "remove", "alice"]] {
+        let output = installation.run(command).await;
+        assert_eq!(output.code, Some(0), "it finds the owner's login: {output:?}");
+    }
 
     // The server does not need the owner's login.
     fs::remove_file(installation.dir.join("owner_url")).expect("removed");

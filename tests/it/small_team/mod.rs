@@ -16,8 +16,10 @@ use crate::{
     server::start,
 };
 
+mod guide;
 mod init;
 mod private_database;
+mod shell;
 
 const URL: &str = "https://approvals.example.com";
 
@@ -51,12 +53,6 @@ impl Installation {
         let installation = Self::empty();
         let output = installation.init(arguments).await;
         assert_eq!(output.code, Some(0), "{output:?}");
-        let config = installation.read("approval-authority.toml");
-        fs::write(
-            installation.dir.join("approval-authority.toml"),
-            config.split("[inbox]").next().expect("a part"),
-        )
-        .expect("written");
         installation
     }
 
@@ -69,7 +65,7 @@ impl Installation {
     /// A command in the directory. A server listens on any free ports.
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = bare(arguments);
-        for listener in ["SERVER", "ADMIN"] {
+        for listener in ["SERVER", "ADMIN", "INBOX"] {
             command.env(format!("APPROVAL_AUTHORITY_{listener}__LISTEN"), "127.0.0.1:0");
         }
         command.current_dir(&self.dir);

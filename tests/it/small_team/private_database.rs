@@ -70,19 +70,19 @@ async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
 #[tokio::test]
 async fn owners_commands_work_before_beside_and_after_serve() {
     let installation = Installation::new(&[]).await;
-    let status = async || {
-        let output = installation.run(&["migrate", "--status"]).await;
+    let invite = async || {
+        let output = installation.run(&["invite", "alice"]).await;
         assert_eq!(output.code, Some(0), "{output:?}");
     };
-    let ((), (server, _), ()) = tokio::join!(status(), installation.serve(), status());
+    let ((), (server, _), ()) = tokio::join!(invite(), installation.serve(), invite());
     let postgres = installation.postgres_pid();
-    status().await;
+    invite().await;
     assert_eq!(installation.postgres_pid(), postgres, "it uses the server's PostgreSQL");
     let restore = ["migrate", "--new-history", "--restore", "policy.toml"];
     assert!(installation.run(&restore).await.err.contains("stop the server first"));
 
     terminate(server).await;
-    status().await;
+    invite().await;
     assert!(!installation.dir.join(PID_FILE).exists(), "it stops the PostgreSQL that it started");
     assert!(installation.run(&restore).await.err.contains("not empty"));
 }
