@@ -57,7 +57,7 @@ fn issuers(keys: &[u8]) -> Result<Issuers, String> {
 fn authenticated(issuers: &Issuers, token: &str) -> Option<Identity> {
     let now = Timestamp::from_second(NOW).unwrap();
     let verified = issuers.authenticate(token, now).now_or_never().expect("nothing is waited for");
-    verified.ok().map(|verified| verified.identity)
+    verified.ok().map(|verified| verified.identity.clone())
 }
 
 fn signed_by(key: &Ed25519KeyPair, header: &str, claims: &str) -> String {
