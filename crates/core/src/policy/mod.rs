@@ -30,7 +30,7 @@ pub mod title;
 pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
     backend::Backends, binding_index::BindingIndex, case::context_fields, condition::Members,
-    routes::Routes, severity::Severity, title::Title,
+    severity::Severity, title::Title,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -344,8 +344,9 @@ impl Policy {
         &self.backends
     }
 
-    /// The top-level routes and tools only. Those of named backends are in [`Policy::backends`].
-    pub fn routes(&self) -> &Routes {
+    /// The top-level routes and tools. Only for tests, so that no caller overlooks named backends.
+    #[cfg(test)]
+    fn routes(&self) -> &routes::Routes {
         &self.backends.default.routes
     }
 
