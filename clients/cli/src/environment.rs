@@ -1,6 +1,8 @@
-//! Environment variables that have no command-line option.
+//! The system's user, and environment variables that have no command-line option.
 
-use std::{env, path::PathBuf};
+use std::{env, io, path::PathBuf};
+
+use nix::unistd;
 
 const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
 
@@ -40,4 +42,11 @@ pub(crate) fn state_dir() -> Option<PathBuf> {
     let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
     let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     state.or_else(home).map(|state| state.join("approval-authority"))
+}
+
+/// The name of the system's user. It ignores `$USER`, which an agent can set.
+pub fn system_user() -> io::Result<String> {
+    let id = unistd::getuid();
+    // Containers can run as a user without a name.
+    Ok(unistd::User::from_uid(id)?.map_or_else(|| id.to_string(), |user| user.name))
 }

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
+pub use self::environment::system_user;
 use self::exit::{CommandFailure, Exit, exit_code};
 
 mod approve;

@@ -20,11 +20,11 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use approval_api::names::OnBehalfOf;
-use approval_cli::{authority::ConnectionArgs, exit::exit_code};
+use approval_cli::{authority::ConnectionArgs, exit::exit_code, system_user};
 use approval_core::parse::duration;
 use nix::{
     sys::signal::{Signal, kill},
-    unistd::{Pid, User, getuid},
+    unistd::Pid,
 };
 use tokio::{
     io::AsyncWriteExt,
@@ -100,7 +100,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
         Ok(authority) => authority,
         Err(failure) => return Ok(exit_code(Err(failure))),
     };
-    let user = user.map_or_else(system_user, Ok)?;
+    let user = user.map_or_else(default_user, Ok)?;
     let session = Arc::new(Session::new(Checker::new(authority, user, backend), wait));
 
     let mut server = start(&command)?;
@@ -128,12 +128,9 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// The name of the system's user. An agent can set `$USER`.
-fn system_user() -> Result<OnBehalfOf> {
-    let id = getuid();
-    // Containers can run as a user without a name.
-    let name = User::from_uid(id)?.map_or_else(|| id.to_string(), |user| user.name);
-    OnBehalfOf::parse(name).map_err(|why| anyhow!("the system's user name {why}; set --user"))
+fn default_user() -> Result<OnBehalfOf> {
+    OnBehalfOf::parse(system_user()?)
+        .map_err(|why| anyhow!("the system's user name {why}; set --user"))
 }
 
 fn start(command: &[OsString]) -> Result<Child> {

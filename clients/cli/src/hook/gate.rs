@@ -12,7 +12,6 @@ use approval_client::{
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
-use nix::unistd;
 use regex::{Regex, RegexBuilder};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -26,6 +25,7 @@ use super::{
 use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
+    system_user,
 };
 
 /// The agents' names for the event before a tool. After it, a request would waste an approval.
@@ -205,12 +205,4 @@ async fn consume(
             Err(CommandFailure::from(fault).at(&authority.server))
         }
     }
-}
-
-/// The name of the system's user. An agent can set `$USER`.
-fn system_user() -> Result<String, CommandFailure> {
-    let id = unistd::getuid();
-    let user = unistd::User::from_uid(id).map_err(io::Error::from)?;
-    // Containers can run as a user without a name.
-    Ok(user.map_or_else(|| id.to_string(), |user| user.name))
 }
