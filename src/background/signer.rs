@@ -65,8 +65,8 @@ impl Signer {
         Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
     }
 
-    /// The trees of some logs. If one does not extend the last checkpoint that this server has seen,
-    /// the store refuses to write from now on.
+    /// The trees of some logs. If one does not extend the last checkpoint that this server has
+    /// seen, the store refuses to write from now on.
     pub async fn check(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, SignerError> {
         let trees = self.store.trees_of(logs).await?;
         let found: HashSet<&Namespace> = trees.iter().map(|tree| &tree.namespace).collect();
