@@ -92,6 +92,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     }
     if new_history {
         begin_histories(config, store, stopped).await?;
+        config.database.data_dir.as_deref().map(PrivateDatabase::finish_restore).transpose()?;
         if !release_budgets {
             print_line!(
                 "Each budget counts as used up for one window. `migrate --release-budgets` ends this wait."

@@ -1,9 +1,9 @@
 //! The directory of a server, and the user who runs PostgreSQL's binaries in it.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, OpenOptions},
     os::unix::{
-        fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown},
+        fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
         process::CommandExt,
     },
     path::{Path, PathBuf},
@@ -11,7 +11,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use nix::unistd::{Uid, User, geteuid};
+use nix::{
+    libc::O_NOFOLLOW,
+    unistd::{Uid, User, geteuid},
+};
 
 use super::installation::Installation;
 use crate::config;
@@ -19,6 +22,10 @@ use crate::config;
 /// Longest path of a server's directory. The path of its socket must fit into the 108 bytes of
 /// `sockaddr_un`.
 const MAX_DIR_PATH_BYTES: usize = 78;
+
+/// Under root, PostgreSQL runs as this user if it exists. Every process of the server's user can
+/// connect as the superuser.
+const DEDICATED_USER: &str = "approval-authority";
 
 /// Starts every script. The open directory arrives as stderr, because `Command` passes on only the
 /// three standard descriptors.
@@ -56,16 +63,24 @@ impl Directory {
             .mode(0o700)
             .create(path)
             .with_context(|| format!("cannot create {}", path.display()))?;
-        fs::set_permissions(path, fs::Permissions::from_mode(0o700))
+        // With a link, the owner of the installation could make root give away any directory.
+        let flags = if owner.is_some() { O_NOFOLLOW } else { 0 };
+        let handle = OpenOptions::new().read(true).custom_flags(flags).open(path);
+        let handle = handle.with_context(|| {
+            format!("cannot open {}; for root, it must not be a symbolic link", path.display())
+        })?;
+        check_content(path)?;
+        handle
+            .set_permissions(fs::Permissions::from_mode(0o700))
             .with_context(|| format!("{} belongs to another user", path.display()))?;
         let mut reachable_path = path.to_owned();
         if let Some(user) = &owner {
-            chown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
+            fchown(&handle, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
             if !path.ancestors().skip(1).all(|ancestor| can_enter(user, ancestor)) {
                 reachable_path = PathBuf::from(DESCRIPTOR_PATH);
             }
         }
-        Ok(Self { handle: File::open(path)?, reachable_path, owner })
+        Ok(Self { handle, reachable_path, owner })
     }
 
     /// A shell script that runs as the server's user. It has the directory of the binaries in
@@ -103,6 +118,17 @@ pub(in crate::commands) fn check_path(path: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Refuses a directory with other people's files, which would be closed and given to the server's
+/// user.
+fn check_content(path: &Path) -> Result<()> {
+    let is_empty = fs::read_dir(path)?.flatten().all(|entry| entry.file_name() == "lost+found");
+    let own_files = ["setup.lock", "data.new", "data/PG_VERSION"];
+    if !is_empty && !own_files.iter().any(|file| path.join(file).exists()) {
+        bail!("{} has other files; PostgreSQL needs a directory of its own", path.display());
+    }
+    Ok(())
+}
+
 /// The user for the server, which refuses to run as root. Existing data keeps its owner.
 fn owner(path: &Path) -> Result<Option<User>> {
     if !geteuid().is_root() {
@@ -114,8 +140,13 @@ fn owner(path: &Path) -> Result<Option<User>> {
     {
         return Ok(Some(user));
     }
-    for name in ["postgres", "nobody"] {
+    for name in [DEDICATED_USER, "postgres", "nobody"] {
         if let Some(user) = User::from_name(name)? {
+            if name == "nobody" {
+                tracing::warn!(
+                    "PostgreSQL runs as nobody, so every process of that user can approve; create the user {DEDICATED_USER}"
+                );
+            }
             return Ok(Some(user));
         }
     }

@@ -8,10 +8,10 @@
 //! - `server.lock`: the process that runs PostgreSQL holds it. Nobody waits for it.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::ErrorKind,
     os::unix::fs::OpenOptionsExt,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -34,6 +34,10 @@ use crate::{
 /// asynchronous commits by itself.
 const DURABILITY: &[&str] = &["fsync=on", "full_page_writes=on"];
 
+/// Exists from before a dump is loaded until its new history has begun. In between, the database
+/// has approvals that may have been used since the backup.
+const RESTORE_MARKER: &str = "restore.unfinished";
+
 /// A PostgreSQL that this process runs until it drops this value.
 pub(in crate::commands) struct PrivateDatabase {
     // Dropped in this order: the server stops before the locks are released.
@@ -41,6 +45,7 @@ pub(in crate::commands) struct PrivateDatabase {
     _server_lock: File,
     setup_lock: File,
     installation: Installation,
+    restore_marker: PathBuf,
     /// Whether the database was created just now, and has no schema yet.
     pub(in crate::commands) is_new: bool,
 }
@@ -62,11 +67,23 @@ impl PrivateDatabase {
         let installation = Installation::find_for(dir, pg_bin, &path)?;
         let cluster = Cluster::start(&installation, dir, DURABILITY, Keep::Data).await?;
         let is_new = cluster.create_database(PRIVATE_DATABASE).await?;
-        Ok(Some(Self { cluster, _server_lock: server_lock, setup_lock, installation, is_new }))
+        Ok(Some(Self {
+            cluster,
+            _server_lock: server_lock,
+            setup_lock,
+            installation,
+            restore_marker: dir.join(RESTORE_MARKER),
+            is_new,
+        }))
     }
 
     /// Applies missing migrations as the owner, and creates the service's login.
     pub(in crate::commands) async fn migrate(&self) -> Result<()> {
+        if self.restore_marker.exists() {
+            bail!(
+                "a restore was interrupted; rename the directory (database.data_dir) and run `migrate --new-history --restore` again"
+            );
+        }
         let applied = self.owners_store()?.migrate().await.context("cannot migrate the schema")?;
         if !applied.is_empty() {
             tracing::info!(?applied, "migrated");
@@ -97,11 +114,27 @@ impl PrivateDatabase {
         for name in config::libpq_variables() {
             command.env_remove(name);
         }
+        open_lock(&self.restore_marker)?;
+        self.restore_marker
+            .ancestors()
+            .take(2)
+            .try_for_each(|path| File::open(path)?.sync_all())?;
         let output = command.output().context("cannot run pg_restore")?;
         if !output.status.success() {
+            if !self.has_migration(|state| state != MigrationState::Missing).await? {
+                fs::remove_file(&self.restore_marker)?;
+            }
             bail!("nothing was restored: {}", String::from_utf8_lossy(&output.stderr).trim_end());
         }
         Ok(())
+    }
+
+    /// Lets servers start again, once a restored database has its new history.
+    pub(in crate::commands) fn finish_restore(dir: &Path) -> Result<()> {
+        match fs::remove_file(dir.join(RESTORE_MARKER)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => Ok(removed?),
+        }
     }
 
     /// Whether a migration was edited after it was applied.

@@ -207,6 +207,7 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
         denial_hash: denial_hash.unwrap_or(request_hash),
         // It needed an approval.
         is_named_whole: false,
+        is_ambiguous: false,
         requested_by: columns.name(Principal::parse)?,
         on_behalf_of: match columns.next()? {
             "" => None,

@@ -7,7 +7,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 use tokio_postgres::Client;
 
 use super::{Installation, mode};
@@ -85,6 +85,49 @@ async fn owners_commands_work_before_beside_and_after_serve() {
     invite().await;
     assert!(!installation.dir.join(PID_FILE).exists(), "it stops the PostgreSQL that it started");
     assert!(installation.run(&restore).await.err.contains("not empty"));
+}
+
+#[tokio::test]
+async fn serve_refuses_a_restored_database_without_its_new_history() {
+    let installation = Installation::new(&[]).await;
+    let (server, _) = installation.serve().await;
+    let mut dump = Command::new(crate::database::installation().bin().join("pg_dump"));
+    dump.arg("-h").arg(installation.dir.join("postgres/socket")).current_dir(&installation.dir);
+    dump.args(["-U", "authority", "-Fc", "-f", "approvals.dump", "approvals"]);
+    assert!(dump.status().await.expect("pg_dump").success());
+    terminate(server).await;
+    fs::remove_dir_all(installation.dir.join("postgres")).expect("removed");
+
+    // The command reads this file after it has loaded the dump.
+    let heads = installation.dir.join("evidence.heads");
+    fs::write(&heads, "damaged\n").expect("written");
+    let failed =
+        installation.run(&["migrate", "--new-history", "--restore", "approvals.dump"]).await;
+    assert!(failed.out.contains("restored") && failed.code == Some(1), "{failed:?}");
+    fs::remove_file(&heads).expect("removed");
+    let refused = installation.run(&["serve"]).await;
+    assert!(refused.err.contains("a restore was interrupted"), "{refused:?}");
+    assert_eq!(installation.run(&["migrate", "--new-history"]).await.code, Some(0));
+    installation.serve().await;
+}
+
+#[tokio::test]
+async fn serve_does_not_take_over_another_directory() {
+    let installation = Installation::new(&[]).await;
+    let (data_dir, other) = (installation.dir.join("postgres"), installation.dir.join("other"));
+    fs::create_dir(&other).expect("created");
+    let before = mode(&other);
+    std::os::unix::fs::symlink(&other, &data_dir).expect("linked");
+    if nix::unistd::geteuid().is_root() {
+        let refused = installation.run(&["serve"]).await;
+        assert!(refused.err.contains("symbolic link"), "{refused:?}");
+    }
+    fs::write(other.join("notes.txt"), "").expect("written");
+    fs::remove_file(&data_dir).expect("removed");
+    fs::rename(&other, &data_dir).expect("renamed");
+    let refused = installation.run(&["serve"]).await;
+    assert!(refused.err.contains("has other files"), "{refused:?}");
+    assert_eq!(mode(&data_dir), before);
 }
 
 #[tokio::test]

@@ -132,6 +132,9 @@ pub struct Operation {
     /// For a request of a proxy: whether its route names all that the request says. If not, no case
     /// of the policy allows it.
     pub is_named_whole: bool,
+    /// For a request of a proxy: whether a backend may read its path as another operation than the
+    /// context describes. If so, no case applies, not even one with a smaller quorum.
+    pub is_ambiguous: bool,
     /// The calling principal.
     pub requested_by: Principal,
     /// The person or agent it acts for.
@@ -156,6 +159,7 @@ impl Operation {
             request_hash,
             denial_hash,
             is_named_whole: false,
+            is_ambiguous: false,
             requested_by,
             on_behalf_of,
         }

@@ -94,6 +94,9 @@ impl Case {
     fn unread(&self, operation: &Operation, context: &Map<String, Value>) -> Vec<String> {
         match self.terms {
             CaseTerms::Allow => {}
+            CaseTerms::Approvals { .. } if operation.is_ambiguous => {
+                return vec![REQUEST_FIELD.to_owned()];
+            }
             CaseTerms::Approvals { .. } => return Vec::new(),
         }
         let reads = &self.when.reads;

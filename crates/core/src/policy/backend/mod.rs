@@ -26,8 +26,12 @@ impl Backend {
     /// Whether the stops of a namespace apply to its ungated requests. If a route sets another
     /// namespace than the backend's, an ungated request could belong to either.
     pub fn serves(&self, namespace: &Namespace) -> bool {
-        self.namespace == *namespace
-            || self.routes.gate_rules().any(|gate| gate.namespace == *namespace)
+        self.namespace == *namespace || self.routes.gated_namespaces().contains(namespace)
+    }
+
+    /// The namespaces that it [serves](Self::serves), possibly with a repeat.
+    pub fn namespaces(&self) -> impl Iterator<Item = &Namespace> {
+        [&self.namespace].into_iter().chain(self.routes.gated_namespaces())
     }
 }
 

@@ -210,6 +210,7 @@ impl GateTable {
             workspace_id,
             context,
             numbers: numbers.map(|(name, _)| name.clone()).collect(),
+            series_fields: rule.replaces.clone().unwrap_or_default(),
             reason,
             require_reason: rule.require_reason,
             ignore,

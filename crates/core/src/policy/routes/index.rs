@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use approval_api::names::Namespace;
+
 use super::{
     Route, Routes, Tool,
     form_fields::Field,
@@ -24,6 +26,7 @@ pub(super) struct RouteIndex {
     unindexed_tools: Vec<usize>,
     pub(super) gated_methods: BTreeSet<String>,
     pub(super) has_gated_tools: bool,
+    gated_namespaces: BTreeSet<Namespace>,
 }
 
 impl Routes {
@@ -38,7 +41,8 @@ impl Routes {
             }
             None => index.unindexed_routes.push(at),
         }
-        if route.gate.is_some() {
+        if let Some(gate) = &route.gate {
+            index.gated_namespaces.insert(gate.namespace.clone());
             index.gated_methods.insert(route.request.method.clone());
         }
         self.routes.push(route);
@@ -52,7 +56,13 @@ impl Routes {
             index.tools_by_name.entry(name).or_insert(at);
         }
         index.has_gated_tools |= tool.gate.is_some();
+        index.gated_namespaces.extend(tool.gate.as_ref().map(|gate| gate.namespace.clone()));
         self.tools.push(tool);
+    }
+
+    /// The namespaces of the gated routes and tools.
+    pub fn gated_namespaces(&self) -> &BTreeSet<Namespace> {
+        &self.index.gated_namespaces
     }
 
     /// The first tool that matches a name.

@@ -119,6 +119,9 @@ pub struct GateRule {
     /// The fields of `context` that the action declares as numbers.
     #[serde(skip)]
     pub numbers: BTreeSet<String>,
+    /// The fields that identify the action's series.
+    #[serde(skip)]
+    pub series_fields: Vec<String>,
     /// The requester's reason. An approval does not cover it.
     pub reason: Option<Source>,
     /// Whether the action requires one.
@@ -155,6 +158,8 @@ pub struct GatedRequest {
     /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
     /// a request that has any. The sender chose their names, so escape them.
     pub unnamed: Vec<String>,
+    /// As in [`Operation::is_ambiguous`].
+    pub is_ambiguous: bool,
     /// The request in short, for approvers.
     pub reason: Text,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
@@ -168,7 +173,7 @@ impl GatedRequest {
         let operation =
             Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
         let (denial_hash, is_named_whole) = (self.denial_hash, self.unnamed.is_empty());
-        Operation { denial_hash, is_named_whole, ..operation }
+        Operation { denial_hash, is_named_whole, is_ambiguous: self.is_ambiguous, ..operation }
     }
 }
 
@@ -308,8 +313,16 @@ impl ParsedRequest<'_> {
         let (fields, resolved) =
             (fields_in(&self.path), self.path.other_readings.last().map(fields_in));
         let parts = RequestParts::new(self.request, &fields, &self.body, call);
-        let operation = rule.operation(&parts, resolved.as_deref(), call, self.settings);
+        let rival = template.and_then(|template| self.rival_gate(template));
+        let operation = rule.operation(&parts, resolved.as_deref(), rival, call, self.settings);
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
+    }
+
+    /// Another gated route that a backend may take the path for. It would close the path to an
+    /// `allow` route with this template, so it must close it to a case, too.
+    fn rival_gate(&self, template: &Template) -> Option<&Template> {
+        let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
+        plain.iter().chain([&self.path]).find_map(|path| closing_gate(&self.gates, template, path))
     }
 
     /// The first tool that matches a name.

@@ -12,7 +12,7 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
-    GateRule, GatedRequest, REQUEST_FIELD, Settings, Transport,
+    GateRule, GatedRequest, REQUEST_FIELD, Settings, Template, Transport,
     body::BodyKind,
     covered::Covered,
     form_fields::{Field, pairs},
@@ -48,11 +48,13 @@ impl GateRule {
     }
 
     /// The operation, in the words of the policy. `resolved`: the fields of the path when it is
-    /// fully decoded and cut at `#`, if that is another reading.
+    /// fully decoded and cut at `#`, if that is another reading. `rival`: another gated route that
+    /// a backend may take the path for.
     pub(super) fn operation(
         &self,
         parts: &RequestParts<'_>,
         resolved: Option<&[Field]>,
+        rival: Option<&Template>,
         call: Option<&ToolCall<'_>>,
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
@@ -85,12 +87,20 @@ impl GateRule {
         // Nor must the spelling of the path: `a`, `%2561` or `a%23b`.
         let path = resolved.unwrap_or(parts.path);
         for (name, source) in &self.context {
+            // Otherwise its run would leave the other requests of its series fresh.
+            if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
+                return Err(format!(
+                    "{name} identifies a series, and differs for backends that decode the path again or cut it at #"
+                ));
+            }
             named.extend(
                 source.text(path).map(|text| (name.clone(), self.typed(name, text.into()))),
             );
         }
         let denied = json!([workspace_id, self.action, path, named, tool, plain]);
         let ambiguous = resolved.map(|_| "the other readings of the path".to_owned());
+        let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
+        let is_ambiguous = ambiguous.is_some();
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
@@ -100,6 +110,7 @@ impl GateRule {
             context,
             denial_hash: RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))?,
             unnamed: unnamed::shortened(unnamed.chain(unnamed_content)),
+            is_ambiguous,
             reason: self.reason(parts, call)?,
             idempotent: self.idempotent,
         })

@@ -1,6 +1,7 @@
 //! Escapes and suffixes in paths.
 
 use super::*;
+use crate::policy::Requirement;
 
 #[test]
 fn an_encoded_slash_is_read_both_ways() {
@@ -165,4 +166,63 @@ fn no_allowed_field_matches_a_gated_suffix() {
     ] {
         assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
     }
+}
+
+const BRANCHES: &str = r#"
+[actions.destroy]
+approvals_required = 2
+[actions.delete_branch]
+approvals_required = 2
+members = { name = "text" }
+[[actions.delete_branch.cases]]
+when = "context.name.startsWith('tmp')"
+allow = true
+[[actions.delete_branch.cases]]
+when = "context.name != 'main'"
+approvals_required = 1
+[actions.deploy]
+replaces = ["name"]
+
+[[routes]]
+request = "POST /branches/{name}:destroy"
+action = "destroy"
+workspace_id = "w1"
+[[routes]]
+request = "POST /branches/{+name}"
+action = "delete_branch"
+workspace_id = "w1"
+context = { name = "{name}" }
+[[routes]]
+request = "PUT /services/{+name}/{+version}"
+action = "deploy"
+workspace_id = "w1"
+context = { name = "{name}", version = "{version}" }
+"#;
+
+#[test]
+fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
+    let policy = policy(BRANCHES);
+    for (name, quorum) in [
+        ("tmp", 0),
+        ("topic", 1),
+        ("main", 2),
+        ("topic%237", 2),
+        ("tmp%237", 2),
+        ("tmp:destroy.txt", 2),
+    ] {
+        let request = gated(&policy, (&format!("POST /branches/{name}"), &[], ""));
+        let operation = request.operation(Principal::parse("tokens:proxy").unwrap(), None);
+        let required = match policy.gating(&operation, &request.reason, None).unwrap() {
+            Requirement::Approval(terms) => terms.approvals_required,
+            Requirement::Exempt | Requirement::Nothing => 0,
+        };
+        assert_eq!(required, quorum, "{name}");
+    }
+}
+
+#[test]
+fn path_is_refused_if_a_reading_changes_its_series() {
+    let policy = policy(BRANCHES);
+    assert_eq!(brief(&policy, ("PUT /services/api/build%237", &[], "")), "deploy in w1");
+    assert_eq!(brief(&policy, ("PUT /services/api%237/1", &[], "")), "400");
 }
