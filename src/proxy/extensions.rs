@@ -127,14 +127,20 @@ impl Extensions {
     pub(super) fn backend<'a>(&self, caller: &'a Caller) -> Result<&'a Backend, Refusal> {
         let name = self.backend.as_deref();
         let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
-        let Some(name) = name else { return Ok(backend) };
-        let why = if !backend.principals.selects(&caller.principal) {
-            format!("the proxy is not among the principals of the backend {name}")
-        } else if caller.scope(&backend.namespace).is_none() {
-            // Its ungated requests would escape the stops of that namespace.
-            format!("the proxy is not a requester in the namespace of the backend {name}")
-        } else {
-            return Ok(backend);
+        // Otherwise its ungated requests would escape every stop.
+        let is_requester = |namespace| caller.scope(namespace).is_some();
+        let why = match name {
+            None if !backend.namespaces().any(is_requester) => {
+                "the proxy is not a requester in a namespace of the top-level routes and tools"
+                    .to_owned()
+            }
+            Some(name) if !backend.principals.selects(&caller.principal) => {
+                format!("the proxy is not among the principals of the backend {name}")
+            }
+            Some(name) if !is_requester(&backend.namespace) => {
+                format!("the proxy is not a requester in the namespace of the backend {name}")
+            }
+            None | Some(_) => return Ok(backend),
         };
         Err(Refusal::Unlisted(why))
     }

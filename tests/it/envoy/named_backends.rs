@@ -111,6 +111,19 @@ async fn proxy_may_name_only_its_own_backends() {
 }
 
 #[tokio::test]
+async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
+    let requester =
+        binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
+    let database = Database::new().await;
+    let server = TestServer::with_policy(&database.url, &(policy("") + ROUTES + &requester)).await;
+    let backend = Backend::start().await;
+    let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
+    let stranger = Envoy::with(server.address, backend.address, &[token]).await;
+    let answer = stranger.send("GET /", &[], "").await;
+    assert!(answer.body.contains("not a requester in a namespace"), "{answer:?}");
+}
+
+#[tokio::test]
 async fn stop_reaches_only_the_backends_of_its_namespace() {
     let scene = Scene::new(&(policy("namespace = \"acme\"") + ROUTES)).await;
     let default = Envoy::start(scene.server.address, scene.backend.address).await;
