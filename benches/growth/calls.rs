@@ -27,8 +27,10 @@ pub async fn check(channel: &Channel, token: &str, user: &str, request: &str, bo
         method: method.to_owned(),
         path: path.to_owned(),
         host: "api.example.com".to_owned(),
-        headers: headers.map(|(key, value)| Header { key: key.into(), value: value.into() }).into(),
-        raw_body: body.into(),
+        headers: headers
+            .map(|(key, value)| Header { key: key.into(), value: value.to_owned().into() })
+            .into(),
+        raw_body: body.to_owned().into(),
         ..Default::default()
     };
     let request = Some(Request { http: Some(http) });
