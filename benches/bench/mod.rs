@@ -75,7 +75,7 @@ allow = true
 
 /// The parts of a server's files that a bench can choose.
 pub struct Deployment {
-    /// Follows the built-in policy and the bindings of the callers.
+    /// Stands between the built-in policy and the callers' bindings.
     pub policy: String,
     /// Further sections of the configuration, with `[proxy]`.
     pub config: String,
@@ -184,7 +184,10 @@ impl Bench {
         let config = files.write(dir.path(), &cluster.url_as("service", "bench"));
         let mut migrate = Command::new(program);
         migrate.arg("migrate").arg("--config").arg(&config);
-        migrate.env("APPROVAL_AUTHORITY_DATABASE__URL", &url).stdout(Stdio::null());
+        migrate
+            .env("APPROVAL_AUTHORITY_DATABASE__URL", &url)
+            .env("RUST_LOG", "warn")
+            .stdout(Stdio::null());
         assert!(migrate.status().await.expect("the program").success());
         if is_new {
             cluster.add_login("service", ROLE).await.expect("a login");
@@ -278,7 +281,7 @@ impl Deployment {
         );
         let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).expect("written");
         write("tokens.toml", &entries.join("\n"));
-        write("policy.toml", &format!("{BUILT_IN}{BINDINGS}{}", self.policy));
+        write("policy.toml", &format!("{BUILT_IN}{}{BINDINGS}", self.policy));
         write("approval-authority.toml", &config);
         self.files.iter().for_each(|(name, text)| write(name, text));
         dir.join("approval-authority.toml")

@@ -77,7 +77,7 @@ pub fn deployment(work: Work, size: usize, port: u16) -> Deployment {
     Deployment { policy, config: format!("{CONFIG}{config}"), files }
 }
 
-/// A token of the issuer whose holder is in the first groups of [`bindings`].
+/// A token of the issuer whose holder is in the last groups of [`bindings`].
 pub fn jwt(groups: usize) -> String {
     let groups: Vec<String> = (0..groups).map(|n| format!("team-{n}")).collect();
     let claims = json!({
@@ -106,8 +106,10 @@ fn people(count: usize) -> String {
     })
 }
 
+/// In descending order, so that a scan finds those of the callers last.
 fn bindings(count: usize) -> String {
     repeat(count, |n| {
+        let n = count - 1 - n;
         format!(
             "[[bindings]]\nrole = \"requester\"\nprincipals = [\"corp:service-{n}\"]\n\
              groups = [\"corp:team-{n}\"]\nworkspaces = [\"w{n}\"]\n"

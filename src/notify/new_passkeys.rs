@@ -1,6 +1,7 @@
 //! Announces each new passkey, so that people notice one that was made with a stolen invitation.
 //!
-//! A passkey belongs to no namespace and is in no log. Every endpoint gets it, whatever its filters.
+//! A passkey belongs to no namespace and is in no log. Every endpoint gets it, whatever its
+//! filters.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -134,7 +134,7 @@ pub(super) struct Rejection {
     approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
     obstacle: String,
-    hints: Hints,
+    hints: Box<Hints>,
     retry_after: Option<u64>,
 }
 
@@ -217,7 +217,7 @@ pub(super) fn of(
         reason: reason.to_owned(),
         approval: ApprovalSummary::of(answer),
         obstacle: answer.obstacle.clone(),
-        hints: hints.clone(),
+        hints: Box::new(hints.clone()),
         retry_after,
     };
     let answer = match outcome {
@@ -252,7 +252,7 @@ pub(super) fn of(
 impl Rejection {
     fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         let (reason, obstacle) = (reason.to_string(), String::new());
-        Self { kind, reason, approval: None, obstacle, hints: Hints::default(), retry_after: None }
+        Self { kind, reason, approval: None, obstacle, hints: Box::default(), retry_after: None }
     }
 
     fn unavailable(reason: impl ToString) -> Self {

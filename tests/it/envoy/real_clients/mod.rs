@@ -81,6 +81,7 @@ async fn approvals(approver: &Caller) -> Vec<Approval> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval() {
+    let Some(_) = crate::tool::optional_tool("gitea") else { return };
     let session = read("tests/it/envoy/real_clients/session.toml");
     let Session { prelude, ordinary, gated } = toml::from_str(&session).expect("a session");
     let [gitea_proxy, s3_proxy] = [unused_address(), unused_address()];
