@@ -22,6 +22,7 @@ use tokio::{
 
 use super::{
     init::{
+        STARTER_FILTER,
         names::{Approver, passkey_url, quoted},
         templates::{
             self, CONFIG_FILE, DATA_DIR, HEADS_FILE, NTFY_FILE, NewFile, POLICY_FILE, Settings,
@@ -311,9 +312,13 @@ approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approval-authority approve w1
 approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
-To hold the commands of Claude Code, run this. For other agents, see docs/coding-agents.md.
+To hold Claude Code's dangerous commands, such as rm -r, run this. For other agents, see docs/coding-agents.md.
 
-{executable_path} hook install claude --server {address} --token-file {token} --workspace w1
+{executable_path} hook install claude --server {address} --token-file {token} --workspace w1 --if '{STARTER_FILTER}'
+
+The hook applies to all your projects, and refuses those commands while this server is stopped. To remove it:
+
+{executable_path} hook uninstall claude
 
 The policy is {dir}/policy.toml. It gates every action. org_token_mint takes two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
 Ctrl-C stops the server; the data stays."#,

@@ -29,6 +29,9 @@ use super::{
 
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+const AGENT_NEEDS_TOKEN: &str =
+    "--token-file is required: the agent needs a requester's token of its own";
+
 /// The options of all commands that call the authority.
 #[derive(Args)]
 pub(super) struct CommonArgs {
@@ -93,6 +96,14 @@ impl ConnectionArgs {
         self.open_with(|gate| gate.deadline(CALL_TIMEOUT)).await
     }
 
+    /// Like [`open`](Self::open), but never with a person's login, which may be an approver's.
+    pub async fn open_for_agent(self) -> Result<Authority, CommandFailure> {
+        if self.token_file.is_none() && self.cert.is_none() && environment::token().is_none() {
+            return Err(CommandFailure::new(Exit::Usage, AGENT_NEEDS_TOKEN));
+        }
+        self.open().await
+    }
+
     /// Where [`open`](Self::open) takes the credential from.
     pub(super) fn credential_source(&self) -> String {
         match (&self.cert, &self.token_file, environment::token()) {
@@ -107,8 +118,7 @@ impl ConnectionArgs {
     /// environment. Fails without a credential file, because the default is a person's login.
     pub(super) fn to_arguments(&self) -> Result<Vec<String>, CommandFailure> {
         if self.token_file.is_none() && self.cert.is_none() {
-            let why = "--token-file is required: the agent needs a requester's token of its own";
-            return Err(CommandFailure::new(Exit::Usage, why));
+            return Err(CommandFailure::new(Exit::Usage, AGENT_NEEDS_TOKEN));
         }
         let mut arguments = vec![format!("--server={}", url(&self.server))];
         if !self.namespace.is_empty() {

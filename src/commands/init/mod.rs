@@ -35,7 +35,7 @@ const CADDYFILE: &str = "Caddyfile";
 const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
 
 /// The commands that the hook holds, until its user knows better.
-const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|--force)|terraform\b.*\b(apply|destroy)|kubectl\b.*\bdelete)";
+pub(super) const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|--force)|terraform\b.*\b(apply|destroy)|kubectl\b.*\bdelete)";
 
 /// Arguments of `init`.
 #[derive(clap::Args)]

@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// A line that needs a check must be shorter. The authority accepts requests of 512 KiB.
-const MAX_BODY_BYTES: usize = 500 * 1024;
+pub(super) const MAX_BODY_BYTES: usize = 500 * 1024;
 
 pub(super) struct Checker {
     authority: Authority,
@@ -63,8 +63,12 @@ pub(super) struct ConsumedApproval {
 
 impl Checked {
     pub(super) fn refused(why: impl std::fmt::Display) -> Self {
-        Self::Refused { message: format!("Nothing was executed: {why}.") }
+        Self::Refused { message: not_executed(why) }
     }
+}
+
+pub(super) fn not_executed(why: impl std::fmt::Display) -> String {
+    format!("Nothing was executed: {why}.")
 }
 
 impl Checker {
@@ -87,10 +91,6 @@ impl Checker {
         consumes: Consumes,
         wait: Duration,
     ) -> Checked {
-        if line.len() >= MAX_BODY_BYTES {
-            let limit = MAX_BODY_BYTES / 1024;
-            return Checked::refused(format_args!("the message must be shorter than {limit} KiB"));
-        }
         // Never the call's own id: a client that repeated it would replay the approval.
         let request_id = consumes.may_consume().then(|| Uuid::new_v4().to_string());
         let warning = warning.cloned();

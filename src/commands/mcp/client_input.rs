@@ -10,12 +10,11 @@ use serde_json::{Value, json, value::RawValue};
 use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 
 use super::{
+    backlog::MAX_LINE_BYTES,
+    check::not_executed,
     log,
     session::{Session, ToServer},
 };
-
-/// The longest line of the client, with its line feed.
-const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
 
 /// JSON-RPC 2.0, section 5.1.
 const INVALID_REQUEST: i32 = -32600;
@@ -76,13 +75,21 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
             Envelope::default().refuse(session, to_server, why);
         }
         Ok(StdioMessage::ToolCall { id, name, arguments }) => {
+            let room = match session.backlog.reserve_checked(&line) {
+                Ok(room) => room,
+                Err(why) => return session.fail_call(&id, &not_executed(why)),
+            };
             let warning = session.warning(&name, arguments);
-            session.start_call(id, line.into(), warning, to_server.clone());
+            session.start_call(id, room.fill(line), warning, to_server.clone());
         }
         Ok(StdioMessage::Answer) => {
+            let line = match session.backlog.reserve_checked(&line) {
+                Ok(room) => room.fill(line),
+                Err(why) => return envelope.refuse(session, to_server, &why),
+            };
             let (session, to_server) = (session.clone(), to_server.clone());
             tokio::spawn(async move {
-                match session.check_answer(line.clone().into()).await {
+                match session.check_answer(line.clone()).await {
                     Ok(()) => drop(to_server.send(line)),
                     Err(why) => envelope.refuse(&session, &to_server, &why),
                 }
@@ -92,8 +99,11 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
             if let Some(id) = &envelope.cancels {
                 session.cancel(id);
             }
-            // If the server is gone, this process is about to exit.
-            let _ = to_server.send(line);
+            match session.backlog.reserve_unchecked(&line) {
+                // If the server is gone, this process is about to exit.
+                Some(room) => drop(to_server.send(room.fill(line))),
+                None => envelope.refuse(session, to_server, "the server is not reading its input"),
+            }
         }
     }
 }
@@ -134,7 +144,10 @@ impl Envelope {
             json!({ "code": INVALID_REQUEST, "message": format!("approval-authority: {why}") });
         let response = json!({ "jsonrpc": "2.0", "id": self.id, "error": error });
         if self.is_response {
-            let _ = to_server.send(response.to_string().into_bytes());
+            let line = response.to_string().into_bytes();
+            if let Some(room) = session.backlog.reserve_unchecked(&line) {
+                let _ = to_server.send(room.fill(line));
+            }
         } else {
             session.respond(&response);
         }

@@ -33,9 +33,11 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
 };
+use tonic::codegen::Bytes;
 
 use self::{check::Checker, session::Session};
 
+mod backlog;
 mod check;
 mod client_input;
 mod schemas;
@@ -58,7 +60,7 @@ const MAX_WAIT: Duration = Duration::from_hours(24);
 #[derive(clap::Args)]
 #[command(after_help = "\
 Put it before the server's command in the settings of an MCP client. The policy's [[tools]] say which calls need an \
-approval. Give it the token of a requester. It exits with the server's exit code.
+approval. Give it the token of a requester; it never uses that of `login`. It exits with the server's exit code.
 
 Examples:
   approval-authority mcp --token-file agent.token -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
@@ -96,7 +98,7 @@ pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {
 
 async fn run(arguments: McpArgs) -> Result<ExitCode> {
     let McpArgs { user, backend, wait, command, connection } = arguments;
-    let authority = match connection.open().await {
+    let authority = match connection.open_for_agent().await {
         Ok(authority) => authority,
         Err(failure) => return Ok(exit_code(Err(failure))),
     };
@@ -144,10 +146,9 @@ fn start(command: &[OsString]) -> Result<Child> {
 }
 
 /// Writes lines to the server. Its stdin is closed when the last sender is dropped.
-async fn write_lines(mut lines: mpsc::UnboundedReceiver<Vec<u8>>, mut input: ChildStdin) {
-    while let Some(mut line) = lines.recv().await {
-        line.push(b'\n');
-        if input.write_all(&line).await.is_err() {
+async fn write_lines(mut lines: mpsc::UnboundedReceiver<Bytes>, mut input: ChildStdin) {
+    while let Some(line) = lines.recv().await {
+        if input.write_all(&line).await.is_err() || input.write_all(b"\n").await.is_err() {
             return;
         }
     }

@@ -19,6 +19,7 @@ use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::{
+    backlog::Backlog,
     check::{Checked, Checker, ConsumedApproval},
     schemas::Schemas,
     server_output::Response,
@@ -37,11 +38,12 @@ const TURN_GRACE: Duration = Duration::from_secs(5);
 /// How long a cancelled call keeps its turn. Servers send no response to it, but often finish it.
 const CANCEL_GRACE: Duration = Duration::from_secs(2);
 
-/// Lines for the server, without their line feeds.
-pub(super) type ToServer = mpsc::UnboundedSender<Vec<u8>>;
+/// Lines for the server, without their line feeds. [`Backlog`] limits the queue.
+pub(super) type ToServer = mpsc::UnboundedSender<Bytes>;
 
 /// The connection between one client and one server.
 pub(super) struct Session {
+    pub(super) backlog: Backlog,
     checker: Checker,
     /// How long a held call waits for a decision.
     wait: Duration,
@@ -94,6 +96,7 @@ fn key(id: &Value) -> String {
 impl Session {
     pub(super) fn new(checker: Checker, wait: Duration) -> Self {
         Self {
+            backlog: Backlog::new(),
             checker,
             wait,
             state: Mutex::default(),
@@ -153,6 +156,11 @@ impl Session {
         self.tasks.spawn_blocking(move || drop(io::stdout().write_all(line.as_bytes())));
     }
 
+    /// Answers a tool call that was not forwarded, with a message for the model.
+    pub(super) fn fail_call(&self, id: &Value, message: &str) {
+        self.respond(&json!({ "jsonrpc": "2.0", "id": id, "result": tool_error(message) }));
+    }
+
     /// Asks whether the client may answer a question of the server. The error says why not.
     pub(super) async fn check_answer(&self, line: Bytes) -> Result<(), String> {
         match self.checker.check(&line, None, Consumes::Nothing, Duration::ZERO).await {
@@ -205,11 +213,8 @@ impl Session {
                 match permit {
                     // A cancelled request gets no response.
                     _ if call.cancelled.is_cancelled() => {}
-                    Ok(_) => drop(to_server.send(call.line.to_vec())),
-                    Err(message) => {
-                        let result = tool_error(&message);
-                        self.respond(&json!({ "jsonrpc": "2.0", "id": call.id, "result": result }));
-                    }
+                    Ok(_) => drop(to_server.send(call.line.clone())),
+                    Err(message) => self.fail_call(&call.id, &message),
                 }
             }
         }
@@ -282,7 +287,7 @@ impl Session {
             open.result = Some(sender);
         }
         let is_abandoned = call.cancelled.is_cancelled() || self.closed.is_cancelled();
-        let is_forwarded = !is_abandoned && to_server.send(call.line.to_vec()).is_ok();
+        let is_forwarded = !is_abandoned && to_server.send(call.line.clone()).is_ok();
         // The server's stdin must be able to close while the call runs.
         drop(to_server);
         let cancelled = async {

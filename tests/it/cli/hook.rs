@@ -330,4 +330,8 @@ async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     assert_eq!(own.expect_err("refused").code(), tonic::Code::PermissionDenied);
     alice.approve(id).await;
     assert_eq!(ask("t2").await.code, Some(0));
+
+    assert_eq!(hook(shell(line), &call("ls", "t3")).await.code, Some(0));
+    let uninstall = dev.output.lines().find(|line| line.contains(" hook uninstall "));
+    assert!(run(shell(uninstall.expect("printed"))).await.out.starts_with("Removed"));
 }

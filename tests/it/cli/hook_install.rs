@@ -99,10 +99,12 @@ async fn install_is_repeatable_and_uninstall_restores_the_file() {
         assert_eq!(ran.err.contains("runs the call"), agent != "claude", "{ran:?}");
         assert_eq!(ran.err.contains("trust the hooks"), agent == "codex", "{ran:?}");
         let installed = home.read(file);
-        let fails_closed = if agent == "claude" { r#""onFailure": "block""# } else { " || exit 2" };
-        assert!(installed.contains(timeout) && installed.contains(fails_closed), "{installed}");
+        assert!(ran.out.starts_with("Installed"), "{ran:?}");
+        assert!(installed.contains(timeout) && installed.contains(" || exit 2"), "{installed}");
+        assert_eq!(installed.contains(r#""onFailure": "block""#), agent == "claude");
 
-        home.install(&person, &[agent, "--tool", "Write", "--resume-within", "0s"]).await;
+        let ran = home.install(&person, &[agent, "--tool", "Write", "--resume-within", "0s"]).await;
+        assert!(ran.out.starts_with("Replaced the existing hook"), "{ran:?}");
         let changed = home.read(file);
         assert_eq!(changed.matches("--workspace").count(), 1, "{changed}");
         assert!(!changed.contains("matcher") && !changed.contains("hook wake"), "{changed}");

@@ -1,6 +1,6 @@
 //! The hooks of one agent session together: long waits, `hook wake` and `hook report`.
 
-use std::{fs, process::Stdio};
+use std::{fs, path::PathBuf, process::Stdio};
 
 use approval_client::proto::{self, Approval, ApprovalState, WithdrawApprovalRequest};
 use serde_json::{Value, json};
@@ -84,13 +84,17 @@ impl Session {
         }
     }
 
-    /// Waits until a hook has recorded that it waits: `waiter` for `hook wake`, and `waiting-ID`
-    /// for a call.
-    async fn until_recorded(&self, file: &str) {
+    /// Waits until hooks have recorded that they wait: `waiter` for `hook wake`, and `waiting-` for
+    /// each call.
+    async fn until_recorded(&self, prefix: &str, count: usize) {
         let sessions = self.state.path().join("approval-authority/hook");
-        let entries = || fs::read_dir(&sessions).into_iter().flatten().flatten();
-        let is_complete = |content: Vec<u8>| file != "waiter" || !content.is_empty();
-        while !entries().any(|entry| fs::read(entry.path().join(file)).is_ok_and(is_complete)) {
+        let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+        let is_record = |file: &fs::DirEntry| {
+            file.file_name().to_string_lossy().starts_with(prefix)
+                && fs::read(file.path()).is_ok_and(|text| prefix != "waiter" || !text.is_empty())
+        };
+        let files = || entries(sessions.clone()).flat_map(|session| entries(session.path()));
+        while files().filter(is_record).count() < count {
             poll::pause().await;
         }
     }
@@ -135,7 +139,7 @@ async fn later_wake_replaces_the_waiting_one() {
     let session = Session::start().await;
     let id = session.hold(&shell("one")).await;
     let (replaced, ()) = tokio::join!(session.wake("claude", "1h"), async {
-        session.until_recorded("waiter").await;
+        session.until_recorded("waiter", 1).await;
         session.wake("claude", "0s").await;
         // An event makes the first one look again.
         session.hold(&shell("two")).await;
@@ -178,10 +182,10 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
     let (session, call) = (Session::start().await, shell("one"));
     let id = session.hold(&call).await;
     let (gated, woken) = tokio::join!(session.gate(&call, "1h"), async {
-        session.until_recorded(&format!("waiting-{id}")).await;
+        session.until_recorded("waiting-", 1).await;
         assert!(is_silent(&session.wake("claude", "1h").await));
         let approve = async {
-            session.until_recorded("waiter").await;
+            session.until_recorded("waiter", 1).await;
             session.alice.approve(&id).await
         };
         tokio::join!(session.wake("codex", "1h"), approve).0
@@ -196,7 +200,7 @@ async fn wake_and_report_exit_with_0_after_errors() {
     let session = Session::start().await;
     session.hold(&shell("one")).await;
     for (arguments, input, words) in [
-        (&["wake", "claude", "--server", "127.0.0.1:1"][..], STOP, "cannot be reached"),
+        (&["wake", "codex", "--server", "127.0.0.1:1"][..], STOP, "cannot be reached"),
         (&["wake", "claude", "--token-file", "/nowhere"], STOP, "/nowhere"),
         (&["wake", "claude", "--unknown"], STOP, "--unknown"),
         (&["wake", "claude"], "{", "not a valid"),
@@ -241,12 +245,40 @@ async fn wake_outlasts_a_crash_of_the_server() {
     session.agent = Person::of("backend", server.address);
     let id = session.hold(&shell("one")).await;
     let (woken, _restarted) = tokio::join!(session.wake("claude", "1h"), async {
-        session.until_recorded("waiter").await;
+        session.until_recorded("waiter", 1).await;
         server.child.kill().await.expect("killed");
         session.alice.approve(&id).await;
         Process::with_settings(&url, &[("SERVER__LISTEN", &server.address.to_string())]).await
     });
     assert!(woken.err.starts_with("Approved."), "{woken:?}");
+}
+
+#[tokio::test]
+async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
+    let mut session = Session::start().await;
+    let id = session.hold(&shell("one")).await;
+    let address = format!("127.0.0.1:{}", crate::port::free_port());
+    session.agent = Person::of("backend", address.parse().expect("an address"));
+    let (woken, _started) = tokio::join!(session.wake("claude", "1h"), async {
+        session.until_recorded("waiter", 1).await;
+        session.alice.approve(&id).await;
+        Process::with_settings(&session.database.url, &[("SERVER__LISTEN", &address)]).await
+    });
+    assert!(woken.err.starts_with("Approved."), "{woken:?}");
+}
+
+#[tokio::test]
+async fn identical_waiting_calls_both_learn_the_decision() {
+    let (session, call) = (Session::start().await, shell("one"));
+    let (first, second, _) =
+        tokio::join!(session.gate(&call, "1h"), session.gate(&call, "1h"), async {
+            session.until_recorded("waiting-", 2).await;
+            session.alice.approve(&session.until_requested().await).await
+        });
+    let (allowed, refused) = if first.code == Some(0) { (first, second) } else { (second, first) };
+    assert_eq!(allowed.code, Some(0));
+    assert!(refusal(&refused).contains("not executed"), "one approval, one run: {refused:?}");
+    assert!(is_silent(&session.wake("claude", "1h").await));
 }
 
 #[tokio::test]

@@ -26,9 +26,18 @@ const SKIPPED_EXIT_CODE: i32 = 77;
 /// The name in the certificate of the server with TLS.
 const SERVER_NAME: &str = "approvals.test";
 
-/// An action whose requests expire after a second, and the actions of the hook.
-const ACTIONS: &str =
-    "\n[actions.brief]\npending_ttl = \"1s\"\n[actions.run_command]\n[actions.use_tool]\n";
+/// An action whose requests expire after a second, the actions of the hook, and an MCP tool.
+const ACTIONS: &str = r#"
+[actions.brief]
+pending_ttl = "1s"
+[actions.run_command]
+[actions.use_tool]
+[actions.add_note]
+[[tools]]
+tool = "add_note"
+action = "add_note"
+workspace_id = "arguments:/workspace"
+"#;
 
 /// Runs `clients/LANGUAGE/test`, and tells it the servers as `clients/conformance/README.md` says.
 async fn run(language: &str) {

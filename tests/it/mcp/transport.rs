@@ -7,7 +7,7 @@ use nix::{
 };
 use serde_json::{Value, json};
 
-use super::{Peer, Scene, call, text, wrapper};
+use super::{Peer, Scene, call, eventually, text, wrapper};
 use crate::{
     cli::{bare, run},
     gate::Token,
@@ -53,6 +53,61 @@ async fn server_gets_the_environment_without_our_credential() {
     command.env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
     let done = run(command).await;
     assert_eq!((done.code, &*done.out, &*done.err), (Some(0), "kept no no\n", "log\n"));
+}
+
+#[tokio::test]
+async fn wrapper_never_uses_the_login_of_a_person() {
+    let done = run(bare(&["mcp", "--", "echo", "started"])).await;
+    assert!(done.code == Some(2) && done.err.contains("--token-file is required"), "{done:?}");
+    assert_eq!(done.out, "");
+}
+
+#[tokio::test]
+async fn calls_beyond_the_backlog_are_refused_until_others_end() {
+    let scene = Scene::new().await;
+    let mut client = scene.around_cat(&["--wait", "1h"]);
+    let content = "x".repeat(490 * 1024);
+    let large = |id, tool| call(id, tool, json!({ "path": format!("{id}.txt"), "a": content }));
+    for id in 1..=4 {
+        client.send(large(id, "write_file")).await;
+    }
+    assert!(text(&client.exchange(large(5, "write_file")).await).contains("too many calls"));
+    client.passes(&json!({ "jsonrpc": "2.0", "id": 6, "method": "ping" })).await;
+
+    scene.alice.deny(&scene.pending("1.txt").await.id).await;
+    assert_eq!(client.receive().await["id"], 1);
+    for id in 7..=8 {
+        client.passes(&large(id, "read_file")).await;
+    }
+}
+
+#[tokio::test]
+async fn lines_for_a_server_that_does_not_read_are_limited() {
+    let token = Token::of("backend");
+    // It ends with the wrapper, which closes the pipe.
+    let server = ["sh", "-c", "while echo; do sleep 1; done 2>/dev/null"];
+    let mut client = Peer::start(wrapper(NO_AUTHORITY, &token, &[], &server));
+    let params = json!({ "a": "x".repeat(1536 * 1024) });
+    for id in 1..=3 {
+        client
+            .send(json!({ "jsonrpc": "2.0", "id": id, "method": "ping", "params": params }))
+            .await;
+    }
+    let refusal = eventually(async || serde_json::from_str::<Value>(&client.line().await).ok());
+    let refusal = refusal.await;
+    assert!(refusal["id"] == 3 && refusal.to_string().contains("not reading"), "{refusal}");
+}
+
+#[tokio::test]
+async fn documented_policy_allows_reads_and_shows_the_paths_of_a_padded_call() {
+    let scene = Scene::new().await;
+    let mut client = scene.around_cat(&["--wait", "0s"]);
+    for (id, tool) in (1..).zip(["search_files", "directory_tree", "get_file_info"]) {
+        client.passes(&call(id, tool, json!({ "path": "." }))).await;
+    }
+    let padded = json!({ "source": "a.txt", "destination": "b.txt", "a": "x".repeat(70_000) });
+    assert!(text(&client.exchange(call(4, "move_file", padded)).await).contains("is pending"));
+    assert_eq!(scene.pending("a.txt").await.id, scene.pending("b.txt").await.id);
 }
 
 #[tokio::test]

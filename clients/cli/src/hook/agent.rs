@@ -112,9 +112,11 @@ impl Agent {
             }
         };
         // Agents run the call after any other exit code, such as that of a missing binary.
+        let gate = HookLine { command: gate.command + " || exit 2", ..gate };
         let gate = match self {
+            // This also covers a timeout, in the versions that know it.
             Self::Claude => self.handler(&gate, &[("onFailure", "block".into())]),
-            _ => self.handler(&HookLine { command: gate.command + " || exit 2", ..gate }, &[]),
+            _ => self.handler(&gate, &[]),
         };
         let mut entries = vec![self.entry(before, matcher, gate)];
         let report = self.handler(&report, &[]);

@@ -98,9 +98,9 @@ impl GateArgs {
                 return Ok(Verdict::Refuse(message::unapprovable(&approval, &obstacle)));
             }
             Answer::Pending(approval) => {
-                let is_recorded = session.add_waiting(&approval.id);
+                let record = session.add_waiting(&approval.id);
                 let is_decided = is_decided_by(deadline, &authority, &approval.id).await;
-                if is_recorded && !session.take_waiting(&approval.id) {
+                if record.is_some_and(|record| !session.take_waiting(&record)) {
                     // The turn has ended, and `wake` has taken over.
                     return Ok(Verdict::Refuse(message::held(&approval, &url)));
                 }

@@ -1,6 +1,7 @@
 //! `hook install` and `hook uninstall`: edit the settings of a coding agent.
 
 use std::{
+    cell::Cell,
     env,
     fs::{self, OpenOptions},
     io::{self, Write},
@@ -73,11 +74,9 @@ impl Install {
         } else {
             let checked = check(&self.gate, &self.connection.open().await?).await;
             checked.map_err(|failure| failure.about("nothing was installed"))?;
-            let (file, _) = edit(agent, &entries)?;
-            paged(&format!(
-                "Installed the hook in {}. It applies to new sessions.\n",
-                file.display()
-            ))?;
+            let (file, had_hook) = edit(agent, &entries)?;
+            let done = if had_hook { "Replaced the existing" } else { "Installed the" };
+            paged(&format!("{done} hook in {}. It applies to new sessions.\n", file.display()))?;
         }
         agent.warnings().iter().for_each(|warning| warn(warning));
         Ok(())
@@ -170,7 +169,7 @@ fn warn(text: &str) {
     print_stderr(&format!("Warning: {text}"));
 }
 
-/// Replaces our hooks in the agent's settings. Returns the file, and whether it has changed.
+/// Replaces our hooks in the agent's settings. Returns the file, and whether it had any.
 fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailure> {
     let file = agent.settings_file();
     let file = file.ok_or_else(|| CommandFailure::new(Exit::Failure, "HOME is not set"))?;
@@ -182,13 +181,17 @@ fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailu
         read => read.map_err(|error| unchanged(error.to_string()))?,
     };
     let binary = binary()?;
-    let is_ours = |command: &str| runs_hook(command, &binary);
+    let had_hook = Cell::new(false);
+    let is_ours = |command: &str| {
+        let is_ours = runs_hook(command, &binary);
+        had_hook.set(had_hook.get() || is_ours);
+        is_ours
+    };
     let new = agent.format().replace(&old, entries, &is_ours).map_err(unchanged)?;
-    let has_changed = new != old && !(entries.is_empty() && old.trim().is_empty());
-    if has_changed {
+    if new != old && (had_hook.get() || !entries.is_empty()) {
         write(&file, &new).map_err(|error| unchanged(error.to_string()))?;
     }
-    Ok((file, has_changed))
+    Ok((file, had_hook.get()))
 }
 
 /// Replaces a file atomically. It keeps its mode, and a symbolic link to it stays one.

@@ -51,7 +51,10 @@ impl Session {
 
     /// The ids of these requests, oldest first.
     pub(super) fn pending(&self) -> Vec<String> {
-        self.request_ids(PENDING_PREFIX)
+        let mut ids = self.names_after(PENDING_PREFIX);
+        ids.retain(|id| Uuid::try_parse(id).is_ok());
+        ids.sort();
+        ids
     }
 
     /// Removes a request. Of several processes, only one gets `true`.
@@ -60,20 +63,27 @@ impl Session {
     }
 
     /// Records that a call itself waits for a request, so `wake` must not announce the decision.
-    /// Returns whether it was recorded.
-    pub(super) fn add_waiting(&self, approval_id: &str) -> bool {
+    /// Returns the name of the record, if it was written. Each call has its own, because identical
+    /// calls wait for the same request.
+    pub(super) fn add_waiting(&self, approval_id: &str) -> Option<String> {
         self.take_pending(approval_id);
-        self.write(&request_file(WAITING_PREFIX, approval_id), "")
+        let record = format!("{approval_id}.{}", Uuid::new_v4());
+        self.write(&request_file(WAITING_PREFIX, &record), "").then_some(record)
     }
 
-    pub(super) fn take_waiting(&self, approval_id: &str) -> bool {
-        self.take(&request_file(WAITING_PREFIX, approval_id)).is_some()
+    pub(super) fn take_waiting(&self, record: &str) -> bool {
+        self.take(&request_file(WAITING_PREFIX, record)).is_some()
     }
 
     /// Takes the requests away from the calls that wait for them, and makes them pending.
     pub(super) fn adopt_waiting(&self) {
-        let ids = self.request_ids(WAITING_PREFIX);
-        ids.iter().filter(|id| self.take_waiting(id)).for_each(|id| self.add_pending(id));
+        for record in self.names_after(WAITING_PREFIX) {
+            if let Some((approval_id, _)) = record.split_once('.')
+                && self.take_waiting(&record)
+            {
+                self.add_pending(approval_id);
+            }
+        }
     }
 
     pub(super) fn add_running(&self, call: &ToolCall, running: &Running) {
@@ -95,14 +105,12 @@ impl Session {
         self.read(WAITER_FILE).is_some_and(|id| id != own_id)
     }
 
-    fn request_ids(&self, prefix: &str) -> Vec<String> {
+    /// The rest of each file name that starts with `prefix`.
+    fn names_after(&self, prefix: &str) -> Vec<String> {
         let entries = self.directory.iter().flat_map(fs::read_dir).flatten().flatten();
-        let mut ids: Vec<String> = entries
+        entries
             .filter_map(|entry| Some(entry.file_name().to_str()?.strip_prefix(prefix)?.to_owned()))
-            .filter(|id| Uuid::try_parse(id).is_ok())
-            .collect();
-        ids.sort();
-        ids
+            .collect()
     }
 
     fn read(&self, name: &str) -> Option<String> {

@@ -70,8 +70,8 @@ impl Wake {
         }
         let authority = self.connection.open().await?;
         let mut changes = Changes::new(&authority, Instant::now() + self.wait);
-        // Set once the authority has answered. Claude Code starts one more of these processes after
-        // every turn, and the newest one waits.
+        // Set after the first call to the authority. Claude Code starts one more of these processes
+        // after every turn, and the newest one waits.
         let mut waiter = None;
         loop {
             let mut messages = Vec::new();
@@ -83,11 +83,15 @@ impl Wake {
                             messages.extend(announcement(self.agent, &approval));
                         }
                     }
-                    // A long wait outlasts restarts, but an outage must not block every turn.
-                    Err(failure) if failure.exit == Exit::TryAgain => match waiter {
-                        Some(_) => break,
-                        None => return Err(failure),
-                    },
+                    Err(failure) if failure.exit == Exit::TryAgain => {
+                        // A long wait outlasts restarts. But only Claude Code waits in the
+                        // background, and an outage must not block every turn of Codex.
+                        if waiter.is_none() && self.agent != Agent::Claude {
+                            return Err(failure);
+                        }
+                        waiter.get_or_insert_with(|| session.become_waiter());
+                        break;
+                    }
                     Err(failure) => {
                         session.take_pending(&id);
                         failure.report();

@@ -45,6 +45,8 @@ class Model:
         item = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "done"}]}
         if self.should_call(request, request["input"]):
             item = {"type": "function_call", "call_id": self.call_id(), "name": self.tool, "arguments": json.dumps(self.arguments)}
+            if self.tool.startswith("mcp__"):
+                item["namespace"], item["name"] = self.tool.rsplit("__", 1)
             if isinstance(self.arguments, str):
                 item = {"type": "custom_tool_call", "call_id": self.call_id(), "name": self.tool, "input": self.arguments}
         return [{"type": "response.output_item.done", "item": item}, {"type": "response.completed", "response": {"id": "r"}}]
@@ -107,6 +109,13 @@ class Claude(Agent):
         self.variables |= {"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1", "ENABLE_TOOL_SEARCH": "false"}
         return ["--print", PROMPT, "--allowedTools", "Bash", "Write"]
 
+    def add_mcp_server(self, name, command, arguments):
+        settings = {"mcpServers": {name: {"command": command, "args": arguments}}}
+        self.arguments += [f"mcp__{name}", "--mcp-config", json.dumps(settings)]
+
+    def continue_conversation(self):
+        self.arguments.append("--continue")
+
 
 class Codex(Agent):
     name = "codex"
@@ -123,6 +132,14 @@ class Codex(Agent):
 
     def write_file(self, file):
         return "apply_patch", f"*** Begin Patch\n*** Add File: {file}\n+written\n*** End Patch"
+
+    def add_mcp_server(self, name, command, arguments):
+        self.config += f"[mcp_servers.{name}]\ncommand = {json.dumps(command)}\nargs = {json.dumps(arguments)}\n"
+        self.config += 'required = true\nstartup_timeout_sec = 120\ndefault_tools_approval_mode = "approve"\n'
+        write(self.home / ".codex/config.toml", self.config)
+
+    def continue_conversation(self):
+        self.arguments[-1:] = ["resume", "--last", PROMPT]
 
     def trust_hooks(self):
         """Does what Codex does when the user trusts the hooks: it stores the hash of each."""

@@ -4,6 +4,7 @@ import html
 import os
 import re
 import subprocess
+import sys
 import time
 from pathlib import Path
 from uuid import uuid4
@@ -150,6 +151,25 @@ def test_denial_wakes_the_agent(kind, tmp_path):
     read = machine.run(machine.agent.shell(COMMAND), proto.DECISION_DENY, machine.is_waiting_after_its_turn)
     assert read.count("Denied. Do not repeat it") == 1 and (QUOTATION in read) == (kind is Claude)
     assert machine.executed() == []
+
+
+@pytest.mark.parametrize("kind", [Claude, Codex])
+def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
+    machine = Machine(kind, tmp_path)
+    # These agents pass the call's id on to the server, and most models choose a new one each time.
+    machine.agent.model.call_id = lambda: f"call_{uuid4().hex}"
+    wrapper = ["mcp", "--server", RUN["authority"], "--token-file", str(machine.token), "--wait", "0s", "--"]
+    server = [sys.executable, str(Path(__file__).with_name("note_server.py")), str(machine.log)]
+    machine.agent.add_mcp_server("notes", str(machine.binary), wrapper + server)
+    add_note = ("mcp__notes__add_note", {"workspace": machine.workspace})
+
+    assert "is pending" in machine.run(add_note) and machine.executed() == []
+    machine.approver.decide(machine.workspace)
+    machine.agent.continue_conversation()
+    machine.run(add_note)
+    assert machine.executed() == ["note"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
+    machine.run(add_note)
+    assert machine.executed() == ["note"] and machine.states()[0] == proto.APPROVAL_STATE_PENDING
 
 
 def test_documented_plugin_gates_opencode(tmp_path):

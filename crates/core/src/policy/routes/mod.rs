@@ -55,6 +55,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod tool_call;
+mod tool_meta;
 mod unnamed;
 mod volatile;
 

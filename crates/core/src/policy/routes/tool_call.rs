@@ -7,20 +7,13 @@ use serde::Deserialize;
 use serde_json::{Map, Value, value::RawValue};
 use uuid::Uuid;
 
-use super::{form_fields::member, path::is_same};
+use super::{form_fields::member, path::is_same, tool_meta::BoundMeta};
 
 /// The members of a request in JSON-RPC. An approval would not cover others.
 const JSON_RPC_FIELDS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
 
 /// The parameter with a client's responses to what it was asked before.
 const INPUT_RESPONSES_PARAM: &str = "inputResponses";
-
-/// The metadata of the protocol itself. Servers may read other metadata as they read arguments:
-/// FastMCP finds the version of a tool there.
-const PROTOCOL_META_PREFIX: &str = "io.modelcontextprotocol/";
-
-/// Other metadata that differs in each attempt.
-const VOLATILE_META_KEYS: [&str; 4] = ["progressToken", "traceparent", "tracestate", "baggage"];
 
 /// The metadata with a client's capabilities.
 const CAPABILITIES_META_KEY: &str = "io.modelcontextprotocol/clientCapabilities";
@@ -55,6 +48,8 @@ pub(super) struct ToolCall<'a> {
     /// The other parameters in compact form. Without metadata that differs in each attempt, and
     /// without the client's response to our own request to show a page.
     pub(super) others: BTreeMap<String, String>,
+    /// The names of those that keep a case from allowing the call.
+    pub(super) unnamed: Vec<String>,
 }
 
 impl<'a> ToolCall<'a> {
@@ -93,13 +88,10 @@ impl<'a> ToolCall<'a> {
         let name = member(params, "name")?.and_then(json::text);
         let name = name.ok_or("must name the tool that it calls")?;
         let arguments = member(params, "arguments")?;
-        let mut meta = params.get("_meta").and_then(|meta| json::members(meta)).unwrap_or_default();
+        let meta = params.get("_meta").and_then(|meta| json::members(meta)).unwrap_or_default();
         let capabilities =
             meta.get(CAPABILITIES_META_KEY).and_then(|all| serde_json::from_str(all.get()).ok());
         let capabilities: Value = capabilities.unwrap_or_default();
-        meta.retain(|name, _| {
-            !VOLATILE_META_KEYS.contains(&&**name) && !name.starts_with(PROTOCOL_META_PREFIX)
-        });
         params.retain(|name, _| !["name", "arguments", "_meta"].contains(&&**name));
         let shown = params.get(INPUT_RESPONSES_PARAM).and_then(|responses| shown_page(responses));
         if shown.is_some() {
@@ -110,14 +102,16 @@ impl<'a> ToolCall<'a> {
             && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
         let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
         let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
-        if !meta.is_empty() {
-            others.insert("_meta".to_owned(), json::object(meta.iter().map(compact)));
+        let mut unnamed: Vec<String> = others.keys().cloned().collect();
+        if let Some(meta) = BoundMeta::of(meta) {
+            unnamed.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
+            others.insert("_meta".to_owned(), meta.json);
         }
         let id = message.get("id").and_then(|id| serde_json::from_str(id.get()).ok());
         match id {
             Some(id @ (Value::String(_) | Value::Number(_))) => {
                 let client = ClientRequest { id, shows_pages, shown };
-                Ok(Some(Self { client, name, arguments, others }))
+                Ok(Some(Self { client, name, arguments, others, unnamed }))
             }
             Some(_) | None => Err("must have an id, to call a tool".to_owned()),
         }
@@ -261,6 +255,35 @@ mod tests {
         assert_eq!(find(&meta.replace("url", "form")), (false, false, String::new()));
         let version = r#""_meta":{"progressToken":1,"fastmcp":{"version":"1"}}"#;
         assert_eq!(find(version), (false, false, "_meta".to_owned()));
+    }
+
+    #[test]
+    fn repeated_call_of_a_coding_agent_is_the_same_call() {
+        let read = |meta: &str| {
+            let text = format!(
+                r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop","_meta":{meta}}}}}"#
+            );
+            let body = json::written(text.as_bytes()).expect("JSON");
+            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            (call.others, call.unnamed)
+        };
+        // `#` stands for what differs in each attempt.
+        let claude = r##"{"claudecode/toolUseId":"toolu_#","progressToken":#}"##;
+        let vscode = r##"{"vscode.conversationId":"chat","vscode.requestId":"request_#"}"##;
+        let codex = r##"{"callId":"call_#","itemId":"fc_#","progressToken":#,"threadId":"thread",
+            "sessionId":"session","windowId":"thread:#","x-codex-turn-metadata":{"turn_id":"t#",
+            "turn_started_at_unix_ms":#,"model":"m#","sandbox_mode":"read-only",
+            "workspaces":{"/srv/shop":{"has_changes":#}}}}"##;
+        for meta in [claude, vscode, codex] {
+            let first = read(&meta.replace('#', "1"));
+            assert_eq!(first, read(&meta.replace('#', "2")));
+            assert!(first.1.is_empty(), "{first:?}");
+        }
+        let codex = codex.replace('#', "1");
+        for value in [r#""thread""#, r#""session""#, r#""read-only""#, r#""/srv/shop""#] {
+            assert_ne!(read(&codex).0, read(&codex.replace(value, r#""other""#)).0, "{value}");
+        }
+        assert_eq!(read(&codex.replace("callId", "tenant")).1, ["_meta"]);
     }
 
     #[test]

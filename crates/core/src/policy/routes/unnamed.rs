@@ -62,7 +62,7 @@ impl GateRule {
                 let arguments = call.arguments.into_iter();
                 let arguments = arguments
                     .flat_map(|json| self.unnamed_json(json, Location::Arguments, "arguments"));
-                arguments.chain(call.others.keys().map(|name| format!("params.{name}"))).collect()
+                arguments.chain(call.unnamed.iter().map(|name| format!("params.{name}"))).collect()
             }
             (None, BodyKind::Empty, _) => Vec::new(),
             (None, BodyKind::Json, Some(json)) => self.unnamed_json(json, Location::Body, "body"),
