@@ -370,7 +370,7 @@ impl FieldValue {
 #[test]
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let (harness, calls) = (Harness::new(), calls());
-    assert_eq!(calls.len(), 17);
+    assert_eq!(calls.len(), 18);
     for call in &calls {
         assert_eq!(
             harness.invalid_fields(&call.path, &call.valid_request).unwrap(),

@@ -57,7 +57,10 @@ fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, V
             && !whole
             && matches!(
                 event.kind,
-                EventType::Consumed | EventType::Revoked | EventType::ResultReported
+                EventType::Consumed
+                    | EventType::Revoked
+                    | EventType::Withdrawn
+                    | EventType::ResultReported
             );
         if event.version != before + 1 && !of_one_that_was_approved {
             unfit.push(event.clone());
