@@ -69,8 +69,9 @@ async fn pending_approvals_count_until_they_are_settled() {
 async fn a_failed_round_does_not_count_as_a_run() {
     let database = Database::new().await;
     let owner = database.connect().await;
-    // Every round begins by reading the logs.
-    let hide = "ALTER TABLE approval_authority.logs RENAME TO hidden";
+    // Every round begins by reading one of these tables.
+    let hide = "ALTER TABLE approval_authority.logs RENAME TO hidden;
+        ALTER TABLE approval_authority.open_approvals RENAME TO hidden_too";
     owner.batch_execute(hide).await.expect("hidden");
     let began = Instant::now();
     let mut process = Process::serve(&database.url).await;
@@ -97,7 +98,8 @@ async fn a_failed_round_does_not_count_as_a_run() {
         since.expect("later").as_secs() as f64
     };
     let before = now();
-    let show = "ALTER TABLE approval_authority.hidden RENAME TO logs";
+    let show = "ALTER TABLE approval_authority.hidden RENAME TO logs;
+        ALTER TABLE approval_authority.hidden_too RENAME TO open_approvals";
     owner.batch_execute(show).await.expect("shown");
     until_page(admin, |page| each(page).iter().all(|last| *last > 0.0)).await;
     for last in each(&numbers(admin).await) {
