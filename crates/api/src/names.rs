@@ -42,11 +42,6 @@ macro_rules! name {
             pub fn as_str(&self) -> &str {
                 &self.0
             }
-
-            /// A copy with its own allocation. `clone` shares the allocation.
-            pub fn deep_clone(&self) -> Self {
-                Self(self.as_str().into())
-            }
         }
 
         impl TryFrom<String> for $name {

@@ -25,7 +25,6 @@ use crate::{
 mod backends;
 mod budgets;
 mod cases;
-mod compact;
 mod routes;
 mod series;
 mod warnings;
@@ -114,11 +113,9 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
     let mut errors = FileErrors::of(text);
 
-    let people = listed(file.people, &mut errors);
+    let people = People::new(listed(file.people, &mut errors), file.distrusted);
     let bindings: Vec<Binding> =
         file.bindings.into_iter().map(|table| binding(table, &mut errors)).collect();
-    let (people, bindings) = compact::copy(people, bindings);
-    let people = People::new(people, file.distrusted);
     let approvers_are_known = errors.is_empty();
     let defaults = file.defaults.rule(&Rule::default(), &mut errors);
     if !defaults.members.is_empty() || !defaults.cases.is_empty() {
