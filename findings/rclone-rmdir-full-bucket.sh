@@ -9,7 +9,7 @@ set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 cd "$dir"
-micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge rclone=1.73.3 seaweedfs=4.18 >/dev/null
+micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge rclone==1.73.3 seaweedfs==4.18 >/dev/null
 export HOME=$dir PATH=$dir/env/bin:$PATH no_proxy=127.0.0.1 AWS_ACCESS_KEY_ID=example AWS_SECRET_ACCESS_KEY=example-secret
 ports=($(python3 -c 'import socket; print(*[s.getsockname()[1] for s in [socket.create_server(("127.0.0.1", 0)) for _ in range(8)]])'))
 weed server -dir . -ip 127.0.0.1 -ip.bind 127.0.0.1 -master.peers none -master.volumeSizeLimitMB 32 -volume.max 100 -s3 -s3.port.iceberg 0 \

@@ -9,7 +9,7 @@ set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 cd "$dir"
-micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge gitea=1.25.5 tea=0.12.0 >/dev/null
+micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge gitea==1.25.5 tea==0.12.0 >/dev/null
 export HOME=$dir XDG_CONFIG_HOME=$dir PATH=$dir/env/bin:$PATH no_proxy=127.0.0.1
 port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
 cat >app.ini <<INI

@@ -1,4 +1,4 @@
-//! What the first server and the database use, from `/proc` (proc(5)).
+//! The resource usage of the first server and the database, from `/proc` (proc(5)).
 
 use std::{fs, time::Duration};
 

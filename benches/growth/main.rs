@@ -20,7 +20,7 @@ use site::Site;
 /// How often the installations take turns, so that a busy machine affects all of them.
 const ROUNDS: usize = 9;
 
-/// What is measured. The comment says what the size counts.
+/// The workloads. Each comment names the unit of the size.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Work {
     /// People.

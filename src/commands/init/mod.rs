@@ -31,7 +31,7 @@ pub(super) mod templates;
 /// The only file that others may read: Caddy often runs as a user of its own.
 const CADDYFILE: &str = "Caddyfile";
 
-/// Where an agent's token goes on a laptop.
+/// The directory for an agent's token on a laptop.
 const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
 
 /// The commands that the hook holds, until its user knows better.

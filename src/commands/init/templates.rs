@@ -32,7 +32,7 @@ impl NewFile {
     }
 }
 
-/// What differs between the configurations of two installations.
+/// The settings that differ between installations.
 pub(in crate::commands) struct Settings {
     pub(in crate::commands) listen: SocketAddr,
     /// `None`: no metrics and probes.

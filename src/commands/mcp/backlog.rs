@@ -13,10 +13,10 @@ pub(super) const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
 /// The total of the lines that need a check. Each is copied for its check.
 const MAX_CHECKED_BYTES: usize = 2 * 1024 * 1024;
 
-/// What such a line counts at least, for its task and its stream. This allows 128 calls.
+/// The minimum charge for such a line, which covers its task and stream. This allows 128 calls.
 const MIN_CHECKED_BYTES: usize = 16 * 1024;
 
-/// What any other line counts at least, for its place in the queue.
+/// The minimum charge for any other line, which covers its queue entry.
 const MIN_UNCHECKED_BYTES: usize = 256;
 
 /// The two kinds have separate limits, so that held calls never keep other messages out.

@@ -108,7 +108,7 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
     }
 }
 
-/// What is needed to answer a line. It never decides that a line passes, so it is read leniently.
+/// The fields for responding to a line. They never let it pass, so parsing is lenient.
 #[derive(Default)]
 struct Envelope {
     /// Null if the line has none.

@@ -17,7 +17,7 @@ use crate::store::{Store, sessions::KeyHash};
 /// How long a person has to answer the prompt. Browsers are told the same.
 pub(super) const CHALLENGE_TTL: SignedDuration = SignedDuration::from_mins(5);
 
-/// What a challenge is for. Its answer is refused for anything else.
+/// The purpose of a challenge. Its answer is refused for anything else.
 #[derive(Serialize)]
 pub(in crate::inbox) enum Purpose<'a> {
     SignIn,

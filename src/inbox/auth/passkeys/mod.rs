@@ -77,7 +77,7 @@ impl<'a> Invitation<'a> {
     }
 }
 
-/// What the page's script needs to open the browser's prompt.
+/// The data that the page's script needs to open the browser's prompt.
 #[derive(Serialize)]
 pub(in crate::inbox) struct Prompt {
     /// WebAuthn's options for `navigator.credentials`, with bytes in base64url.

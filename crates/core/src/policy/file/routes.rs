@@ -48,7 +48,7 @@ pub(super) struct ActionRules<'a> {
     pub(super) unlisted: UnlistedActions,
 }
 
-/// What routes and tools inherit from their backend.
+/// The settings that routes and tools inherit from their backend.
 pub(super) struct GateDefaults<'a> {
     pub(super) backend: Option<&'a BackendName>,
     pub(super) namespace: &'a Namespace,

@@ -267,7 +267,7 @@ mod tests {
             let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
             (call.others, call.unnamed)
         };
-        // `#` stands for what differs in each attempt.
+        // `#` is replaced with the attempt's number.
         let claude = r##"{"claudecode/toolUseId":"toolu_#","progressToken":#}"##;
         let vscode = r##"{"vscode.conversationId":"chat","vscode.requestId":"request_#"}"##;
         let codex = r##"{"callId":"call_#","itemId":"fc_#","progressToken":#,"threadId":"thread",
