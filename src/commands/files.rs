@@ -58,7 +58,6 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
     let mut hangups = signal(SignalKind::hangup())?;
     let files = AccessFiles::of(config)?;
     let (in_force, access) = watch::channel(Arc::new(files.read()?));
-    tokio::spawn(super::heap::trim_soon());
     tokio::spawn(async move {
         // A signal that arrives during a reload causes another one.
         while hangups.recv().await.is_some() {
@@ -77,7 +76,6 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
                 }
                 Err(error) => tracing::error!(%error, "kept the old policy and tokens"),
             }
-            tokio::spawn(super::heap::trim_soon());
         }
     });
     Ok(access)

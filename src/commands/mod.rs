@@ -27,7 +27,6 @@ mod explain_operation;
 mod files;
 mod generate;
 mod health;
-mod heap;
 mod init;
 mod logs;
 mod mcp;

@@ -3,8 +3,6 @@
 //! They see only the public API, as any client does. The binary `approval-authority` has them
 //! beside the operator's commands.
 
-#![forbid(unsafe_code)]
-
 use std::process::ExitCode;
 
 use clap::Subcommand;

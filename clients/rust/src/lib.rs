@@ -36,7 +36,6 @@
 //!
 //! [`layer`] gates the routes of an HTTP server. [`subscribe`] follows the events of approvals.
 
-#![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
 use std::{fmt, sync::Arc, time::Duration};

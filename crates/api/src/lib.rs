@@ -8,8 +8,6 @@
 //!
 //! Backends use the crate `approval-client`, which re-exports the relevant types.
 
-#![forbid(unsafe_code)]
-
 pub mod digest;
 #[cfg(feature = "display")]
 pub mod display;

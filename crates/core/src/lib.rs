@@ -11,8 +11,6 @@
 //!
 //! The feature `test-util` adds the examples and generators that the service's tests share.
 
-#![forbid(unsafe_code)]
-
 pub mod approval;
 pub mod error;
 pub mod evidence;
