@@ -7,16 +7,25 @@ use approval_api::names::Namespace;
 
 use crate::{
     commands::open_store::open_store,
-    config::{Config, NotifyConfig},
+    config::{Config, EndpointKind, NotifyConfig},
     notify::Endpoint,
     store::{Store, log::Position},
 };
 
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    let sent = Endpoint::new(endpoint(&config, name)?)?.test().await;
+    let endpoint = endpoint(&config, name)?;
+    let sent = Endpoint::new(endpoint)?.test().await;
     sent.map_err(|failure| anyhow!("{name} did not take the message: {failure}"))?;
-    print_line!("sent a test message to {name}");
+    if endpoint.kind == EndpointKind::Teams {
+        // A workflow responds before it posts, and can still fail.
+        print_line!(
+            "{name} accepted a test message; look for it in the channel, or else in the \
+             workflow's run history"
+        );
+    } else {
+        print_line!("sent a test message to {name}");
+    }
     Ok(())
 }
 

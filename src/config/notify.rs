@@ -48,6 +48,8 @@ pub enum EndpointKind {
     Webhook,
     /// A channel of Slack or Mattermost.
     Slack,
+    /// A channel or chat of Microsoft Teams, through a Workflows webhook.
+    Teams,
     /// A topic of ntfy, which phones subscribe to.
     Ntfy,
     /// Addresses, through an SMTP server.

@@ -17,7 +17,7 @@ use super::{
     email::Mailer,
     message::Message,
     ntfy::Topic,
-    slack,
+    slack, teams,
     webhook::Webhook,
 };
 use crate::{
@@ -50,6 +50,7 @@ pub(super) enum Receiver {
 #[derive(Debug)]
 pub(super) enum Channel {
     Slack(ReceiverUrl),
+    Teams(ReceiverUrl),
     Ntfy(Topic),
     Email(Mailer),
 }
@@ -114,12 +115,13 @@ impl Endpoint {
 impl Channel {
     /// Whether people read it together, and want to know there that a request was decided.
     pub(super) fn is_chat(&self) -> bool {
-        matches!(self, Self::Slack(_))
+        matches!(self, Self::Slack(_) | Self::Teams(_))
     }
 
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         match self {
             Self::Slack(channel) => slack::send(channel, message).await,
+            Self::Teams(channel) => teams::send(channel, message).await,
             Self::Ntfy(topic) => topic.send(message).await,
             Self::Email(mailer) => mailer.send(message).await,
         }
@@ -137,6 +139,7 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
             return Ok(Receiver::Webhook(Webhook::new(address, &keys).context("keys_file")?));
         }
         EndpointKind::Slack => address().map(Channel::Slack),
+        EndpointKind::Teams => address().map(Channel::Teams),
         EndpointKind::Ntfy => address().and_then(Topic::new).map(Channel::Ntfy),
         EndpointKind::Email => {
             let from = config.from.clone().context("needs from")?;

@@ -13,7 +13,7 @@
 //! | [`digest`] | few messages, for people |
 //! | [`new_passkeys`] | announces each new passkey |
 //! | [`message`], [`escape`] | the texts for people |
-//! | [`webhook`], [`slack`], [`ntfy`], [`email`] | the kinds of receivers |
+//! | [`webhook`], [`slack`], [`teams`], [`ntfy`], [`email`] | the kinds of receivers |
 //! | [`delivery`] | HTTP requests and retry backoff |
 
 use std::sync::Arc;
@@ -36,6 +36,7 @@ mod message;
 mod new_passkeys;
 mod ntfy;
 mod slack;
+mod teams;
 mod webhook;
 mod webhook_worker;
 mod worker;

@@ -15,6 +15,7 @@ mod people;
 mod postfix;
 pub mod programs;
 pub mod receiver;
+mod teams;
 
 use receiver::{Received, Receiver};
 
