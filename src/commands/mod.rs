@@ -20,6 +20,7 @@ macro_rules! print_line {
 
 mod compare;
 mod dev;
+mod draft;
 mod evidence;
 mod explain;
 mod explain_budgets;
@@ -110,7 +111,7 @@ Examples:
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=60))]
         timeout: u64,
     },
-    /// Check policies.
+    /// Draft and check policies.
     #[command(subcommand)]
     Policy(PolicyCommand),
     /// Print what the policy does with an operation, or with an HTTP request behind a proxy. It
@@ -213,6 +214,8 @@ Examples:
     },
     /// Print the recorded requests that another policy would have treated differently.
     Compare(Box<compare::Compare>),
+    /// Print a backend for the policy, from an OpenAPI description or the tools of an MCP server.
+    Draft(draft::DraftArgs),
 }
 
 #[derive(Subcommand)]
@@ -275,6 +278,7 @@ pub fn main() -> ExitCode {
         Command::Policy(PolicyCommand::Compare(compare)) => {
             return in_runtime_with_exit_code(async { exit::exit_code(compare.run().await) });
         }
+        Command::Policy(PolicyCommand::Draft(arguments)) => in_runtime(draft::run(arguments)),
         Command::Explain(arguments) => in_runtime(explain::run(arguments)),
         Command::Token(TokenCommand::New { subject, groups }) => token::new(&subject, &groups),
         Command::Key(KeyCommand::New { name, file }) => evidence::new_key(&name, &file),

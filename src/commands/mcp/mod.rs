@@ -135,7 +135,8 @@ fn default_user() -> Result<OnBehalfOf> {
         .map_err(|why| anyhow!("the system's user name {why}; set --user"))
 }
 
-fn start(command: &[OsString]) -> Result<Child> {
+/// Starts an MCP server with piped stdin and stdout, and without our credential.
+pub(super) fn start(command: &[OsString]) -> Result<Child> {
     let (program, arguments) = command.split_first().context("COMMAND is missing")?;
     let mut server = Command::new(program);
     for variable in CREDENTIAL_VARIABLES {

@@ -4,6 +4,7 @@ mod budget_blocks;
 pub mod budgets;
 mod cases;
 mod check;
+mod draft;
 mod expiry_and_escalation;
 mod explain;
 mod reload;

@@ -19,6 +19,7 @@ pub mod backend;
 mod binding_index;
 mod case;
 pub mod condition;
+pub mod draft;
 pub mod file;
 pub mod lint;
 mod required;

@@ -180,8 +180,14 @@ impl Template {
     }
 
     /// Whether this template matches every request that the other matches.
-    pub(super) fn includes(&self, other: &Self) -> bool {
+    pub(in crate::policy) fn includes(&self, other: &Self) -> bool {
+        // A policy compares all pairs of routes, and this rules out most without parsing a path.
+        let differs = |(own, other): (&Segment, &Segment)| {
+            own.kind == SegmentKind::Fixed
+                && (other.kind != SegmentKind::Fixed || !is_same(&own.name, &other.name))
+        };
         self.method == other.method
+            && !self.path.iter().zip(&other.path).any(differs)
             && (has_rest(&self.path) || !has_rest(&other.path))
             && min_segments(&self.path) <= min_segments(&other.path)
             && self.matches(&Path::read(other.path()))

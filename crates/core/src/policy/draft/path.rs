@@ -1,0 +1,123 @@
+//! Turns the path of an OpenAPI operation into that of a route.
+
+use std::{cmp::Reverse, collections::HashSet, fmt};
+
+use crate::approval::case_fold::fold;
+
+#[derive(Clone)]
+pub(super) struct RoutePath(Vec<Segment>);
+
+#[derive(Clone)]
+enum Segment {
+    Literal(String),
+    Field { name: String, suffix: String, has_slashes: bool },
+}
+
+/// A segment without its field name. The narrower one sorts first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shape {
+    Literal(String),
+    /// The suffix and its length.
+    Field(Reverse<usize>, String),
+    /// A last field that takes all further segments.
+    Rest(Reverse<usize>, String),
+}
+
+impl RoutePath {
+    /// `multi_segment`: the parameters whose values can contain slashes.
+    pub(super) fn parse(path: &str, multi_segment: &[&str]) -> Result<Self, String> {
+        // Descriptions of AWS append the query that selects an operation, as in `/{Bucket}#cors`.
+        let path = path.split(['#', '?']).next().unwrap_or_default();
+        let path = path.strip_prefix('/').ok_or("the path does not start with a slash")?;
+        let path = path.strip_suffix('/').unwrap_or(path);
+        let mut names = HashSet::new();
+        let segments = path.split('/').filter(|_| !path.is_empty()).enumerate();
+        let segments = segments.map(|(at, text)| {
+            let mut segment = Segment::parse(text, multi_segment)?;
+            if let Segment::Field { name, .. } = &mut segment {
+                while name.is_empty() || !names.insert(name.clone()) {
+                    *name += &format!("_{at}");
+                }
+            }
+            Ok(segment)
+        });
+        segments.collect::<Result<_, String>>().map(Self)
+    }
+
+    /// Equal for paths that differ only in field names, in case, or in where slashes can be.
+    pub(super) fn merge_key(&self) -> Vec<Shape> {
+        self.0.iter().map(|segment| segment.shape(false)).collect()
+    }
+
+    /// Accepts slashes wherever a path with the same [`merge_key`](Self::merge_key) does.
+    pub(super) fn merge(&mut self, other: &Self) {
+        for pair in self.0.iter_mut().zip(&other.0) {
+            if let (Segment::Field { has_slashes, .. }, Segment::Field { has_slashes: true, .. }) =
+                pair
+            {
+                *has_slashes = true;
+            }
+        }
+    }
+
+    /// In the order of these, literal segments come before fields.
+    pub(super) fn shapes(&self) -> Vec<Shape> {
+        let segments = self.0.iter().zip(1..);
+        segments.map(|(segment, number)| segment.shape(number == self.0.len())).collect()
+    }
+}
+
+/// Whether one request may match both paths. Suffixes are ignored, so it errs towards yes.
+pub(super) fn may_overlap(one: &[Shape], other: &[Shape]) -> bool {
+    let has_rest = |path: &[Shape]| matches!(path.last(), Some(Shape::Rest(..)));
+    let conflicts =
+        |pair: (&Shape, &Shape)| matches!(pair, (Shape::Literal(a), Shape::Literal(b)) if a != b);
+    (one.len() == other.len() || has_rest(one) || has_rest(other))
+        && !one.iter().zip(other).any(conflicts)
+}
+
+impl Segment {
+    fn parse(text: &str, multi_segment: &[&str]) -> Result<Self, String> {
+        if !text.contains(['{', '}']) {
+            return Ok(Self::Literal(text.to_owned()));
+        }
+        let field = text.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+        let (written, rest) = field.ok_or("a route can only have a field at a segment's start")?;
+        // One field stands for several, as in `{index}.{format}`.
+        let suffix = rest.rsplit('}').next().unwrap_or_default();
+        // `{+name}` is from RFC 6570, `{name+}` from AWS, and `{*name}` from web frameworks.
+        let name = written.trim_matches(['+', '*']);
+        Ok(Self::Field {
+            name: name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"),
+            suffix: suffix.to_owned(),
+            has_slashes: name != written || multi_segment.contains(&name),
+        })
+    }
+
+    fn shape(&self, is_last: bool) -> Shape {
+        match self {
+            Self::Literal(text) => Shape::Literal(fold(text)),
+            Self::Field { suffix, has_slashes, .. } => {
+                let suffix = fold(suffix);
+                let shape = if *has_slashes && is_last { Shape::Rest } else { Shape::Field };
+                shape(Reverse(suffix.len()), suffix)
+            }
+        }
+    }
+}
+
+impl fmt::Display for RoutePath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str("/");
+        }
+        self.0.iter().zip(1..).try_for_each(|(segment, number)| match segment {
+            Segment::Literal(text) => write!(f, "/{text}"),
+            Segment::Field { name, suffix, has_slashes: false } => write!(f, "/{{{name}}}{suffix}"),
+            Segment::Field { name, suffix, .. } if number == self.0.len() => {
+                write!(f, "/{{{name}...}}{suffix}")
+            }
+            Segment::Field { name, suffix, .. } => write!(f, "/{{+{name}}}{suffix}"),
+        })
+    }
+}

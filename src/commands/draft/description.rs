@@ -1,0 +1,76 @@
+//! Loads an API description from a file or a URL.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use approval_api::escape::Sentence;
+use reqwest::{Url, header};
+use serde_json::Value;
+use tokio::{fs::File, io::AsyncReadExt};
+
+use super::MAX_INPUT_BYTES;
+use crate::auth::http_client;
+
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The most values of a YAML document, with its aliases expanded. The parser's default is too low
+/// for large APIs.
+const MAX_YAML_NODES: usize = 4_000_000;
+
+/// Errors never repeat a URL, which can hold a credential.
+pub(super) async fn load(location: &str) -> Result<Value> {
+    let bytes = if location.starts_with("http://") || location.starts_with("https://") {
+        download(Url::parse(location).context("invalid URL")?).await?
+    } else {
+        read(location).await.with_context(|| format!("cannot read {}", Sentence(location)))?
+    };
+    ensure!(
+        bytes.len() <= MAX_INPUT_BYTES,
+        "the description exceeds {} MiB",
+        MAX_INPUT_BYTES >> 20
+    );
+    parse(str::from_utf8(&bytes).context("the description is not UTF-8")?)
+}
+
+/// Stops after the first byte beyond the limit.
+async fn read(path: &str) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path).await?.take(MAX_INPUT_BYTES as u64 + 1).read_to_end(&mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Stops after the first chunk beyond the limit.
+async fn download(url: Url) -> Result<Vec<u8>> {
+    let request = http_client::new(&url)?.get(url).timeout(DOWNLOAD_TIMEOUT);
+    let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+    let status = response.status();
+    if status.is_redirection() && response.headers().contains_key(header::LOCATION) {
+        bail!("the server answered {status}; redirects are not followed, so pass the final URL");
+    }
+    ensure!(status.is_success(), "the server answered {status}");
+    let mut bytes = Vec::new();
+    while bytes.len() <= MAX_INPUT_BYTES
+        && let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)?
+    {
+        bytes.extend(chunk);
+    }
+    Ok(bytes)
+}
+
+fn parse(text: &str) -> Result<Value> {
+    let text = text.trim_start_matches('\u{feff}');
+    match text.trim_start().chars().next() {
+        Some('{') => return serde_json::from_str(text).context("the description is invalid JSON"),
+        Some('<') => bail!("this is HTML or XML; pass the JSON or YAML document that it displays"),
+        _ => {}
+    }
+    let options = serde_saphyr::options! {
+        budget: serde_saphyr::budget! { max_nodes: MAX_YAML_NODES, max_events: 2 * MAX_YAML_NODES },
+        strict_booleans: true,
+        with_snippet: false,
+    };
+    // The error can quote the document.
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| {
+        anyhow!("the description is invalid YAML: {}", Sentence(&error.to_string()))
+    })
+}
