@@ -23,3 +23,15 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> 
         Err(error) => Err(format!("is no PEM file: {error}")),
     }
 }
+
+/// The certificate authorities of the operating system.
+pub fn system_roots() -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    let found = rustls_native_certs::load_native_certs();
+    let (added, _) = roots.add_parsable_certificates(found.certs);
+    match found.errors.first() {
+        _ if added > 0 => Ok(roots),
+        Some(error) => Err(format!("the system's certificates cannot be read: {error}")),
+        None => Err("the system has no certificates (install ca-certificates)".to_owned()),
+    }
+}

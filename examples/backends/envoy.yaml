@@ -15,7 +15,7 @@ static_resources:
               transport_api_version: V3
               grpc_service:
                 envoy_grpc: { cluster_name: authority }
-                timeout: 2s
+                timeout: 55s
                 initial_metadata:
                 - { key: authorization, value: "Bearer %ENVIRONMENT(BACKEND)%" }
               failure_mode_allow: false

@@ -15,8 +15,8 @@ static_resources:
               transport_api_version: V3
               grpc_service:
                 envoy_grpc: { cluster_name: authority }
-                # The default of 200 ms is too short for a commit to a busy database.
-                timeout: 2s
+                # Longer than the policy's `wait`. The default of 200 ms is too short even for a commit to a busy database.
+                timeout: 55s
                 initial_metadata:
                 - { key: authorization, value: "Bearer %ENVIRONMENT(BACKEND)%" }
               # If the authority does not answer, nothing passes.

@@ -155,6 +155,10 @@ async fn describe_gated(
     // Writing to a string cannot fail.
     let _ = write!(text, "\nnamespace: {namespace}\ncontext: {}", Sentence(&context.to_string()));
     text += &case_explanation;
+    let wait = gated.wait.within(None);
+    if !wait.is_zero() {
+        let _ = write!(text, "\nA held request waits up to {wait:?} for the decision.");
+    }
     if *idempotent {
         text.push_str("\nA request with the same Idempotency-Key passes again.");
     }

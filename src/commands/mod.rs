@@ -18,6 +18,7 @@ macro_rules! print_line {
     };
 }
 
+mod check_call;
 mod compare;
 mod dev;
 mod draft;
@@ -38,6 +39,7 @@ mod owner_stops;
 mod passkeys;
 mod policy;
 pub mod postgres;
+mod proxy;
 mod serve;
 mod token;
 
@@ -162,6 +164,9 @@ Examples:
     /// Start an MCP server that speaks stdio, and hold its tool calls until a person has approved
     /// them.
     Mcp(Box<mcp::McpArgs>),
+    /// Run a reverse proxy in front of an HTTP API, and hold its requests until a person has
+    /// approved them.
+    Proxy(Box<proxy::ProxyArgs>),
     /// Print the completion script for a shell.
     Completions(generate::Completions),
     /// Print the manual page.
@@ -309,6 +314,11 @@ pub fn main() -> ExitCode {
             });
         }
         Command::Mcp(arguments) => return mcp::main(*arguments).unwrap_or_else(report_error),
+        Command::Proxy(arguments) => {
+            // A single thread is enough, and saves the wake-ups between cores.
+            let done = block_on(runtime::Builder::new_current_thread(), proxy::run(*arguments));
+            return done.unwrap_or_else(report_error);
+        }
         Command::Completions(completions) => return exit::exit_code(completions.run()),
         Command::Man(man) => return exit::exit_code(man.run()),
     };

@@ -25,9 +25,8 @@ const POLICY_KEYS: [&str; 7] =
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProxyConfig {
-    /// Where a proxy says who sent a request. A policy with routes needs it, and so does one
-    /// with tools at `mcp.path`.
-    pub on_behalf_of: Option<UserSource>,
+    /// Where a proxy says who sent a request. The commands `proxy` and `mcp` don't need it.
+    pub on_behalf_of: UserSource,
     /// The longest body that the proxy sends, in bytes.
     pub longest_body: usize,
     /// The key of the hashes that stand for hidden values. All servers need the same.
@@ -41,7 +40,7 @@ pub struct ProxyConfig {
 impl Default for ProxyConfig {
     fn default() -> Self {
         Self {
-            on_behalf_of: None,
+            on_behalf_of: UserSource::Unset,
             longest_body: 256 * 1024,
             hiding_key_file: None,
             pending_status: PendingStatus::default(),
@@ -78,8 +77,11 @@ impl ProxyConfig {
     /// The same with another hiding key, for commands that cannot read the server's.
     pub fn settings_with_key(&self, mcp: &McpConfig, hiding_key: Option<hmac::Key>) -> Settings {
         let user_header = match &self.on_behalf_of {
-            Some(UserSource::Header(name)) => Some(name.clone()),
-            Some(UserSource::Nobody | UserSource::Certificate | UserSource::Jwt(_)) | None => None,
+            UserSource::Header(name) => Some(name.clone()),
+            UserSource::Unset
+            | UserSource::Nobody
+            | UserSource::Certificate
+            | UserSource::Jwt(_) => None,
         };
         Settings {
             mcp: mcp.path.0.clone(),
@@ -131,6 +133,8 @@ impl TryFrom<String> for RequestIdHeader {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum UserSource {
+    /// The key is not set, so every check is refused that does not name its user itself.
+    Unset,
     /// `"nobody"`: one agent is behind the proxy, so its requests need no name.
     Nobody,
     /// `"certificate"`: the client certificate that the proxy verified.
@@ -202,19 +206,8 @@ impl TryFrom<Vec<String>> for McpPaths {
 /// errors.
 pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backends) -> Vec<String> {
     let mut missing = Vec::new();
-    // Without routes or `mcp.path`, no HTTP request passes. The tools then serve only the command
-    // `mcp`, which names its user.
     let has_routes = |backend: &Backend| !backend.routes.routes.is_empty();
     let has_tools = |backend: &Backend| !backend.routes.tools.is_empty();
-    let serves_http =
-        |backend: &Backend| has_routes(backend) || has_tools(backend) && !mcp.path.0.is_empty();
-    if proxy.on_behalf_of.is_none() && backends.iter().any(serves_http) {
-        missing.push(
-            "the policy gates requests behind a proxy, so set proxy.on_behalf_of: users could otherwise approve their own \
-             requests, and use each other's approvals"
-                .to_owned(),
-        );
-    }
     if proxy.hiding_key_file.is_none() && backends.gate_rules().any(|gate| !gate.hide.is_empty()) {
         missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
     }

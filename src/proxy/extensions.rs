@@ -17,10 +17,12 @@ use approval_core::{
 };
 use uuid::Uuid;
 
-use crate::{auth::Caller, proto::fields::MAX_WAIT};
+use super::user::NO_USER_SOURCE;
+use crate::{auth::Caller, config::UserSource, proto::fields::MAX_WAIT};
 
 const BACKEND: &str = "backend";
 const USER: &str = "user";
+const USER_HEADER: &str = "user_header";
 const TRANSPORT: &str = "transport";
 const MAX_BODY_BYTES: &str = "max_body_bytes";
 const WARNING: &str = "warning";
@@ -41,6 +43,9 @@ pub(crate) struct Extensions {
     pub(crate) backend: Option<String>,
     /// The sender of the request. It replaces `proxy.on_behalf_of`.
     pub(crate) user: Option<OnBehalfOf>,
+    /// The header in which the backend gets `user`, in lower case. Like the one in
+    /// `proxy.on_behalf_of`, it is never hidden, and a case need not name it.
+    pub(crate) user_header: Option<String>,
     pub(crate) transport: Transport,
     /// The longest body that this proxy sends. It replaces `proxy.longest_body`.
     pub(crate) max_body_bytes: Option<usize>,
@@ -65,6 +70,9 @@ impl Extensions {
         if parsed.transport == Transport::McpStdio && !map.contains_key(USER) {
             problems.push(format!("{USER:?} is required with the transport {MCP_STDIO}"));
         }
+        if map.contains_key(USER_HEADER) && !map.contains_key(USER) {
+            problems.push(format!("{USER:?} is required with {USER_HEADER:?}"));
+        }
         if problems.is_empty() {
             return Ok(parsed);
         }
@@ -77,6 +85,7 @@ impl Extensions {
             (BACKEND, name) => self.backend = Some(name.to_owned()),
             (_, "") => return Err("must not be empty".to_owned()),
             (USER, name) => self.user = Some(OnBehalfOf::parse(name)?),
+            (USER_HEADER, name) => self.user_header = Some(name.to_ascii_lowercase()),
             (TRANSPORT, "http") => self.transport = Transport::Http,
             (TRANSPORT, MCP_STDIO) => self.transport = Transport::McpStdio,
             (TRANSPORT, _) => return Err(format!("must be http or {MCP_STDIO}")),
@@ -107,11 +116,21 @@ impl Extensions {
 
     /// The map that [`Self::parse`] reads, without the keys that have their default.
     pub(crate) fn to_map(&self) -> HashMap<String, String> {
-        let Self { backend, user, transport, max_body_bytes, warning, request_id, consumes, wait } =
-            self;
+        let Self {
+            backend,
+            user,
+            user_header,
+            transport,
+            max_body_bytes,
+            warning,
+            request_id,
+            consumes,
+            wait,
+        } = self;
         let entries = [
             (BACKEND, backend.clone()),
             (USER, user.as_ref().map(ToString::to_string)),
+            (USER_HEADER, user_header.clone()),
             (TRANSPORT, (*transport == Transport::McpStdio).then(|| MCP_STDIO.to_owned())),
             (MAX_BODY_BYTES, max_body_bytes.map(|bytes| bytes.to_string())),
             (WARNING, warning.as_ref().map(ToString::to_string)),
@@ -123,8 +142,13 @@ impl Extensions {
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
 
-    /// The backend that the proxy names, if it may.
-    pub(super) fn backend<'a>(&self, caller: &'a Caller) -> Result<&'a Backend, Refusal> {
+    /// The backend that the proxy names, if it may. It must also have a way to name its users:
+    /// otherwise they could approve their own requests, and escape their stops.
+    pub(super) fn backend<'a>(
+        &self,
+        caller: &'a Caller,
+        users: &UserSource,
+    ) -> Result<&'a Backend, Refusal> {
         let name = self.backend.as_deref();
         let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
         // Otherwise its ungated requests would escape every stop.
@@ -140,6 +164,7 @@ impl Extensions {
             Some(name) if !is_requester(&backend.namespace) => {
                 format!("the proxy is not a requester in the namespace of the backend {name}")
             }
+            _ if self.user.is_none() && *users == UserSource::Unset => NO_USER_SOURCE.to_owned(),
             None | Some(_) => return Ok(backend),
         };
         Err(Refusal::Unlisted(why))
@@ -170,6 +195,7 @@ mod tests {
             let extensions = Extensions {
                 backend: Some("files".to_owned()),
                 user: OnBehalfOf::parse("sam").ok(),
+                user_header: Some("x-user".to_owned()),
                 transport: Transport::McpStdio,
                 max_body_bytes: Some(1024),
                 warning: Text::parse("look twice").ok(),

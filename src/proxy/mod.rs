@@ -25,6 +25,7 @@ use approval_core::{
         backend::Backend,
         routes::{
             BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Transport, Treatment,
+            Wait,
         },
     },
 };
@@ -35,6 +36,7 @@ use self::{
     other_headers::other_headers,
     response::{Hints, Rejection, ResponseFormat},
     user::{names, user},
+    wait::Waiters,
 };
 use crate::{
     auth::Caller,
@@ -49,6 +51,7 @@ use crate::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::{
         auth_layer::{self, AuthenticatedCall},
+        limits::Limits,
         timeout_header,
     },
 };
@@ -58,6 +61,7 @@ pub(crate) mod forward_auth;
 mod other_headers;
 pub(crate) mod response;
 mod user;
+mod wait;
 
 /// The header with which clients make repeated requests recognisable.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
@@ -89,6 +93,7 @@ impl Default for Proxy {
 pub(crate) struct AuthorizationService {
     approvals: Arc<ApprovalService>,
     proxy: Proxy,
+    waiters: Waiters,
     has_warned: AtomicBool,
 }
 
@@ -107,6 +112,7 @@ enum Step {
     /// Ask the gate for an approval.
     Ask {
         call: Box<ParsedRequire>,
+        wait: Wait,
         idempotent: bool,
         /// Whether the key is the proxy's id of the request, and not the sender's.
         has_proxy_key: bool,
@@ -144,8 +150,8 @@ impl authorization_server::Authorization for AuthorizationService {
 }
 
 impl AuthorizationService {
-    pub(crate) fn new(approvals: Arc<ApprovalService>, proxy: Proxy) -> Self {
-        Self { approvals, proxy, has_warned: AtomicBool::new(false) }
+    pub(crate) fn new(approvals: Arc<ApprovalService>, proxy: Proxy, limits: Limits) -> Self {
+        Self { approvals, proxy, waiters: Waiters::new(limits), has_warned: AtomicBool::new(false) }
     }
 
     async fn decide(
@@ -161,12 +167,15 @@ impl AuthorizationService {
         drop(check);
         let response = match step {
             Step::Respond(response) => response,
-            Step::Ask { call, idempotent, has_proxy_key, format, removed, unnamed } => {
+            Step::Ask { call, wait, idempotent, has_proxy_key, format, removed, unnamed } => {
                 let policy = caller.policy.clone();
                 let (namespace, held) = (call.namespace.clone(), call.operation.clone());
                 let may_consume = call.consumes.may_consume();
+                let names_approval = call.consumes.named().is_some();
+                let answer =
+                    self.waiters.ask(&self.approvals, wait, deadline, &slot, caller, *call);
                 // Boxed, so that other requests need no memory for it.
-                match Box::pin(self.approvals.run_gate(deadline, &slot, caller, *call)).await {
+                match Box::pin(answer).await {
                     Ok(answer) if !may_consume && response::would_pass(&answer) => {
                         Rejection::ready(&answer).response(&format)
                     }
@@ -183,6 +192,9 @@ impl AuthorizationService {
                     // The proxy checks one request twice, so the backend has not received it yet.
                     Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
                         Rejection::from(Error::Stopped { by, reason }).response(&format)
+                    }
+                    Err(Error::NotApproved(state)) if !names_approval => {
+                        wait::ended(state).response(&format)
                     }
                     Err(error) => Rejection::from(error).response(&format),
                 }
@@ -218,7 +230,7 @@ impl AuthorizationService {
             Transport::Http => self.request(http, &headers, *sent),
             Transport::McpStdio => HttpRequest::stdio(&http.raw_body),
         };
-        let backend = match extensions.backend(caller) {
+        let backend = match extensions.backend(caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
             Err(refusal) => {
                 let format = self.format(&request);
@@ -229,9 +241,9 @@ impl AuthorizationService {
         if let Some(bytes) = extensions.max_body_bytes {
             settings.to_mut().longest_body = bytes;
         }
-        // This proxy does not set the header, so there it is the client's.
-        if extensions.user.is_some() && settings.user_header.is_some() {
-            settings.to_mut().user_header = None;
+        // The configured header is not this proxy's, so it would come from the client.
+        if extensions.user.is_some() && settings.user_header != extensions.user_header {
+            settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
         let (gating, client) = backend.routes.gating(&request, &settings);
         let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
@@ -253,6 +265,9 @@ impl AuthorizationService {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
                 let unnamed = gated.unnamed.clone();
+                // An MCP client gives up without disconnecting, so its call could run unnoticed.
+                let is_tool_call = matches!(format, ResponseFormat::JsonRpc(_));
+                let wait = if is_tool_call { Wait::default() } else { gated.wait };
                 match self.gate_call(backend, *gated, &request, check, caller) {
                     Ok(mut call) => {
                         // An approval stores one key. The client's also protects its own retries.
@@ -266,6 +281,7 @@ impl AuthorizationService {
                         let call = Box::new(ParsedRequire { key, consumes, ..call });
                         Step::Ask {
                             call,
+                            wait,
                             idempotent,
                             has_proxy_key,
                             format,

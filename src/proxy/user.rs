@@ -10,6 +10,10 @@ use crate::{config::UserSource, proto::envoy::AttributeContext};
 /// The filter of Envoy that verifies JWTs.
 const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";
 
+/// Why a check is refused that names no user, if the configuration does not say where to find one.
+pub(super) const NO_USER_SOURCE: &str =
+    "the proxy names no user: set proxy.on_behalf_of in the authority's configuration";
+
 /// The user. `None`: the proxy has one agent behind it. A request without an expected name is
 /// refused: otherwise users could use each other's approvals.
 pub(super) fn user(
@@ -18,6 +22,7 @@ pub(super) fn user(
     attributes: &AttributeContext,
 ) -> Result<Option<OnBehalfOf>, String> {
     let name = match source {
+        UserSource::Unset => return Err(NO_USER_SOURCE.to_owned()),
         UserSource::Nobody => return Ok(None),
         UserSource::Certificate => {
             let peer = attributes.source.as_ref().ok_or("the proxy names no sender")?;
@@ -49,7 +54,7 @@ pub(super) fn names(
     attributes: &AttributeContext,
 ) -> Vec<String> {
     match source {
-        UserSource::Nobody => Vec::new(),
+        UserSource::Unset | UserSource::Nobody => Vec::new(),
         UserSource::Certificate => {
             attributes.source.iter().map(|peer| peer.principal.clone()).collect()
         }

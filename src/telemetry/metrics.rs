@@ -57,6 +57,7 @@ pub struct Metrics {
     pub unknown_commit_unresolved: IntCounter,
     pub connections_failed: IntCounter,
     pub feed_lag: Gauge,
+    pub waiting_checks: IntGauge,
     pub deadlines_last_run: IntGauge,
     pub retention_last_run: IntGauge,
     pub pending_last_run: IntGauge,
@@ -179,6 +180,10 @@ impl Metrics {
             feed_lag: register_gauge!(
                 "approval_authority_feed_lag_seconds",
                 "For how long the log that is furthest behind has had events that are not passed on"
+            )?,
+            waiting_checks: register_int_gauge!(
+                "approval_authority_waiting_checks",
+                "Requests behind a proxy that are waiting for a decision"
             )?,
             deadlines_last_run: last_run.with_label_values(&["deadlines"]),
             retention_last_run: last_run.with_label_values(&["retention"]),

@@ -20,6 +20,7 @@ mod permissions;
 mod plain_http;
 mod policy;
 mod production;
+mod reverse_proxy;
 mod small_team;
 mod support;
 mod telemetry;

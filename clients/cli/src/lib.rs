@@ -27,6 +27,7 @@ mod show;
 mod status;
 mod stop;
 pub mod table;
+pub mod wait;
 mod watch;
 
 /// A command that calls the authority.

@@ -9,7 +9,7 @@ use approval_client::{
     proto::{Approval, RequireApprovalResponse},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde_json::{Value, error::Category};
 use uuid::Uuid;
 
@@ -50,7 +50,7 @@ pub struct Require {
     #[arg(long, value_name = "NAME")]
     on_behalf_of: Option<String>,
     /// How long to wait for a decision, such as 30s; at most 60s.
-    #[arg(long, value_name = "DURATION", value_parser = wait, default_value = "0s", hide_default_value = true)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_minute, default_value = "0s", hide_default_value = true)]
     wait: Duration,
     /// The idempotency key, to repeat a call whose answer was lost [default: a new one]
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
@@ -66,13 +66,6 @@ fn context(text: &str) -> Result<Value, String> {
         Category::Data => error.to_string(),
         _ => format!("is no JSON: {error}"),
     })
-}
-
-/// Parses how long the authority may wait for a decision.
-fn wait(text: &str) -> Result<Duration, String> {
-    let wait: SignedDuration = text.parse().map_err(|_| "must be a duration, such as 30s")?;
-    let wait = Duration::try_from(wait).map_err(|_| "must not be negative")?;
-    if wait > Duration::from_secs(60) { Err("may be 60s at most".to_owned()) } else { Ok(wait) }
 }
 
 impl Require {

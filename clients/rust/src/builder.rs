@@ -21,7 +21,7 @@ const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// Longer than any call to the gate needs, and small enough for arithmetic on times.
-const MAX_DEADLINE: Duration = Duration::from_secs(3_600);
+pub(super) const MAX_DEADLINE: Duration = Duration::from_secs(3_600);
 
 /// The longest `wait` that the API accepts.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(60);

@@ -277,6 +277,23 @@ impl Gate {
         let wait = wait.min(builder::MAX_WAIT);
         self.0.call_channel(wait, self.0.deadline + wait, request, call).await
     }
+
+    /// As [`Gate::call_service`] for a caller that makes thousands of calls a second: without
+    /// retries, and with a deadline of its own, at most an hour.
+    ///
+    /// It reads the token file once a second, and after the authority has refused the token. If
+    /// the file then has a new token, it calls `request` again and repeats the call.
+    pub async fn call_service_once<Request: Namespaced, Response, Responding>(
+        &self,
+        deadline: Duration,
+        request: impl Fn() -> Request,
+        call: impl Fn(Channel, tonic::Request<Request>) -> Responding,
+    ) -> Result<Response, Fault>
+    where
+        Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
+    {
+        self.0.call_once(deadline.min(builder::MAX_DEADLINE), request, call).await
+    }
 }
 
 /// The authority knows more rules than this crate, such as the fields that the policy requires.

@@ -96,7 +96,8 @@ impl Servers {
                 request.set_timeout(attempt_timeout);
                 call(channel.clone(), request)
             };
-            let status = match timeout(attempt_timeout, self.attempt(send)).await {
+            let attempt = async { self.attempt(self.credential().await, send).await };
+            let status = match timeout(attempt_timeout, attempt).await {
                 Ok(Ok(answer)) => {
                     self.preferred.store(server, Ordering::Relaxed);
                     return Ok(answer.into_inner());
@@ -121,15 +122,46 @@ impl Servers {
         }
     }
 
+    /// A call without retries. After a temporary error, the next call goes to the next server.
+    pub(super) async fn call_once<Req, Resp, Fut>(
+        &self,
+        deadline: Duration,
+        message: impl Fn() -> Req,
+        call: impl Fn(Channel, Request<Req>) -> Fut,
+    ) -> Result<Resp, Fault>
+    where
+        Req: Namespaced,
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
+        let server = self.preferred.load(Ordering::Relaxed);
+        let send = |credential: Option<Credential>| {
+            let mut request = self.request(message(), credential);
+            request.set_timeout(deadline);
+            call(self.channels[server].clone(), request)
+        };
+        let credential = match &self.token {
+            Some(token) => Some(token.recent().await),
+            None => None,
+        };
+        let status = match timeout(deadline, self.attempt(credential, send)).await {
+            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            Ok(Err(status)) if !is_temporary(&status) => return Err(Fault::Refused(status)),
+            Ok(Err(status)) => status,
+            Err(_) => Status::deadline_exceeded("no answer in time"),
+        };
+        self.preferred.store((server + 1) % self.channels.len(), Ordering::Relaxed);
+        Err(Fault::Unreachable(status))
+    }
+
     /// One attempt, and a second one if the token was replaced meanwhile.
     async fn attempt<Resp, Fut>(
         &self,
+        credential: Option<Credential>,
         send: impl Fn(Option<Credential>) -> Fut,
     ) -> Result<Resp, Status>
     where
         Fut: Future<Output = Result<Resp, Status>>,
     {
-        let credential = self.credential().await;
         match send(credential.clone()).await {
             Err(status) if status.code() == Code::Unauthenticated => {
                 let newer = self.credential().await;

@@ -4,6 +4,7 @@ use std::{
     fmt,
     path::PathBuf,
     sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
 use tonic::metadata::{Ascii, MetadataValue};
@@ -11,22 +12,26 @@ use tonic::metadata::{Ascii, MetadataValue};
 /// A bearer token, as a header value.
 pub(super) type Credential = MetadataValue<Ascii>;
 
+/// How long [`Token::recent`] relies on the last read of the file.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
 /// A token, and the file that it is renewed from.
 pub struct Token {
     file: Option<PathBuf>,
-    last: Mutex<Credential>,
+    /// The last valid token, and when the file was last read.
+    last: Mutex<(Credential, Instant)>,
 }
 
 impl Token {
     /// Reads a file that holds a token and nothing else but white space.
     pub async fn open(path: PathBuf) -> Result<Self, String> {
-        let last = Mutex::new(read(&path).await?);
+        let last = Mutex::new((read(&path).await?, Instant::now()));
         Ok(Self { file: Some(path), last })
     }
 
     /// A token without a file.
     pub fn fixed(text: &str) -> Option<Self> {
-        Some(Self { file: None, last: Mutex::new(credential(text)?) })
+        Some(Self { file: None, last: Mutex::new((credential(text)?, Instant::now())) })
     }
 
     /// The token that the file holds now. If the file cannot be read, for example while it is
@@ -38,13 +43,20 @@ impl Token {
         };
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match read {
-            Some(Ok(token)) => *last = token,
+            Some(Ok(token)) => last.0 = token,
             Some(Err(fault)) => {
                 tracing::warn!(%fault, "cannot read the token file; using the last token")
             }
             None => {}
         }
-        last.clone()
+        last.1 = Instant::now();
+        last.0.clone()
+    }
+
+    /// Like [`current`](Self::current), but reads the file only about once a second.
+    pub(super) async fn recent(&self) -> Credential {
+        let (token, read_time) = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if read_time.elapsed() < MAX_AGE { token } else { self.current().await }
     }
 }
 

@@ -75,7 +75,7 @@ events = "400d"    # a yearly audit can still read the whole year
 [evidence]
 key_file = "{EVIDENCE_KEY_FILE}"
 
-# For a proxy in front of one agent, once the policy has routes or tools.
+# For Envoy, nginx or Caddy in front of one agent. The commands `proxy` and `mcp` name their user.
 [proxy]
 on_behalf_of = "nobody"
 hiding_key_file = "{HIDING_KEY_FILE}"

@@ -5,26 +5,22 @@ use std::time::Duration;
 use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
-    proto::{self, NAMESPACE_KEY, ReportResultRequest},
+    proto,
 };
 use approval_cli::authority::Authority;
 use approval_client::Fault;
 use approval_core::{approval::gate::Consumes, policy::routes::Transport};
-use prost::Message;
-use prost_types::value::Kind;
 use serde_json::Value;
-use tonic::{Code, Request, Status, codegen::Bytes, transport::Channel};
+use tonic::{Status, codegen::Bytes};
 use uuid::Uuid;
 
 use super::log;
 use crate::{
-    proto::envoy::{
-        self, AttributeContext, CheckRequest, CheckResponse, HeaderValueOption,
-        authorization_client::AuthorizationClient, check_response::HttpResponse,
-    },
+    commands::check_call::{self, ConsumedApproval, Decision, approval_id, header},
+    proto::envoy::{self, AttributeContext, CheckRequest},
     proxy::{
         extensions::Extensions,
-        response::{APPROVAL_ID_HEADER, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER},
+        response::{RejectionKind, STATUS_HEADER},
     },
 };
 
@@ -54,11 +50,6 @@ pub(super) enum Checked {
     Refused {
         message: String,
     },
-}
-
-pub(super) struct ConsumedApproval {
-    namespace: String,
-    id: Uuid,
 }
 
 impl Checked {
@@ -104,7 +95,10 @@ impl Checker {
             };
             CheckRequest { attributes: Some(attributes) }
         };
-        let send = |channel, request| self.send(channel, request);
+        let send = |channel, request| async move {
+            let response = check_call::send(&self.authority, channel, request).await?;
+            read(response.into_inner()).map(tonic::Response::new)
+        };
         match self.authority.gate.call_service(wait, request, send).await {
             Ok(checked) => checked,
             Err(fault) => {
@@ -120,55 +114,26 @@ impl Checker {
         }
     }
 
-    async fn send(
-        &self,
-        channel: Channel,
-        mut request: Request<CheckRequest>,
-    ) -> Result<tonic::Response<Checked>, Status> {
-        // The policy chooses the namespace. A proxy in front of several authorities routes by this.
-        let namespace = &self.authority.namespace;
-        if !namespace.is_empty() {
-            let namespace = namespace.parse();
-            let namespace =
-                namespace.map_err(|_| Status::invalid_argument("invalid --namespace"))?;
-            request.metadata_mut().insert(NAMESPACE_KEY, namespace);
-        }
-        let response = AuthorizationClient::new(channel).check(request).await?;
-        read(response.into_inner()).map(tonic::Response::new)
-    }
-
     /// Reports the result of an approved call. A failure is only logged.
     pub(super) async fn report(
         &self,
-        ConsumedApproval { namespace, id }: ConsumedApproval,
+        approval: ConsumedApproval,
         result: proto::Result,
         detail: &str,
     ) {
-        let (approval_id, detail) = (id.to_string(), detail.to_owned());
-        let request = ReportResultRequest { namespace, approval_id, result: result.into(), detail };
-        let reported = self.authority.gate.call(request, |mut approvals, request| async move {
-            approvals.report_result(request).await
-        });
-        if let Err(fault) = reported.await {
+        if let Err(fault) = approval.report(&self.authority, result, detail).await {
+            let id = approval.id;
             log(format_args!("cannot report the result of {id}: {}", Sentence(&fault.to_string())));
         }
     }
 }
 
 /// Reads a response. An unavailable database becomes an error, so that the check is retried.
-fn read(response: CheckResponse) -> Result<Checked, Status> {
-    let CheckResponse { status, http_response, dynamic_metadata } = response;
-    let is_ok = status.is_some_and(|status| status.code == i32::from(Code::Ok));
-    let denied = match http_response {
-        Some(HttpResponse::OkResponse(ok)) if is_ok => {
-            let namespace = dynamic_metadata.and_then(namespace).unwrap_or_default();
-            let approval = approval_id(&ok.headers).map(|id| ConsumedApproval { namespace, id });
-            return Ok(Checked::Pass(approval));
-        }
-        Some(HttpResponse::DeniedResponse(denied)) => denied,
-        Some(HttpResponse::OkResponse(_)) | None => {
-            return Ok(Checked::refused("the authority gave no valid answer"));
-        }
+fn read(decision: Decision) -> Result<Checked, Status> {
+    let denied = match decision {
+        Decision::Pass(_, approval) => return Ok(Checked::Pass(approval)),
+        Decision::Reject(denied) => denied,
+        Decision::Invalid => return Ok(Checked::refused("the authority gave no valid answer")),
     };
     let body: Value = serde_json::from_str(&denied.body).unwrap_or_default();
     let Some(message) = body.pointer("/result/content/0/text").and_then(Value::as_str) else {
@@ -182,22 +147,5 @@ fn read(response: CheckResponse) -> Result<Checked, Status> {
         Some(approval) if is(RejectionKind::Pending) => Ok(Checked::Pending { approval, message }),
         approval if is(RejectionKind::Ready) => Ok(Checked::Ready { approval, message }),
         _ => Ok(Checked::Refused { message }),
-    }
-}
-
-fn header<'a>(headers: &'a [HeaderValueOption], name: &str) -> Option<&'a str> {
-    let mut headers = headers.iter().filter_map(|option| option.header.as_ref());
-    headers.find(|header| header.key == name).map(|header| header.value.as_str())
-}
-
-fn approval_id(headers: &[HeaderValueOption]) -> Option<Uuid> {
-    header(headers, APPROVAL_ID_HEADER)?.parse().ok()
-}
-
-fn namespace(metadata: proto::Struct) -> Option<String> {
-    let mut metadata = prost_types::Struct::decode(metadata.as_encoded()).ok()?;
-    match metadata.fields.remove(NAMESPACE_FIELD)?.kind? {
-        Kind::StringValue(namespace) => Some(namespace),
-        _ => None,
     }
 }

@@ -21,7 +21,6 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use approval_api::names::OnBehalfOf;
 use approval_cli::{authority::ConnectionArgs, exit::exit_code, system_user};
-use approval_core::parse::duration;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -55,8 +54,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the last checks and reports may take. A client that reads nothing blocks our responses.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
 
-const MAX_WAIT: Duration = Duration::from_hours(24);
-
 #[derive(clap::Args)]
 #[command(after_help = "\
 Put it before the server's command in the settings of an MCP client. The policy's [[tools]] say which calls need an \
@@ -72,18 +69,13 @@ pub(super) struct McpArgs {
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
     /// How long a held call waits for a decision. The client's own timeout must be 15 s longer.
-    #[arg(long, value_name = "DURATION", value_parser = wait, default_value = "45s")]
+    #[arg(long, value_name = "DURATION", value_parser = approval_cli::wait::up_to_a_day, default_value = "45s")]
     wait: Duration,
     /// The server's command and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
     #[command(flatten)]
     connection: ConnectionArgs,
-}
-
-fn wait(text: &str) -> Result<Duration, String> {
-    let wait = Duration::try_from(duration::parse(text)?).ok();
-    wait.filter(|wait| *wait <= MAX_WAIT).ok_or_else(|| "must be 0s to 24h".to_owned())
 }
 
 pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {

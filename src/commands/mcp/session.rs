@@ -20,10 +20,11 @@ use uuid::Uuid;
 
 use super::{
     backlog::Backlog,
-    check::{Checked, Checker, ConsumedApproval},
+    check::{Checked, Checker},
     schemas::Schemas,
     server_output::Response,
 };
+use crate::commands::check_call::ConsumedApproval;
 use crate::proxy::response::tool_error;
 
 /// The longest wait of one check. A longer wait takes several.

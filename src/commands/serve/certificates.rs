@@ -26,14 +26,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The server's TLS configuration. New connections use new files as soon as all files are valid and
 /// match. Until then, nothing changes. An expired certificate does not replace one that ends later.
-pub(super) async fn watched(files: TlsConfig) -> anyhow::Result<Tls> {
+///
+/// `setting` names the files in errors and in the log.
+pub(in crate::commands) async fn watched(
+    files: TlsConfig,
+    setting: &'static str,
+) -> anyhow::Result<Tls> {
     let mut seen = PemFiles::read(&files).await;
-    let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("server.tls: {why}"))?;
+    let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("{setting}: {why}"))?;
     let (config, mut end) = first;
     let (sender, tls) = watch::channel(Arc::new(config));
     tokio::spawn(async move {
         let report = |end| {
-            expiry::report("certificate", [("server.tls.cert", end)].into_iter());
+            expiry::report("certificate", [(format!("{setting}.cert").as_str(), end)].into_iter());
             Instant::now()
         };
         let mut last_report = report(end);
@@ -55,7 +60,7 @@ pub(super) async fn watched(files: TlsConfig) -> anyhow::Result<Tls> {
                     end = its_end;
                     last_report = report(end);
                 }
-                Err(why) => tracing::error!("server.tls: {why}; kept the old certificates"),
+                Err(why) => tracing::error!("{setting}: {why}; kept the old certificates"),
             }
             seen = contents;
         }

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{files, logs};
 use crate::{
     commands::{open_store::open_store, postgres::PrivateDatabase},
-    config::{Config, InboxConfig, LimitsConfig, UserSource},
+    config::{Config, InboxConfig, LimitsConfig},
     inbox::{
         self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
@@ -41,7 +41,7 @@ use crate::{
     },
 };
 
-mod certificates;
+pub(super) mod certificates;
 mod expiry;
 mod memory_limit;
 mod service_manager;
@@ -179,7 +179,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let access = files::access(config)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {
-        Some(files) => Some(certificates::watched(files.clone()).await?),
+        Some(files) => Some(certificates::watched(files.clone(), "server.tls").await?),
         None => None,
     };
     let store = open_store(config)?;
@@ -191,8 +191,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
     let limits = limits(config)?;
-    // Without it, no HTTP request passes: see `missing_settings`.
-    let on_behalf_of = config.proxy.on_behalf_of.clone().unwrap_or(UserSource::Nobody);
+    let on_behalf_of = config.proxy.on_behalf_of.clone();
     let requests = config.proxy.settings(&config.mcp).map_err(|why| anyhow!(why))?;
     let request_id = config.proxy.request_id.clone().map(|header| header.0);
     let proxy =
@@ -260,7 +259,7 @@ fn limits(config: &Config) -> Result<Limits> {
 
 /// The number of files for connections of callers, beside `others`. The process first raises its
 /// limit as far as it can.
-fn open_files(others: usize) -> Result<usize> {
+pub(super) fn open_files(others: usize) -> Result<usize> {
     let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit).context("cannot open more files")?;
     let others = RESERVED_FILE_DESCRIPTORS + others;

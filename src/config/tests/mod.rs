@@ -55,7 +55,7 @@ fn jwks_file_is_relative_to_the_config() {
 }
 
 #[test]
-fn tools_need_proxy_settings_only_if_http_requests_can_pass() {
+fn tools_need_a_path_only_beside_routes() {
     let missing = |policy: &str, config: &str| {
         let policy = approval_core::policy::file::parse(policy).expect("a policy");
         let config = read(&format!("{MINIMAL_CONFIG}{config}"), &[]).expect("a configuration");
@@ -63,11 +63,10 @@ fn tools_need_proxy_settings_only_if_http_requests_can_pass() {
     };
     let tools = "[[tools]]\ntool = \"*\"\nallow = true\n";
     assert_eq!(missing(tools, ""), "");
-    assert!(missing(tools, "[mcp]\npath = \"/mcp\"\n").contains("set proxy.on_behalf_of"));
     let both = format!("{tools}[[routes]]\nrequest = \"POST /a\"\nallow = true\n");
     assert!(missing(&both, "[proxy]\non_behalf_of = \"nobody\"\n").contains("set mcp.path"));
     let apart = both.replace("[[tools]]", "[[backends.files.tools]]");
-    assert_eq!(missing(&apart, "[proxy]\non_behalf_of = \"nobody\"\n"), "");
+    assert_eq!(missing(&apart, ""), "");
 }
 
 #[test]

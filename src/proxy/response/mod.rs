@@ -250,7 +250,7 @@ pub(super) fn of(
 }
 
 impl Rejection {
-    fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
+    pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
         let (reason, obstacle) = (reason.to_string(), String::new());
         Self { kind, reason, approval: None, obstacle, hints: Box::default(), retry_after: None }
     }

@@ -13,7 +13,7 @@ const ALPN_PROTOCOL: &[u8] = b"postgresql";
 /// Makes TLS connections. `ca` is the file of `database.ca`, if it is set.
 pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
     let roots = match ca {
-        None => system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
+        None => pem::system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
         Some(path) => {
             let pem = fs::read(path).map_err(|error| {
                 format!("needs database.ca, but {} cannot be read: {error}", path.display())
@@ -35,16 +35,4 @@ fn client(roots: RootCertStore) -> Result<ClientConfig, String> {
         .with_no_client_auth();
     config.alpn_protocols = vec![ALPN_PROTOCOL.to_vec()];
     Ok(config)
-}
-
-/// The certificate authorities of the operating system.
-fn system_roots() -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    let found = rustls_native_certs::load_native_certs();
-    let (added, _) = roots.add_parsable_certificates(found.certs);
-    match found.errors.first() {
-        _ if added > 0 => Ok(roots),
-        Some(error) => Err(format!("the system's certificates cannot be read: {error}")),
-        None => Err("the system has no certificates (install ca-certificates)".to_owned()),
-    }
 }

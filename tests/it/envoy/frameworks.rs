@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path};
 
 use tokio::process::{Child, Command};
 
-use super::{Envoy, HELD, policy, send, walkthrough::until_it_listens};
+use super::{Envoy, Front, HELD, policy, send, walkthrough::until_it_listens, with_each_front};
 use crate::{
     database::Database,
     harness::{Caller, TestServer},
@@ -33,15 +33,19 @@ async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
     (child, SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
-/// A server whose policy also allows other requests, and an Envoy in front of a backend.
-async fn scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, Envoy) {
+/// A server whose policy also allows other requests, and a proxy in front of a backend.
+async fn scene(
+    front: Front,
+    backend: SocketAddr,
+    allowed: &[&str],
+) -> (Database, TestServer, Envoy) {
     let database = Database::new().await;
     let allowed = allowed.iter().chain(&ALLOWED);
     let allowed =
         allowed.map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
     let policy = policy() + &allowed.collect::<String>();
     let server = TestServer::with_policy(&database.url, &policy).await;
-    let envoy = Envoy::start(server.address, backend).await;
+    let envoy = Envoy::or_builtin(front, server.address, backend).await;
     (database, server, envoy)
 }
 
@@ -49,7 +53,17 @@ async fn scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, 
 /// executes one.
 async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) {
     reads_an_untyped_form_only_in_a_post(backend).await;
-    let (_database, server, envoy) = scene(backend, allowed).await;
+    for front in [Front::Envoy, Front::Builtin] {
+        executes_only_what_was_approved_behind(front, backend, allowed).await;
+    }
+}
+
+async fn executes_only_what_was_approved_behind(
+    front: Front,
+    backend: SocketAddr,
+    allowed: &[&str],
+) {
+    let (_database, server, envoy) = scene(front, backend, allowed).await;
     let json = ("content-type", "application/json");
     for (line, headers, body) in [
         ("DELETE /workspaces/w1", &[][..], ""),
@@ -153,8 +167,7 @@ async fn no_gated_operation_runs_unapproved_in_django() {
 }
 
 /// WebDAV: a file that is moved to a gated path replaces the one there.
-#[tokio::test]
-async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server() {
+async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("workspaces/w1");
     std::fs::create_dir(dir.path().join("workspaces")).expect("a directory");
@@ -164,7 +177,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server() {
     let shared = dir.path().display().to_string();
     let python = tool("python-backends");
     let (_child, address) = backend(&python, &["webdav.py", "PORT", &shared]).await;
-    let (_database, server, envoy) = scene(address, &[]).await;
+    let (_database, server, envoy) = scene(front, address, &[]).await;
     for target in ["/workspaces/w1", "http://api/workspaces/w1", "/x/../workspaces/w1"] {
         let moved = envoy.send("MOVE /draft", &[("Destination", target)], "").await;
         assert_eq!(moved.status, 400, "{target}: {moved:?}");
@@ -175,3 +188,5 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server() {
     assert_eq!(envoy.delete("w1").await.status, 204);
     assert!(!file.exists());
 }
+
+with_each_front!(no_gated_file_is_replaced_unapproved_on_a_webdav_server);

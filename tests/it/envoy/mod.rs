@@ -22,6 +22,7 @@ use crate::{
     database::Database,
     documents::section,
     harness::{Caller, TestServer},
+    reverse_proxy::ReverseProxy,
     server::{log_of, policy_text, until},
     tool::tool,
 };
@@ -165,9 +166,35 @@ async fn execute(
     connection.write_all(answer.as_bytes()).await
 }
 
-/// A running Envoy with the configuration of the example.
+/// The proxies that send bodies to the authority, and so share these tests.
+#[derive(Clone, Copy, Debug)]
+pub enum Front {
+    Envoy,
+    /// `approval-authority proxy`
+    Builtin,
+}
+
+/// Makes two tests of a function, one for each [`Front`].
+macro_rules! with_each_front {
+    ($($name:ident),+ $(,)?) => {$(
+        mod $name {
+            #[tokio::test]
+            async fn envoy() {
+                super::$name($crate::envoy::Front::Envoy).await;
+            }
+
+            #[tokio::test]
+            async fn builtin() {
+                super::$name($crate::envoy::Front::Builtin).await;
+            }
+        }
+    )+};
+}
+use with_each_front;
+
+/// A running Envoy with the configuration of the example, or the built-in proxy in its place.
 pub struct Envoy {
-    address: SocketAddr,
+    pub address: SocketAddr,
     _child: Child,
     _dir: TempDir,
 }
@@ -202,6 +229,17 @@ impl Envoy {
         Self::with(authority, backend, &[]).await
     }
 
+    pub async fn or_builtin(front: Front, authority: SocketAddr, backend: SocketAddr) -> Self {
+        match front {
+            Front::Envoy => Self::start(authority, backend).await,
+            Front::Builtin => {
+                let ReverseProxy { address, child, dir, .. } =
+                    ReverseProxy::start(authority, backend).await;
+                Self { address, _child: child, _dir: dir }
+            }
+        }
+    }
+
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/envoy.yaml");
@@ -222,8 +260,7 @@ impl Envoy {
     /// With a configuration of the test's own. Requests go to its first listener.
     pub async fn with_config(config: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        // A busy machine takes longer.
-        let mut config = config.replace("timeout: 2s", "timeout: 30s");
+        let mut config = config.to_owned();
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
         let file = dir.path().join("envoy.yaml");
         std::fs::write(&file, config).expect("written");
@@ -271,7 +308,7 @@ fn naming(backend: &str) -> (&'static str, String) {
     ("- name: all", format!("- name: all\n              typed_per_filter_config:{config}"))
 }
 
-async fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+pub async fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
     exchange(TcpStream::connect(address).await.expect("a proxy"), line, headers, body).await
 }
 
@@ -315,6 +352,15 @@ pub struct Scene {
 impl Scene {
     pub async fn new() -> Self {
         Self::with(&[], 0).await
+    }
+
+    pub async fn behind(front: Front) -> Self {
+        let database = Database::new().await;
+        let server = TestServer::with_policy(&database.url, &policy()).await;
+        let backend = Backend::start().await;
+        let envoy = Envoy::or_builtin(front, server.address, backend.address).await;
+        let alice = server.caller("alice").await;
+        Self { envoy, backend, server, alice, database }
     }
 
     /// With parts of Envoy's configuration replaced, and a backend whose first responses are

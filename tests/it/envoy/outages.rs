@@ -10,7 +10,7 @@ use approval_authority::commands::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 
-use super::{Backend, CONFIG, Envoy, HELD, Scene, policy};
+use super::{Backend, CONFIG, Envoy, Front, HELD, Scene, policy, with_each_front};
 use crate::{
     database::{cluster_dir, deploy, installation},
     harness::{Caller, TestServer},
@@ -114,7 +114,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 #[tokio::test]
 async fn proxy_that_times_out_first_executes_nothing() {
     let scene = Scene::new().await;
-    let short = [("timeout: 2s", "timeout: 1s")];
+    let short = [("timeout: 55s", "timeout: 1s")];
     let impatient = Envoy::with(scene.server.address, scene.backend.address, &short).await;
     let held = scene.envoy.delete("w1").await;
     scene.alice.approve(&held.id()).await;
@@ -140,9 +140,8 @@ async fn a_failed_operation_is_not_repeated() {
     assert_eq!(scene.backend.executed().len(), 1);
 }
 
-#[tokio::test]
-async fn without_the_authority_nothing_passes() {
-    let scene = Scene::new().await;
+async fn without_the_authority_nothing_passes(front: Front) {
+    let scene = Scene::behind(front).await;
     let Scene { envoy, backend, server, .. } = scene;
     assert_eq!(envoy.send("GET /", &[], "").await.status, 200);
     drop(scene.alice);
@@ -169,3 +168,5 @@ async fn without_the_database_only_ungated_requests_pass() {
     assert_eq!((refused.status, &refused.json()["status"]), (503, &"unavailable".into()));
     assert_eq!(backend.lines(), ["GET /workspaces/w1"]);
 }
+
+with_each_front!(without_the_authority_nothing_passes,);

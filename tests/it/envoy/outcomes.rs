@@ -2,16 +2,15 @@
 
 use serde_json::json;
 
-use super::{Backend, Envoy, HELD, Scene, policy};
+use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
 use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
 };
 
-#[tokio::test]
-async fn an_approved_request_reaches_the_backend_once() {
-    let scene = Scene::new().await;
+async fn an_approved_request_reaches_the_backend_once(front: Front) {
+    let scene = Scene::behind(front).await;
     let held = scene.envoy.delete("w1").await;
     assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
@@ -56,9 +55,8 @@ async fn message_of_a_held_request_links_to_the_inbox() {
     assert!(message.contains("approved it at http://") && message.contains(&page), "{message}");
 }
 
-#[tokio::test]
-async fn other_requests_pass_without_a_forged_approval() {
-    let scene = Scene::new().await;
+async fn other_requests_pass_without_a_forged_approval(front: Front) {
+    let scene = Scene::behind(front).await;
     let passed = scene.envoy.send("GET /workspaces/w1", &[("x-approval-id", "forged")], "").await;
     assert_eq!(passed.status, 200);
     let executed = scene.backend.executed();
@@ -80,9 +78,8 @@ async fn a_denied_request_gets_the_approvers_reason() {
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);
 }
 
-#[tokio::test]
-async fn no_other_spelling_gets_around_a_denial() {
-    let scene = Scene::new().await;
+async fn no_other_spelling_gets_around_a_denial(front: Front) {
+    let scene = Scene::behind(front).await;
     let send = async |line: &str| scene.envoy.send(line, &[], "").await;
     let approved = send("DELETE /workspaces/w1?x=1").await;
     scene.alice.approve(&approved.id()).await;
@@ -126,9 +123,8 @@ async fn a_repeated_idempotency_key_passes_only_to_an_idempotent_backend() {
     assert_eq!(scene.envoy.send("POST /idempotent/w2", &two, "").await.status, 400);
 }
 
-#[tokio::test]
-async fn approval_does_not_match_another_body_or_query() {
-    let scene = Scene::new().await;
+async fn approval_does_not_match_another_body_or_query(front: Front) {
+    let scene = Scene::behind(front).await;
     let send = async |query: &str, body: &str| {
         scene.envoy.send(&format!("DELETE /workspaces/w1{query}"), &[], body).await
     };
@@ -141,9 +137,8 @@ async fn approval_does_not_match_another_body_or_query() {
     assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1?a=1"]);
 }
 
-#[tokio::test]
-async fn approval_does_not_match_another_header() {
-    let scene = Scene::new().await;
+async fn approval_does_not_match_another_header(front: Front) {
+    let scene = Scene::behind(front).await;
     let send = async |headers: &[(&str, &str)]| {
         scene.envoy.send("DELETE /workspaces/w1", headers, "").await
     };
@@ -204,9 +199,10 @@ async fn no_sender_makes_envoy_repeat_a_request() {
     assert_eq!(scene.backend.lines(), ["GET /x"]);
 }
 
-#[tokio::test]
-async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again() {
-    let scene = Scene::new().await;
+async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again(
+    front: Front,
+) {
+    let scene = Scene::behind(front).await;
     let requests = [("DELETE /workspaces/w1", "one"), ("POST /idempotent/w2", "two")];
     let send = async |(line, key)| scene.envoy.send(line, &[("Idempotency-Key", key)], "").await;
     for request in requests {
@@ -226,3 +222,12 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
     assert_repeated().await;
     assert_eq!(scene.backend.lines().len(), 2);
 }
+
+with_each_front!(
+    an_approved_request_reaches_the_backend_once,
+    other_requests_pass_without_a_forged_approval,
+    no_other_spelling_gets_around_a_denial,
+    approval_does_not_match_another_body_or_query,
+    approval_does_not_match_another_header,
+    key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_again,
+);

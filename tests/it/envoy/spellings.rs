@@ -1,10 +1,9 @@
 //! No spelling of a gated request reaches the backend without an approval.
 
-use super::Scene;
+use super::{Front, Scene, with_each_front};
 
-#[tokio::test]
-async fn no_spelling_of_a_path_reaches_the_backend() {
-    let scene = Scene::new().await;
+async fn no_spelling_of_a_path_reaches_the_backend(front: Front) {
+    let scene = Scene::behind(front).await;
     for path in [
         "/workspaces/w1",
         "/workspaces/w1/",
@@ -43,9 +42,8 @@ async fn no_spelling_of_a_path_reaches_the_backend() {
     }
 }
 
-#[tokio::test]
-async fn other_methods_cannot_bypass_a_gated_one() {
-    let scene = Scene::new().await;
+async fn other_methods_cannot_bypass_a_gated_one(front: Front) {
+    let scene = Scene::behind(front).await;
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, headers, body) in [
         ("POST /workspaces/w1", &[("X-HTTP-Method-Override", "DELETE")][..], ""),
@@ -63,9 +61,8 @@ async fn other_methods_cannot_bypass_a_gated_one() {
 }
 
 /// A request with such a header could run as another operation than the one that passed.
-#[tokio::test]
-async fn headers_that_replace_the_method_or_the_path_are_refused() {
-    let scene = Scene::new().await;
+async fn headers_that_replace_the_method_or_the_path_are_refused(front: Front) {
+    let scene = Scene::behind(front).await;
     for header in [
         ("X-HTTP-Method-Override", "DELETE"),
         ("X_HTTP_Method", "DELETE"),
@@ -82,3 +79,9 @@ async fn headers_that_replace_the_method_or_the_path_are_refused() {
         assert_eq!(scene.envoy.send("GET /x", &[header], "").await.status, 200, "{header:?}");
     }
 }
+
+with_each_front!(
+    no_spelling_of_a_path_reaches_the_backend,
+    other_methods_cannot_bypass_a_gated_one,
+    headers_that_replace_the_method_or_the_path_are_refused,
+);

@@ -9,7 +9,7 @@ use tokio::{
     sync::mpsc,
 };
 
-use super::{Envoy, Scene, policy, send};
+use super::{Envoy, Front, Scene, policy, send, with_each_front};
 use crate::{
     database::Database,
     harness::TestServer,
@@ -124,9 +124,8 @@ async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     assert_eq!(all.approvals.len(), 1, "nobody was asked again");
 }
 
-#[tokio::test]
-async fn a_call_without_a_client_gets_json_rpc() {
-    let scene = Scene::new().await;
+async fn a_call_without_a_client_gets_json_rpc(front: Front) {
+    let scene = Scene::behind(front).await;
     let call = json!({
         "jsonrpc": "2.0",
         "id": "a-1",
@@ -181,3 +180,5 @@ async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
         assert!(text.contains(expected), "{params}: {text}");
     }
 }
+
+with_each_front!(a_call_without_a_client_gets_json_rpc,);

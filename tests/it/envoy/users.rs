@@ -55,18 +55,32 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 #[tokio::test]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
+    let server = Process::with_config(&database.url, &policy(), "[mcp]\npath = \"/mcp\"\n").await;
+    let backend = Backend::start().await;
+    let envoy = Envoy::start(server.address, backend.address).await;
+    for line in ["GET /", "DELETE /workspaces/w1"] {
+        let refused = envoy.send(line, &[("x-user", "sam")], "").await;
+        assert_eq!(refused.outcome(), "403 refused", "{line}");
+        assert!(refused.body.contains("set proxy.on_behalf_of"), "{refused:?}");
+    }
+    assert_eq!(backend.lines(), [] as [&str; 0]);
+}
+
+#[tokio::test]
+async fn a_server_must_know_the_path_of_its_tools() {
+    let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");
     write_deployment(dir.path(), &database.url, "");
     std::fs::write(dir.path().join("policy.toml"), policy()).expect("written");
     let why = refuses(dir.path()).await;
-    assert!(why.contains("set proxy.on_behalf_of") && why.contains("set mcp.path"), "{why}");
+    assert!(why.contains("set mcp.path"), "{why}");
 
     // So does a reload.
     let mut server = Process::serve(&database.url).await;
     server.write("policy.toml", &policy());
     server.signal(Signal::SIGHUP);
     let log = server.logs("kept the old policy").await;
-    assert!(log.iter().any(|line| line.contains("set proxy.on_behalf_of")), "{log:?}");
+    assert!(log.iter().any(|line| line.contains("set mcp.path")), "{log:?}");
 }
 
 #[tokio::test]

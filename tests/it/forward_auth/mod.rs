@@ -32,6 +32,7 @@ mod outages;
 mod outcomes;
 mod protocol;
 mod spellings;
+mod waiting;
 
 const ROUTES: &str = r#"
 [[routes]]

@@ -120,7 +120,6 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
     std::fs::copy(example, dir.path().join("policy.toml")).expect("copied");
     let config = dir.path().join("authority.toml");
     for (more, code, words) in [
-        ("", 1, "set proxy.on_behalf_of"),
         ("[proxy]\non_behalf_of = \"nobody\"", 1, "set mcp.path"),
         (
             "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = [\"/a\", \"/b\"]",

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::{
     changes::Changes,
-    message, parse_wait,
+    message,
     payload::{self, ToolCall, ToolEvent},
     session::{Running, Session},
 };
@@ -50,7 +50,7 @@ pub(super) struct GateArgs {
     pub(super) tools: Option<Regex>,
     /// How long a call waits for a decision, at most 24h. The agent's timeout for the hook must be
     /// 30s longer.
-    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "30s")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "30s")]
     pub(super) wait: Duration,
 }
 

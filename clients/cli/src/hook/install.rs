@@ -21,7 +21,6 @@ use uuid::Uuid;
 use super::{
     agent::{Agent, HookLine},
     gate::GateArgs,
-    parse_wait,
     payload::{RUN_COMMAND, USE_TOOL},
     settings::Entry,
 };
@@ -49,7 +48,7 @@ pub(super) struct Install {
     gate: GateArgs,
     /// How long Claude Code and Codex wait for decisions after their turn, to resume by themselves.
     /// 0s turns that off.
-    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "24h")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "24h")]
     resume_within: Duration,
     /// Only print the setting. This needs no server.
     #[arg(long)]

@@ -9,11 +9,9 @@ use std::{
     io::{self, IsTerminal, Write},
     panic,
     process::{self, ExitCode},
-    time::Duration,
 };
 
 use clap::{Args, Subcommand, error::ErrorKind};
-use jiff::SignedDuration;
 use serde_json::json;
 
 use super::{
@@ -35,9 +33,6 @@ mod wake;
 
 /// The only exit code with which every coding agent skips the call.
 const BLOCKING_EXIT: Exit = Exit::Usage;
-
-/// The longest timeout that we have tried with the agents, and the default lifetime of a request.
-const MAX_WAIT: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Args)]
 #[command(
@@ -164,12 +159,4 @@ fn refuse(reason: &str) {
 fn ignore(failure: CommandFailure) -> Result<(), CommandFailure> {
     failure.report();
     Ok(())
-}
-
-fn parse_wait(text: &str) -> Result<Duration, &'static str> {
-    let wait: SignedDuration = text.parse().map_err(|_| "must be a duration, such as 30s")?;
-    match Duration::try_from(wait) {
-        Ok(wait) if wait <= MAX_WAIT => Ok(wait),
-        _ => Err("must be between 0s and 24h"),
-    }
 }

@@ -11,8 +11,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
-    BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, parse_wait, payload,
-    session::Session,
+    BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, payload, session::Session,
 };
 use crate::{
     authority::ConnectionArgs,
@@ -27,7 +26,7 @@ pub(super) struct Wake {
     #[arg(hide_possible_values = true)]
     agent: Agent,
     /// How long to wait for a decision, at most 24h.
-    #[arg(long, value_name = "DURATION", value_parser = parse_wait, default_value = "24h")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "24h")]
     wait: Duration,
     #[command(flatten)]
     connection: ConnectionArgs,

@@ -1,5 +1,5 @@
-//! `tea`, `git`, boto3 and rclone work with a real Gitea and a real S3 server, behind Envoy and one
-//! authority, configured as in `examples/backends`. The calls are in `session.toml`.
+//! `tea`, `git`, boto3 and rclone work with a real Gitea and a real S3 server, behind each proxy
+//! and one authority, configured as in `examples/backends`. The calls are in `session.toml`.
 
 use std::{net::SocketAddr, path::Path, process::Stdio};
 
@@ -9,10 +9,10 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use self::seaweed::Seaweed;
-use super::Envoy;
+use super::{Envoy, Front, with_each_front};
 use crate::{
     database::Database, documents::read, gitea::Gitea, harness::Caller, port::unused_address,
-    server::Process, tool::tool,
+    reverse_proxy::ReverseProxy, server::Process, tool::tool,
 };
 
 mod seaweed;
@@ -79,8 +79,7 @@ async fn approvals(approver: &Caller) -> Vec<Approval> {
     approver.list(all).await.expect("a list").approvals
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval() {
+async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Front) {
     let Some(_) = crate::tool::optional_tool("gitea") else { return };
     let session = read("tests/it/envoy/real_clients/session.toml");
     let Session { prelude, ordinary, gated } = toml::from_str(&session).expect("a session");
@@ -93,6 +92,13 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval() {
     let config =
         format!("[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = {:?}\n", key.path());
     let policy = read("examples/backends/policy.toml").replace("workspace-server", "backend");
+    // Only Envoy can tell the `POST`s of a multipart upload from others, by their query.
+    let post = "request = \"POST /{bucket}/{key...}\"\n";
+    let policy = match front {
+        Front::Envoy => policy,
+        Front::Builtin => policy
+            .replace(&format!("{post}action = \"other_write\""), &format!("{post}allow = true")),
+    };
     let server = Process::with_config(&database.url, &policy, &config).await;
     let alice = server.caller("alice").await;
     let ports = [
@@ -105,7 +111,18 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval() {
     let envoy = ports.iter().fold(read("examples/backends/envoy.yaml"), |text, (port, address)| {
         text.replace(&format!(": {port} }}"), &format!(": {} }}", address.port()))
     });
-    let _envoy = Envoy::with_config(&envoy).await;
+    let builtin = async |name: &str, listen: SocketAddr, backend: SocketAddr| {
+        let (to, listen) = (format!("http://{backend}"), listen.to_string());
+        let arguments = ["--backend", name, "--to", &to, "--listen", &listen, "--user", "agent"];
+        ReverseProxy::with(server.address, &arguments).await
+    };
+    let _proxies = match front {
+        Front::Envoy => (Some(Envoy::with_config(&envoy).await), None),
+        Front::Builtin => {
+            let gitea = builtin("gitea", gitea_proxy, gitea.address).await;
+            (None, Some((gitea, builtin("s3", s3_proxy, s3.address).await)))
+        }
+    };
     let shell = Shell::new(prelude, gitea_proxy, &gitea.token, s3_proxy);
 
     assert!(ordinary.len() >= 60);
@@ -135,8 +152,11 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval() {
     }
 
     // Writes that the example does not list wait for a person, too.
-    for url in ["$GITEA_URL/agent/shop/settings", "$S3_URL/media/a.txt?uploads&other"] {
+    let s3 = matches!(front, Front::Envoy).then_some("$S3_URL/media/a.txt?uploads&other");
+    for url in ["$GITEA_URL/agent/shop/settings"].into_iter().chain(s3) {
         let body = shell.run(&format!("curl -sS -X POST \"{url}\" -d a=1"), true).await;
         assert!(body.contains(r#""action":"other_write""#), "{body}");
     }
 }
+
+with_each_front!(ordinary_calls_pass_and_gated_ones_run_once_after_an_approval);

@@ -15,7 +15,7 @@ use crate::{
     policy::{
         Selector,
         backend::{Backend, Backends},
-        routes::Source,
+        routes::{Source, Wait},
     },
 };
 
@@ -25,6 +25,7 @@ pub(super) struct BackendTable {
     namespace: Option<Namespace>,
     principals: Option<Selector<Principal>>,
     ignore: Vec<Source>,
+    wait: Wait,
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
 }
@@ -76,7 +77,8 @@ impl BackendTable {
     ) -> Backend {
         let namespace = self.namespace.unwrap_or_else(Namespace::default_namespace);
         let ignore = &[&self.ignore[..], ignored].concat();
-        let defaults = GateDefaults { backend: name.as_ref(), namespace: &namespace, ignore };
+        let defaults =
+            GateDefaults { backend: name.as_ref(), wait: self.wait, namespace: &namespace, ignore };
         let routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         let principals = self.principals.unwrap_or_else(Selector::all);
         Backend { name, namespace, principals, routes }

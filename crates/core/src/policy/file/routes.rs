@@ -11,7 +11,9 @@ use crate::{
     policy::{
         Rule, UnlistedActions,
         condition::MemberKind,
-        routes::{GateRule, REQUEST_FIELD, Route, Routes, Source, Template, Tool, glob_matches},
+        routes::{
+            GateRule, REQUEST_FIELD, Route, Routes, Source, Template, Tool, Wait, glob_matches,
+        },
     },
 };
 
@@ -37,6 +39,7 @@ pub(super) struct GateTable {
     ignore: Vec<Source>,
     #[serde(default)]
     hide: Vec<Source>,
+    wait: Option<Wait>,
     #[serde(default)]
     idempotent: bool,
 }
@@ -51,6 +54,7 @@ pub(super) struct ActionRules<'a> {
 /// The settings that routes and tools inherit from their backend.
 pub(super) struct GateDefaults<'a> {
     pub(super) backend: Option<&'a BackendName>,
+    pub(super) wait: Wait,
     pub(super) namespace: &'a Namespace,
     pub(super) ignore: &'a [Source],
 }
@@ -86,6 +90,7 @@ pub(super) fn routes(
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
+        table.wait.get_or_insert(defaults.wait);
         let gate = table.rule(Some(&request), defaults, actions, &span, errors);
         read.add_route(Route { request, gate });
     }
@@ -101,6 +106,13 @@ pub(super) fn routes(
             let message =
                 "no call reaches this tool: an earlier one fits them all, so move this one up";
             errors.add(&span, message);
+        }
+        if table.wait.is_some() {
+            // The call could run after the client has told its model that it failed.
+            errors.add(
+                &span,
+                "a tool cannot wait, because MCP clients give up without disconnecting",
+            );
         }
         let gate = table.rule(None, defaults, actions, &span, errors);
         read.add_tool(Tool { tool, gate });
@@ -127,6 +139,7 @@ impl GateTable {
             reason,
             ignore,
             hide,
+            wait,
             idempotent,
             ..
         } = self;
@@ -215,6 +228,7 @@ impl GateTable {
             require_reason: rule.require_reason,
             ignore,
             hide,
+            wait: wait.unwrap_or_default(),
             idempotent,
         })
     }

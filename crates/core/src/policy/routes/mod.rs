@@ -35,6 +35,7 @@ pub use self::{
     stdio::StdioMessage,
     template::Template,
     tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
+    wait::Wait,
 };
 use crate::approval::Operation;
 
@@ -58,6 +59,7 @@ mod tool_call;
 mod tool_meta;
 mod unnamed;
 mod volatile;
+mod wait;
 
 /// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.
@@ -132,6 +134,9 @@ pub struct GateRule {
     pub ignore: Vec<Source>,
     /// The values that an approval covers and nobody sees.
     pub hide: Vec<Source>,
+    /// Zero for a tool. It does not affect an approval's terms.
+    #[serde(skip)]
+    pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
     pub idempotent: bool,
 }
@@ -163,6 +168,8 @@ pub struct GatedRequest {
     pub is_ambiguous: bool,
     /// The request in short, for approvers.
     pub reason: Text,
+    /// How long the request waits for a decision if it is held.
+    pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
     pub idempotent: bool,
 }

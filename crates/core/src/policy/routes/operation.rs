@@ -112,6 +112,7 @@ impl GateRule {
             unnamed: unnamed::shortened(unnamed.chain(unnamed_content)),
             is_ambiguous,
             reason: self.reason(parts, call)?,
+            wait: self.wait,
             idempotent: self.idempotent,
         })
     }

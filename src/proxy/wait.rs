@@ -1,0 +1,95 @@
+//! Keeps the check of a held request open, so that the request passes after a quick approval.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::proto::{Outcome, RequireApprovalResponse};
+use approval_core::{
+    approval::{State, gate::Consumes},
+    error::Error,
+    policy::routes::Wait,
+};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::Instant,
+};
+
+use super::response::{Rejection, RejectionKind};
+use crate::{
+    auth::Caller,
+    rpc::{ApprovalService, require::ParsedRequire},
+    telemetry::metrics::METRICS,
+    transport::limits::{CallSlot, Limits},
+};
+
+/// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
+const CALLS_PER_WAITER: usize = 10;
+
+/// The places for waiting checks on this server.
+pub(super) struct Waiters(Semaphore);
+
+/// One of these places.
+struct Waiter<'a> {
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        METRICS.waiting_checks.dec();
+    }
+}
+
+impl Waiters {
+    pub(super) fn new(limits: Limits) -> Self {
+        let calls = limits.calls_per_principal.min(limits.calls);
+        Self(Semaphore::new(calls.div_ceil(CALLS_PER_WAITER)))
+    }
+
+    fn enter(&self) -> Option<Waiter<'_>> {
+        let permit = self.0.try_acquire().ok()?;
+        METRICS.waiting_checks.inc();
+        Some(Waiter { _permit: permit })
+    }
+
+    /// Asks the gate. If the request is pending and a place is free, waits for the decision about
+    /// that approval, and consumes it unless the proxy has cancelled the check.
+    ///
+    /// Fails with [`Error::NotApproved`] if the approval ends in another way, for example because
+    /// an equal request has consumed it.
+    pub(super) async fn ask(
+        &self,
+        approvals: &Arc<ApprovalService>,
+        wait: Wait,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        caller: Caller,
+        call: ParsedRequire,
+    ) -> Result<RequireApprovalResponse, Error> {
+        let wait = wait.within(deadline);
+        // A caller that uses `consume`, `approval_id` or `wait` does its own waiting.
+        if wait.is_zero() || call.consumes != Consumes::Any || !call.wait.is_zero() {
+            return approvals.run_gate(deadline, slot, caller, call).await;
+        }
+        let until = Instant::now() + wait;
+        let answer = approvals.run_gate(deadline, slot, caller.clone(), call.clone()).await?;
+        let wait = until.saturating_duration_since(Instant::now());
+        let can_be_approved = answer.outcome() == Outcome::Pending && answer.obstacle.is_empty();
+        let pending = answer.approval.as_ref().filter(|_| can_be_approved && !wait.is_zero());
+        let Some(pending) = pending else { return Ok(answer) };
+        let id = pending.id.parse().map_err(Error::internal)?;
+        let Some(_waiter) = self.enter() else { return Ok(answer) };
+        drop(answer);
+        // Without the id, the second of two equal waiters would ask the approvers again.
+        let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
+        // `wait` already ends before the deadline.
+        approvals.run_gate(None, slot, caller, call).await
+    }
+}
+
+/// The rejection of a request whose approval ended while it waited.
+pub(super) fn ended(state: State) -> Rejection {
+    if state == State::Consumed {
+        return Rejection::plain(RejectionKind::Repeated, "an equal request has used the approval");
+    }
+    let state = state.as_str().to_ascii_lowercase();
+    Rejection::plain(RejectionKind::Refused, format!("the request for approval is {state}"))
+}

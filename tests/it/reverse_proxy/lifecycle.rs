@@ -1,0 +1,98 @@
+//! TLS, credentials and shutdown.
+
+use std::sync::Arc;
+
+use approval_authority::{pem, transport::tls};
+use approval_client::proto;
+use rustls::{ClientConfig, crypto::aws_lc_rs, pki_types::ServerName};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+use tokio_rustls::TlsConnector;
+
+use super::{Backend, DELETE, ReverseProxy, Scene, read_until};
+use crate::{certificates::Authority, envoy::exchange, poll, server::until};
+
+#[tokio::test]
+async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
+    let scene = Scene::new().await;
+    let (authority, dir) = (Authority::new("servers"), tempfile::tempdir().expect("a directory"));
+    let certified = authority.certify(&["localhost"]);
+    certified.write(dir.path());
+    let file = |name: &str| dir.path().join(name).display().to_string();
+    std::fs::write(file("ca.pem"), authority.pem()).expect("written");
+    std::fs::write(file("other.pem"), Authority::new("other").pem()).expect("written");
+    let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
+    let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
+
+    let mut client = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(pem::roots(authority.pem().as_bytes()).expect("a CA"))
+        .with_no_client_auth();
+    client.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let client = TlsConnector::from(Arc::new(client));
+    let to = format!("https://localhost:{}", backend.address.port());
+    let (cert, key) = (file("server.pem"), file("server.key"));
+    for (ca, status) in [("other.pem", 502), ("ca.pem", 200)] {
+        let ca = file(ca);
+        let tls = ["--to-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
+        let arguments = [["--backend", "api", "--user", "agent", "--to", &to], tls].concat();
+        let proxy = ReverseProxy::with(scene.server.address, &arguments).await;
+        let socket = TcpStream::connect(proxy.address).await.expect("a proxy");
+        let name = ServerName::try_from("localhost").expect("a name");
+        let stream = client.connect(name, socket).await.expect("a handshake");
+        assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
+        assert_eq!(exchange(stream, "GET /", &[], "").await.status, status);
+    }
+    assert_eq!(backend.count(), 1);
+    assert_eq!(backend.last().headers()["host"], "api");
+}
+
+#[tokio::test]
+async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
+    let scene = Scene::new().await;
+    let mut proxy = scene.proxy().await;
+    let token = proxy.dir.path().join("token");
+    std::fs::write(&token, "revoked").expect("written");
+    while proxy.send("GET /", &[], "").await.status == 200 {
+        poll::pause().await;
+    }
+    let passed = scene.backend.count();
+    assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "503 unavailable");
+    assert_eq!(scene.backend.count(), passed);
+    until(&mut proxy.log, "the authority refuses the call").await;
+    std::fs::write(&token, "backend-token-for-tests").expect("written");
+    assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one() {
+    let scene = Scene::new().await;
+    let backend = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = backend.local_addr().expect("an address");
+    let mut proxy = scene.proxy_to(address, &["--user", "agent"]).await;
+    let id = scene.approve(&proxy, DELETE).await;
+    let mut idle = proxy.open("").await;
+    let mut connections = Vec::new();
+    for line in [DELETE, "GET /slow"] {
+        let client = proxy.open(&format!("{line} HTTP/1.1\r\nhost: api\r\n\r\n")).await;
+        let (mut server, _) = backend.accept().await.expect("a connection");
+        read_until(&mut server, "\r\n\r\n").await;
+        connections.push((client, server));
+    }
+    let [(gone, mut approved), (mut client, mut slow)] =
+        <[_; 2]>::try_from(connections).expect("two");
+    drop(gone);
+
+    proxy.terminate();
+    assert_eq!(idle.read(&mut [0]).await.expect("closed"), 0);
+    assert!(TcpStream::connect(proxy.address).await.is_err());
+    let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
+    slow.write_all(response).await.expect("sent");
+    read_until(&mut client, "done").await;
+    approved.write_all(response).await.expect("sent");
+    assert!(proxy.child.wait().await.expect("an exit").success());
+    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Succeeded);
+}

@@ -1,0 +1,231 @@
+//! `approval-authority proxy`, as a process between raw sockets and a backend that records what it
+//! gets. The tests of ways around the gate are in `envoy`, and run through this proxy, too.
+
+use std::{
+    net::SocketAddr,
+    process::Stdio,
+    sync::{Arc, Mutex},
+};
+
+use approval_client::proto;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    process::Child,
+    sync::mpsc,
+};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::codegen::Bytes;
+
+use crate::{
+    database::Database,
+    envoy::{Answer, HELD, send},
+    harness::Caller,
+    poll,
+    server::{Process, log_of, policy_text, program, start},
+};
+
+mod forwarding;
+mod lifecycle;
+mod users;
+pub mod waiting;
+
+const ROUTES: &str = r#"
+[actions.refund]
+members = { amount = "number" }
+cases = [{ when = "context.amount <= 20", allow = true }]
+
+[[backends.api.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+
+[[backends.api.routes]]
+request = "POST /refunds/{workspace_id}"
+action = "refund"
+context = { amount = "query:amount" }
+
+[[backends.api.routes]]
+request = "PUT /files/{rest...}"
+allow = true
+
+[[backends.api.routes]]
+request = "GET /{rest...}"
+allow = true
+"#;
+
+const DELETE: &str = "DELETE /workspaces/w1";
+
+/// A running proxy, with the token of `backend`.
+pub struct ReverseProxy {
+    pub address: SocketAddr,
+    pub child: Child,
+    /// It has the file `token`.
+    pub dir: TempDir,
+    log: mpsc::UnboundedReceiver<String>,
+}
+
+impl ReverseProxy {
+    /// For the top-level routes, and the user `agent`.
+    pub async fn start(authority: SocketAddr, backend: SocketAddr) -> Self {
+        Self::with(authority, &["--to", &format!("http://{backend}"), "--user", "agent"]).await
+    }
+
+    pub async fn with(authority: SocketAddr, arguments: &[&str]) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let token = dir.path().join("token");
+        std::fs::write(&token, "backend-token-for-tests").expect("written");
+        let mut command = program();
+        command.args(["proxy", "--server", &authority.to_string(), "--token-file"]).arg(token);
+        if !arguments.contains(&"--listen") {
+            command.args(["--listen", "127.0.0.1:0"]);
+        }
+        command.args(arguments).env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
+        let (mut child, address) = start(command).await;
+        Self { address, log: log_of(&mut child), child, dir }
+    }
+
+    async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        send(self.address, line, headers, body).await
+    }
+
+    /// Sends these bytes, and leaves the connection open.
+    async fn open(&self, request: &str) -> TcpStream {
+        let mut connection = TcpStream::connect(self.address).await.expect("a proxy");
+        connection.write_all(request.as_bytes()).await.expect("sent");
+        connection
+    }
+
+    fn terminate(&self) {
+        let id = self.child.id().expect("running").cast_signed();
+        kill(Pid::from_raw(id), Signal::SIGTERM).expect("signalled");
+    }
+}
+
+/// Reads until the text has arrived, and returns all of it.
+async fn read_until(connection: &mut TcpStream, text: &str) -> String {
+    let mut read = Vec::new();
+    while !String::from_utf8_lossy(&read).contains(text) {
+        let count = connection.read_buf(&mut read).await.expect("readable");
+        assert!(count > 0, "no {text:?} in {:?}", String::from_utf8_lossy(&read));
+    }
+    String::from_utf8(read).expect("text")
+}
+
+/// Records each request. A path that ends with a number gets that status, and for one that ends
+/// with `broken` it closes the connection.
+struct Backend {
+    address: SocketAddr,
+    executed: Executed,
+    _serving: AbortOnDropHandle<()>,
+}
+
+type Executed = Arc<Mutex<Vec<Request<Bytes>>>>;
+
+impl Backend {
+    async fn start(tls: Option<TlsAcceptor>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let executed = Executed::default();
+        let log = executed.clone();
+        let serving = AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                let (socket, _) = listener.accept().await.expect("a connection");
+                match &tls {
+                    None => drop(tokio::spawn(execute(socket, log.clone()))),
+                    Some(tls) => {
+                        let Ok(stream) = tls.accept(socket).await else { continue };
+                        tokio::spawn(execute(stream, log.clone()));
+                    }
+                }
+            }
+        }));
+        Self { address, executed, _serving: serving }
+    }
+
+    fn last(&self) -> Request<Bytes> {
+        self.executed.lock().expect("the log").last().expect("a request").clone()
+    }
+
+    fn count(&self) -> usize {
+        self.executed.lock().expect("the log").len()
+    }
+}
+
+async fn execute(stream: impl AsyncRead + AsyncWrite + Unpin, log: Executed) {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let log = log.clone();
+        async move {
+            let (head, body) = request.into_parts();
+            let last = head.uri.path().rsplit('/').next().unwrap_or_default().to_owned();
+            let body = body.collect().await.map_err(|_| "the body ends early")?;
+            assert!(body.trailers().is_none(), "nobody has checked them");
+            log.lock().expect("the log").push(Request::from_parts(head, body.to_bytes()));
+            let response = Response::builder().status(last.parse::<u16>().unwrap_or(200));
+            let response = response.body("done".to_owned()).expect("a response");
+            if last == "broken" { Err("broken") } else { Ok(response) }
+        }
+    });
+    let _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+}
+
+/// An authority without `proxy.on_behalf_of`, and a backend.
+struct Scene {
+    server: Process,
+    backend: Backend,
+    alice: Caller,
+    _database: Database,
+}
+
+impl Scene {
+    async fn new() -> Self {
+        Self::with(&(policy_text() + ROUTES), "").await
+    }
+
+    async fn with(policy: &str, config: &str) -> Self {
+        let database = Database::new().await;
+        let server = Process::with_config(&database.url, policy, config).await;
+        let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
+        Self { server, backend, alice, _database: database }
+    }
+
+    /// For the backend `api`, and the user `agent`.
+    async fn proxy(&self) -> ReverseProxy {
+        self.proxy_to(self.backend.address, &["--user", "agent"]).await
+    }
+
+    async fn proxy_to(&self, backend: SocketAddr, more: &[&str]) -> ReverseProxy {
+        let to = format!("http://{backend}");
+        let arguments = ["--backend", "api", "--to", to.as_str()];
+        ReverseProxy::with(self.server.address, &[&arguments[..], more].concat()).await
+    }
+
+    /// Sends a request that is held, and approves it.
+    async fn approve(&self, proxy: &ReverseProxy, line: &str) -> String {
+        let held = proxy.send(line, &[], "").await;
+        assert_eq!(held.outcome(), HELD, "{held:?}");
+        self.alice.approve(&held.id()).await.id
+    }
+
+    /// Waits for the report.
+    async fn result(&self, id: &str) -> proto::Result {
+        let reported = async {
+            loop {
+                match self.alice.get(id).await.expect("the approval").result() {
+                    proto::Result::Unspecified => poll::pause().await,
+                    result => return result,
+                }
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(60), reported).await.expect("a report")
+    }
+}

@@ -1,0 +1,170 @@
+//! The policy's `wait`, behind the built-in proxy and Envoy. `forward_auth` has nginx and Caddy.
+
+use std::net::SocketAddr;
+
+use approval_client::proto::{self, Approval, ApprovalState};
+use tokio::task::JoinHandle;
+
+use super::{DELETE, ReverseProxy, Scene};
+use crate::{
+    envoy::{Answer, Envoy, Front, HELD, send},
+    guarantees::fail_closed::stops::stop,
+    harness::Caller,
+    server::policy_text,
+    telemetry::until_page,
+};
+
+const ROUTES: &str = r#"
+[[routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+wait = "50s"
+
+[[routes]]
+request = "DELETE /brief/{workspace_id}"
+action = "delete_workspace"
+wait = "100ms"
+
+[[routes]]
+request = "POST /rpc"
+action = "delete_workspace"
+workspace_id = "rpc"
+wait = "50s"
+
+[[routes]]
+request = "GET /{rest...}"
+allow = true
+
+[[tools]]
+tool = "*"
+allow = true
+"#;
+
+/// With two places for waiters.
+const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n\
+    [limits]\ncalls_per_principal = 20\n";
+
+/// A scene, and the address of its metrics.
+async fn scene() -> (Scene, SocketAddr) {
+    let mut scene = Scene::with(&(policy_text() + ROUTES), CONFIG).await;
+    let admin = scene.server.admin().await;
+    (scene, admin)
+}
+
+/// Waits until exactly so many checks are waiting on a server.
+pub async fn until_waiting(admin: SocketAddr, count: u8) {
+    until_page(admin, |page| page["approval_authority_waiting_checks"] == f64::from(count)).await;
+}
+
+/// The newest first.
+pub async fn approvals(approver: &Caller) -> Vec<Approval> {
+    approver.list(Default::default()).await.expect("a list").approvals
+}
+
+/// Aborting the task disconnects the client.
+fn in_background(proxy: SocketAddr, line: &'static str) -> JoinHandle<Answer> {
+    tokio::spawn(send(proxy, line, &[], ""))
+}
+
+#[tokio::test]
+async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
+    for front in [Front::Envoy, Front::Builtin] {
+        let (scene, admin) = scene().await;
+        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let [one, two] = [(); 2].map(|()| in_background(proxy.address, DELETE));
+        until_waiting(admin, 2).await;
+        let third = proxy.delete("w1").await;
+        assert_eq!(third.outcome(), HELD, "there is no third place");
+        assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
+
+        scene.alice.approve(&third.id()).await;
+        let mut outcomes = [one.await, two.await].map(|answer| answer.expect("done").outcome());
+        outcomes.sort();
+        assert_eq!(outcomes, ["200", "409 repeated"], "{front:?}");
+        assert_eq!(scene.backend.count(), 2);
+        assert_eq!(scene.backend.last().headers()["x-approval-id"], third.id());
+        assert_eq!(approvals(&scene.alice).await.len(), 1);
+        until_waiting(admin, 0).await;
+    }
+}
+
+#[tokio::test]
+async fn approval_is_not_consumed_for_a_client_that_has_gone() {
+    for front in [Front::Envoy, Front::Builtin] {
+        let (scene, admin) = scene().await;
+        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let client = in_background(proxy.address, DELETE);
+        until_waiting(admin, 1).await;
+        client.abort();
+        until_waiting(admin, 0).await;
+        let id = approvals(&scene.alice).await.remove(0).id;
+        scene.alice.approve(&id).await;
+        assert_eq!(proxy.delete("w1").await.status, 200, "{front:?}");
+        assert_eq!(scene.backend.count(), 1);
+    }
+}
+
+#[tokio::test]
+async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let waiter = async |line| {
+        let client = in_background(proxy.address, line);
+        until_waiting(admin, 1).await;
+        (client, approvals(&scene.alice).await.remove(0).id)
+    };
+    let (client, id) = waiter(DELETE).await;
+    scene.alice.approve(&id).await;
+    assert_eq!(client.await.expect("done").status, 200);
+    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+
+    let (client, id) = waiter(DELETE).await;
+    scene.alice.deny(&id).await;
+    assert_eq!(client.await.expect("done").outcome(), "403 denied");
+
+    let (client, _) = waiter("DELETE /workspaces/w2").await;
+    stop(&scene.alice, "", "").await.expect("stopped");
+    assert_eq!(client.await.expect("done").outcome(), "403 refused");
+    assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
+async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
+    let (scene, admin) = scene().await;
+    let mut proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    proxy.terminate();
+    assert_eq!(client.await.expect("done").outcome(), "503 unavailable");
+    assert!(proxy.child.wait().await.expect("an exit").success());
+    until_waiting(admin, 0).await;
+    assert_eq!(approvals(&scene.alice).await[0].state(), ApprovalState::Pending);
+
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    scene.server.stop().await;
+    assert_eq!(client.await.expect("done").outcome(), HELD);
+}
+
+#[tokio::test]
+async fn request_is_held_when_its_wait_is_over_or_the_deadline_is_near() {
+    let (scene, _) = scene().await;
+    let short = [("timeout: 55s", "timeout: 3s")];
+    let envoy = Envoy::with(scene.server.address, scene.backend.address, &short).await;
+    assert_eq!(envoy.send("DELETE /brief/w1", &[], "").await.outcome(), HELD);
+    assert_eq!(envoy.delete("w1").await.outcome(), HELD, "Envoy's timeout would give 503");
+}
+
+#[tokio::test]
+async fn tool_call_does_not_wait_on_a_route_that_does() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
+    tokio::select! {
+        held = proxy.send("POST /rpc", &[("content-type", "application/json")], call) => {
+            assert!(held.body.contains("is pending"), "{held:?}");
+        }
+        () = until_waiting(admin, 1) => panic!("it waits"),
+    }
+}
