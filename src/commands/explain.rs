@@ -140,11 +140,20 @@ async fn describe_gated(
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
     let operation = gated.operation(nobody, explain_operation::example_person(policy));
     let path = [workspace_id.clone()];
-    let case_explanation =
-        explain_operation::case_explanation(policy, &operation, &path, &gated.unnamed);
+    let case_explanation = explain_operation::amounts(policy, &operation)
+        + &explain_operation::case_explanation(policy, &operation, &path, &gated.unnamed);
     let mut text = match policy.gating(&operation, &gated.reason, Some(&path)) {
         Ok(Requirement::Approval(terms)) => {
-            budgets.explain(namespace, &terms.charges, &what, "until it is approved").await?
+            budgets
+                .explain(
+                    policy,
+                    namespace,
+                    &operation,
+                    &terms.charges,
+                    &what,
+                    "until it is approved",
+                )
+                .await?
         }
         Ok(Requirement::Exempt | Requirement::Nothing) => {
             return Ok(format!("allow: {what} needs no approval{case_explanation}"));

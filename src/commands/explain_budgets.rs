@@ -5,9 +5,16 @@ use std::path::Path;
 use anyhow::{Result, anyhow};
 use approval_api::{
     display::notices::beyond_budget,
+    money::Unit,
     names::{Namespace, Principal},
 };
-use approval_core::approval::budget::{Budget, Charge, Usage};
+use approval_core::{
+    approval::{
+        Operation,
+        budget::{Budget, Charge, Usage},
+    },
+    policy::Policy,
+};
 use jiff::tz::TimeZone;
 
 use crate::{commands::open_store::open_store, config::Config, proto::convert, store::Store};
@@ -26,7 +33,9 @@ impl Budgets {
     /// it is held if no budget has room.
     pub(super) async fn explain(
         &self,
+        policy: &Policy,
         namespace: &Namespace,
+        operation: &Operation,
         charges: &[Charge],
         what: &str,
         hold: &str,
@@ -39,14 +48,18 @@ impl Budgets {
                 }
                 None => Usage::default(),
             };
+            let unit =
+                policy.budget_unit(&operation.action, &operation.context, &charge.budget.name);
             if usage.restore_time.is_none() {
-                lines += &format!("\n{}", describe_remaining(&charge.budget, &usage));
+                lines +=
+                    &format!("\n{}", describe_remaining(&charge.budget, &usage, unit.as_ref()));
             }
             match charge.excess(&usage) {
                 Some(excess) => {
                     lines += &format!(
                         "\n{}",
-                        beyond_budget(&convert::excess(&excess)).text(TimeZone::system())
+                        beyond_budget(&convert::excess(&excess, unit.as_ref()))
+                            .text(TimeZone::system())
                     )
                 }
                 None => has_room = true,
@@ -62,10 +75,19 @@ impl Budgets {
     }
 }
 
-fn describe_remaining(Budget { name, up_to, calls, within }: &Budget, usage: &Usage) -> String {
-    let sum = up_to
-        .as_ref()
-        .map(|up_to| format!("{} of {up_to}, and ", up_to.saturating_sub(&usage.sum)));
+fn describe_remaining(
+    Budget { name, up_to, calls, within }: &Budget,
+    usage: &Usage,
+    unit: Option<&Unit>,
+) -> String {
+    let sum = up_to.as_ref().map(|up_to| {
+        let (left, up_to) = (up_to.saturating_sub(&usage.sum).to_string(), up_to.to_string());
+        let (up_to, [left]) = match unit {
+            Some(unit) => unit.format_with(&up_to, [&left]),
+            None => (up_to, [left]),
+        };
+        format!("{left} of {up_to}, and ")
+    });
     let (sum, calls_left) = (sum.unwrap_or_default(), calls.saturating_sub(usage.calls));
     format!("left of the budget {name:?} for {within:#}: {sum}{calls_left} of {calls} calls")
 }

@@ -79,7 +79,7 @@ async fn explain(
         Ok(Requirement::Approval(terms)) => {
             let hold =
                 format!("until {}\n{}", people(&terms), approvers(policy, namespace, action, path));
-            budgets.explain(namespace, &terms.charges, &what, &hold).await?
+            budgets.explain(policy, namespace, operation, &terms.charges, &what, &hold).await?
         }
         Ok(Requirement::Exempt) => format!("allow: {what} needs no approval"),
         Ok(Requirement::Nothing) => {
@@ -95,7 +95,13 @@ async fn explain(
     if path.len() == 1 && policy.reads_path(action) {
         text.push_str("\nif nothing is above the workspace: name what is with --below");
     }
-    Ok(text + &case_explanation(policy, operation, path, &[]))
+    Ok(text + &amounts(policy, operation) + &case_explanation(policy, operation, path, &[]))
+}
+
+/// A line for each amount of money, so that the policy's author can check its scale.
+pub(super) fn amounts(policy: &Policy, operation: &Operation) -> String {
+    let amounts = policy.amounts(operation).into_iter();
+    amounts.map(|(name, amount)| format!("\n{name} is shown as {amount}")).collect()
 }
 
 /// The case that sets the terms, or why none does. Each sentence has a line of its own.

@@ -120,7 +120,7 @@ Examples:
     /// needs no server.
     #[command(after_help = "\
 Examples:
-  approval-authority explain --action refund --workspace w1 --context '{\"amount\": 20}'
+  approval-authority explain --action refund --workspace w1 --context '{\"amount\": 2000, \"currency\": \"EUR\"}'
   approval-authority explain DELETE /workspaces/w1
   approval-authority explain POST /mcp --body @call.json")]
     Explain(explain::ExplainArgs),

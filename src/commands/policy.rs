@@ -249,7 +249,12 @@ fn options(rule: &Rule) -> String {
         format!("replaces: [{}]", paths.iter().map(name).collect::<Vec<_>>().join(" "))
     });
     let series = rule.series.as_ref().map(|series| format!("series: {series}"));
-    list([severity, context, replaces, series, reason, known, own, confirm].into_iter().flatten())
+    let diff = rule.diff.as_ref().map(|[old, new]| format!("diff: {old} {new}"));
+    let highlight = rule.highlight.iter().map(name).collect::<Vec<_>>();
+    let highlight = (!highlight.is_empty()).then(|| format!("highlight: {}", highlight.join(" ")));
+    let money = rule.money.keys().map(|field| format!("money: {}", name(field)));
+    let set = [severity, context, replaces, series, reason, known, own, confirm, diff, highlight];
+    list(set.into_iter().flatten().chain(money))
 }
 
 fn binding_row(binding: &Binding) -> [String; 6] {

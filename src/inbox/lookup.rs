@@ -97,7 +97,7 @@ impl Inbox {
             && (sees_all || named.all(|workspace| visible_workspaces.contains(workspace)));
         let mut breadcrumbs = store.display_names(namespace, visible_workspaces).await?;
         breadcrumbs.reverse();
-        let earlier = self.last_approved_before(user, &approval).await?;
+        let earlier = self.to_compare_with(user, &approval).await?;
         let now = user.now;
         let buttons = Buttons::of(&caller, &approval, &path, now);
         let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
@@ -140,12 +140,24 @@ impl Inbox {
         }))
     }
 
-    /// The newest earlier request for the same workspace and action that was approved.
-    async fn last_approved_before(
+    /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request
+    /// for the same workspace and action that was approved.
+    async fn to_compare_with(
         &self,
         user: &CurrentUser,
         approval: &Approval,
     ) -> Result<Option<Approval>, Error> {
+        if approval.request.series.is_some() {
+            let id = approval.last_run.as_ref().and_then(|run| run.approval_id);
+            let Some(id) = id else { return Ok(None) };
+            let caller = user.caller.calling(Rpc::GetApproval);
+            return match self.service.visible(&caller, &user.namespace, id).await {
+                Ok(last_run) => Ok(Some(last_run)),
+                // Retention has deleted it, or the person may not see it.
+                Err(Error::ApprovalNotFound) => Ok(None),
+                Err(error) => Err(error),
+            };
+        }
         let operation = &approval.request.operation;
         let search = ApprovalQuery {
             workspaces: vec![operation.workspace_id.clone()],

@@ -144,6 +144,7 @@ fn assets() -> Router<Arc<Inbox>> {
     }
     let assets = [
         asset!("inbox.css", "text/css"),
+        asset!("parameters.css", "text/css"),
         asset!("inbox.js", "text/javascript"),
         asset!("passkeys.js", "text/javascript"),
         asset!("manifest.webmanifest", "application/manifest+json"),

@@ -105,6 +105,10 @@ impl Notice {
             ApprovalState::Pending => policy.obstacle(&event.approval).unwrap_or_default(),
             _ => String::new(),
         };
+        let highlights = match approval.state() {
+            ApprovalState::Pending => display::highlights(&approval),
+            _ => String::new(),
+        };
         let notices = display::notices::notices(&approval);
         let notices = |is_warning| {
             let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
@@ -112,6 +116,7 @@ impl Notice {
         };
         let details = [
             ("Warning", notices(true)),
+            ("Warning", escape(&highlights)),
             ("Note", notices(false)),
             ("Requested by", escape(&display::requester(&approval))),
             ("Where", escape(&breadcrumbs.join(" / "))),

@@ -1,6 +1,8 @@
 //! Converts domain values to protobuf messages.
 
 use approval_api::{
+    display::{notices::balance, parameters::Highlights},
+    money::Unit,
     names::{Action, Principal},
     proto,
 };
@@ -36,6 +38,10 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
     let (request, status) = (&approval.request, &approval.status);
     let operation = &request.operation;
     let closing = approval.closing();
+    let highlights = match policy.rule(&operation.action) {
+        rule if rule.highlight.is_empty() => Highlights::default(),
+        rule => Highlights::new(&operation.context, &presentation(rule)),
+    };
     proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
@@ -75,7 +81,14 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
             .unwrap_or_default(),
         first_request_time: request.first_request_time.map(timestamp),
         last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
-        budget_excess: request.excess.as_deref().map(excess),
+        budget_excess: request.excess.as_deref().map(|over| {
+            excess(
+                over,
+                policy.budget_unit(&operation.action, &operation.context, &over.budget).as_ref(),
+            )
+        }),
+        highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
+        highlights: highlights.found,
     }
 }
 
@@ -203,8 +216,8 @@ pub fn allowed_event(revision: i64, event: &AllowedEvent) -> proto::AllowedEvent
     }
 }
 
-/// Converts the reason why an operation exceeded its budget.
-pub fn excess(excess: &Excess) -> proto::BudgetExcess {
+/// Converts the reason why an operation exceeded its budget. `unit`: see [`Policy::budget_unit`].
+pub fn excess(excess: &Excess, unit: Option<&Unit>) -> proto::BudgetExcess {
     let limit = match excess.limit {
         Limit::Sum => proto::BudgetLimit::Sum,
         Limit::Calls => proto::BudgetLimit::Calls,
@@ -213,12 +226,17 @@ pub fn excess(excess: &Excess) -> proto::BudgetExcess {
         Limit::OpenRequest => proto::BudgetLimit::OpenRequest,
         Limit::Stale => proto::BudgetLimit::Stale,
     };
+    let [amount, left, up_to] =
+        [&excess.amount, &excess.up_to.saturating_sub(&excess.used), &excess.up_to]
+            .map(ToString::to_string);
+    let balance = (excess.limit == Limit::Sum).then(|| balance(unit, &amount, &left, &up_to));
     proto::BudgetExcess {
+        balance: balance.unwrap_or_default(),
         budget: excess.budget.clone(),
         limit: limit.into(),
         used: excess.used.to_string(),
-        up_to: excess.up_to.to_string(),
-        amount: excess.amount.to_string(),
+        up_to,
+        amount,
         since_time: excess.since.map(timestamp),
     }
 }
@@ -314,7 +332,6 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         deny_cooldown: Some(duration(rule.deny_cooldown)),
         escalate_after: rule.escalate_after.iter().copied().map(duration).collect(),
         max_pending: rule.max_pending.cast_signed(),
-        required_context: rule.required_context.clone(),
         require_reason: rule.require_reason,
         replaces: rule.replaces.clone().unwrap_or_default(),
         series: self::name(rule.series.as_ref()),
@@ -324,6 +341,22 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         approvers_from: names(&rule.approvers_from),
         cases: rule.cases.iter().map(case).collect(),
         members: members.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
+        ..presentation(rule)
+    }
+}
+
+/// The part of a rule that says how to show a context.
+pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
+    let money = rule.money.iter().map(|(name, money)| {
+        let decimals = money.decimals.clone().into_iter().collect();
+        (name.clone(), proto::MoneyField { currency: money.currency.clone(), decimals })
+    });
+    proto::ActionPolicy {
+        required_context: rule.required_context.clone(),
+        diff: rule.diff.iter().flatten().cloned().collect(),
+        highlight: rule.highlight.clone(),
+        money: money.collect(),
+        ..Default::default()
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},
-    output::{describe, page, state_name},
+    output::{context::Unchanged, describe, page, state_name},
 };
 
 #[derive(Args)]
@@ -144,7 +144,9 @@ impl Verdict {
     /// Shows the approval and asks. Returns the hash of the shown request if the answer is yes.
     async fn confirm(&self, approval: &Approval) -> Result<String, CommandFailure> {
         let rule = self.authority.rule_of(&approval.action).await?;
-        page::print(&describe::full(approval, &rule)?, io::stderr(), anstream::stderr().lock())?;
+        let earlier = self.authority.to_compare_with(approval).await;
+        let text = describe::full(approval, &rule, earlier.as_ref(), Unchanged::Folded)?;
+        page::print(&text, io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {
             let state = state_name(approval.state());

@@ -7,7 +7,7 @@ use super::{
     authority::CommonArgs,
     exit::CommandFailure,
     find::ApprovalRef,
-    output::{Output, describe},
+    output::{Output, context::Unchanged, describe},
 };
 
 #[derive(Args)]
@@ -21,6 +21,9 @@ pub struct Show {
     /// there
     #[arg(value_parser = ApprovalRef::parse)]
     approval: ApprovalRef,
+    /// Also print the unchanged lines of diffs
+    #[arg(long)]
+    full: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -32,7 +35,12 @@ impl Show {
         let open = [ApprovalState::Pending, ApprovalState::Approved];
         let approval = authority.find(&self.approval, &open).await?;
         let text = match output {
-            Output::Text => describe::full(&approval, &authority.rule_of(&approval.action).await?)?,
+            Output::Text => {
+                let rule = authority.rule_of(&approval.action).await?;
+                let earlier = authority.to_compare_with(&approval).await;
+                let unchanged = if self.full { Unchanged::Shown } else { Unchanged::Folded };
+                describe::full(&approval, &rule, earlier.as_ref(), unchanged)?
+            }
             Output::Json => String::new(),
         };
         let verified = describe::verify_hash(&approval);

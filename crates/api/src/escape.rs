@@ -99,6 +99,11 @@ pub fn exact(text: &str) -> String {
     }
 }
 
+/// One line of a value that has several, as [`exact`] shows it.
+pub fn exact_line(line: &str) -> String {
+    escape_line(line, is_inexact, false)
+}
+
 /// Whether a character could make two different values look the same.
 fn is_inexact(c: char) -> bool {
     c.is_control() || is_invisible(c) || is_mark(c) || c == '⟨'

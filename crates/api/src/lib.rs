@@ -1,5 +1,5 @@
 //! Definitions shared by the approval authority and its Rust clients: names, the request hash,
-//! canonical JSON (RFC 8785), and the escaping of untrusted strings.
+//! canonical JSON (RFC 8785), amounts of money, and the escaping of untrusted strings.
 //!
 //! | feature | adds |
 //! |---|---|
@@ -13,6 +13,7 @@ pub mod digest;
 pub mod display;
 pub mod escape;
 pub mod json;
+pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use approval_api::display::parameters::Change;
 use approval_core::error::Error;
 use askama::Template;
 use axum::{

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use approval_api::display::parameters::Change;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use uuid::Uuid;

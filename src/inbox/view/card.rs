@@ -1,11 +1,11 @@
 //! One approval as a page shows it.
 
 use approval_api::{
-    digest::Context,
     display::{
         self, Line,
+        comparison::Comparison,
         notices::{Notice, notices},
-        parameters::{Change, Row, rows},
+        parameters::Parameters,
     },
     escape::{exact, prose},
     names::WorkspaceId,
@@ -20,7 +20,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
-    fold,
+    parameters,
     text::{self, Html, sentence},
 };
 use crate::proto::{convert, links::page_of};
@@ -184,10 +184,10 @@ pub(in crate::inbox) const MAX_REVIEW_REQUESTS: usize = 20;
 pub(in crate::inbox) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
     pub(in crate::inbox) breadcrumbs: Vec<String>,
-    pub(in crate::inbox) rows: Vec<Row>,
-    /// When the last approval for the same workspace and action was requested, if there is one to
-    /// compare with.
-    pub(in crate::inbox) compared: Option<ProtoTimestamp>,
+    pub(in crate::inbox) parameters: Parameters,
+    /// The warning about highlighted lines. Empty: there are none.
+    pub(in crate::inbox) highlights: String,
+    pub(in crate::inbox) comparison: Option<Comparison>,
     /// The hosts whose addresses are links.
     pub(in crate::inbox) link_hosts: Vec<String>,
     /// Whether there are receipts, and the person may see all workspaces that this one's names.
@@ -203,22 +203,15 @@ pub(in crate::inbox) struct OperationDetails {
 }
 
 impl OperationDetails {
-    /// Whether anything differs from the earlier request.
-    pub(in crate::inbox) fn differ(&self) -> bool {
-        self.rows.iter().any(|row| row.change != Change::Same)
-    }
-
     /// What is folded: `52 lines of sql`.
     pub(in crate::inbox) fn folded(&self) -> Html {
-        let folded = self.rows.iter().filter_map(|row| Some((fold::size(&row.value)?, &row.name)));
-        let folded = folded.map(|(size, name)| format!("{size} of {}", text::isolated(name)));
-        sentence(&folded.collect::<Vec<_>>().join(", "))
+        parameters::folded(&self.parameters)
     }
 
     /// Whether a proxy asked about a request with a body that is too large or no text.
     pub(in crate::inbox) fn hides_a_body(&self) -> bool {
         let hashes = ["request.body_sha256", "request.arguments_sha256"];
-        self.rows.iter().any(|row| hashes.contains(&&*row.name) && !row.value.is_empty())
+        self.parameters.rows.iter().any(|row| hashes.contains(&&*row.name))
     }
 
     /// Compares an approval with an earlier one.
@@ -231,8 +224,8 @@ impl OperationDetails {
         now: Timestamp,
     ) -> Self {
         let operation = &approval.request.operation;
-        let required =
-            policy.actions().get(&operation.action).map(|rule| &rule.required_context[..]);
+        let rule = convert::presentation(policy.rule(&operation.action));
+        let summary = convert::summary(approval, policy);
         // Of several calls that wait for one approval, one runs, and the others ask again.
         let is_repeated = |earlier: &&Approval| {
             approval.state() == State::Pending
@@ -240,11 +233,15 @@ impl OperationDetails {
                 && earlier.request.operation.request_hash == operation.request_hash
         };
         let state = |earlier| display::state(&convert::summary(earlier, policy), now);
-        let before: Option<&Context> = earlier.map(|earlier| &earlier.request.operation.context);
+        let comparison = earlier.and_then(|earlier| {
+            let earlier = (&convert::summary(earlier, policy), &earlier.request.operation.context);
+            Comparison::new((&summary, &operation.context), earlier, &rule)
+        });
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
-            rows: rows(&operation.context, before, required.unwrap_or_default()),
-            compared: earlier.map(|earlier| convert::timestamp(earlier.request.create_time)),
+            parameters: Parameters::new(&operation.context, &rule),
+            highlights: display::highlights(&summary),
+            comparison,
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
             visible_workspaces: None,

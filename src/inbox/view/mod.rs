@@ -3,7 +3,7 @@
 pub(super) mod buttons;
 pub(super) mod card;
 pub(super) mod change;
-pub(super) mod fold;
 pub(super) mod group;
 pub(super) mod layout;
+pub(super) mod parameters;
 pub(super) mod text;

@@ -5,6 +5,7 @@ pub mod browser;
 mod night;
 mod openid;
 mod pages;
+mod parameters;
 mod passkeys;
 pub mod provider;
 mod reading;

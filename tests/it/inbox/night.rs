@@ -35,7 +35,8 @@ members = { database = "text" }
 required_context = ["plan.summary"]
 
 [actions.refund]
-title = "Refund {amount} {currency} in {workspace}"
+title = "Refund {amount} in {workspace}"
+money.amount = { currency = "currency", decimals = { EUR = 2 } }
 description = "Sends money back to a customer"
 approvals_required = 2
 approvers_from = ["corp:finance", "corp:security"]
@@ -189,21 +190,18 @@ async fn request_page_shows_the_summary_before_the_details() {
         "plan.summary",
         "1 to destroy",
         link,
-        "⟨1⟩ update",
-        "111 lines more",
-        "⟨120⟩ update",
+        "worker[0]",
+        "111 more lines",
+        "worker[119]",
         "Folded above: 111 lines of <bdi>plan.changes</bdi>",
         "run this once, within an hour of the last approval",
         "Approve once",
     ];
     check(&alice.read(&pages[0]).await, &plan, &[]);
     let migration =
-        ["Migrate <bdi>orders</bdi> in", "lock_timeout", "BEGIN;", "51 lines more", "COMMIT;"];
+        ["Migrate <bdi>orders</bdi> in", "lock_timeout", "BEGIN;", "note_30", "COMMIT;"];
     check(&alice.read(&pages[1]).await, &migration, &[]);
-    let refund = [
-        "Refund <bdi>1900</bdi> <bdi>EUR</bdi> in",
-        "2 people, of <bdi>finance</bdi> and <bdi>security</bdi>",
-    ];
+    let refund = ["Refund 19.00 EUR in", "2 people, of <bdi>finance</bdi> and <bdi>security</bdi>"];
     check(&alice.read(&pages[2]).await, &refund, &["One more"]);
     check(&alice.read(&pages[8]).await, &["CI_TOKEN<i>·</i>", "a<i>␍</i>"], &["u{20}", "u{d}"]);
     // The severe one comes first, although others expire earlier.
@@ -212,8 +210,13 @@ async fn request_page_shows_the_summary_before_the_details() {
     check(&alice.read("/").await, &list, &["preview-70"]);
     check(&alice.read("/?action=refund").await, &["2 requests wait"], &["Drop database in"]);
     let several = format!("/review?approval={}&approval={}", pages[3], pages[4]);
-    let titles =
-        ["action=\"/decide\"", "Refund <bdi>20", "High severity", "Drop database", "Approve all 2"];
+    let titles = [
+        "action=\"/decide\"",
+        "Refund 0.20 EUR",
+        "High severity",
+        "Drop database",
+        "Approve all 2",
+    ];
     check(&alice.read(&several.replace("/approvals/", "")).await, &titles, &[]);
     check(&alice.read("/stop").await, &["Whom?", "Why can it go on?"], &[]);
     let namespace = "an-organisation-with-a-long-name".to_owned();

@@ -49,11 +49,9 @@ async fn an_approver_decides_on_a_phone() {
     let changed = RequireApprovalRequest { context: Some(context(&[("replicas", 4.0)])), ..asked };
     let next = id(&site.ask(changed).await);
     phone.open(&site.url(&format!("/approvals/{next}"))).await;
-    phone.see("Marked: different from the last approved request").await;
-    assert_eq!(
-        phone.run("return await page.locator('dd.changed').innerText()").await,
-        json!("4 was 3")
-    );
+    phone.see("Compared with the last approved request").await;
+    let changes = "return await page.locator('.comparison :is(del, ins)').allInnerTexts()";
+    assert_eq!(phone.run(changes).await, json!(["replicas: 3", "replicas: 4"]));
 }
 
 #[tokio::test]

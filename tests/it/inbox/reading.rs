@@ -147,9 +147,10 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     let shown = [
         "l&#39;été\u{a0}: ⚠\u{fe0f}\n  - first",
         "<strong><bdi>tokens:backend</bdi> for <bdi>CORP\\sam</bdi></strong>",
-        "DELETE FROM a\n    WHERE id = 1",
+        ">DELETE FROM a<",
+        ">    WHERE id = 1<",
         "steps",
-        "\n<bdi>⟨12⟩ 12. xxxxxxxxx</bdi>",
+        ">12. xxxxxxxxx<",
     ];
     check(&page, &shown, &["requested before"]);
 

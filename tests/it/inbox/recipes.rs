@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A site that tells a chat of one type of event.
-async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, Endpoint) {
+pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, Endpoint) {
     let chat = Receiver::new().await;
     let endpoint = Endpoint::new(
         "team",
@@ -59,7 +59,7 @@ async fn the_page_says_first_that_a_request_is_replaced_or_beyond_its_budget() {
 
     use_190(&site.backend).await;
     browser.open(&site.ask(refund("w1", 15.0)).await.url).await;
-    browser.see("190 of 200 were used since").await;
+    browser.see("Over budget: 15 EUR requested, 10 of 200 left.").await;
     browser.picture("beyond-the-budget").await;
 }
 

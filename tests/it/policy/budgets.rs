@@ -67,10 +67,7 @@ async fn call_over_budget_needs_approval_and_shows_why() {
     use_190(&backend).await;
     let held = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
     let shown = Person::of("alice", server.address).runs(&["show", &held]).await.out;
-    assert!(
-        shown.contains("190 of 200 were used since ") && shown.contains("and this is 15."),
-        "{shown}"
-    );
+    assert!(shown.contains("Over budget: 15 EUR requested, 10 of 200 left."), "{shown}");
     assert_eq!(outcome(&server.caller("backend-2").await, 15.0).await, Outcome::NotRequired);
     let elsewhere = RequireApprovalRequest { namespace: "acme".to_owned(), ..refund("w1", 15.0) };
     assert_eq!(backend.ask(elsewhere).await.expect("allowed").outcome(), Outcome::NotRequired);
@@ -285,7 +282,10 @@ async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
         "{unused}"
     );
     let used = explain(&["--principal", "tokens:backend"]).await;
-    assert!(used.starts_with("hold: ") && used.contains("10 of 200, and 40 of 50 calls"), "{used}");
+    assert!(
+        used.starts_with("hold: ") && used.contains("10 of 200 EUR, and 40 of 50 calls"),
+        "{used}"
+    );
     let file = server.file("policy.toml").display().to_string();
     let compared = Person::of("alice", server.address).runs(&["policy", "compare", &file]).await;
     assert!(compared.out.contains("cannot foretell"), "{}", compared.out);

@@ -1,12 +1,17 @@
 //! Formats an approval's context for a terminal.
 
+use anstyle::{AnsiColor, Style};
 use approval_api::{
     digest::Context,
-    display::parameters::{Row, rows},
+    display::{
+        block::Block,
+        parameters::{Change, FieldDiff, Line, Parameters, Row},
+    },
 };
+use approval_client::proto::ActionPolicy;
 use serde_json::{Map, Value};
 
-use super::json::escaped;
+use super::{LABEL, json::escaped};
 
 /// The longest value that a question repeats.
 const MAX_VALUE_BYTES: usize = 40;
@@ -14,15 +19,61 @@ const MAX_VALUE_BYTES: usize = 40;
 /// The longest summary. Beyond this length it only counts members.
 const MAX_SUMMARY_BYTES: usize = 200;
 
-/// Every value after its path. Each line of a text with several has a mark, so that none looks like
-/// another value.
-pub(super) fn full(context: &Context, required: &[String]) -> String {
-    let line = |Row { name, value, .. }: Row| match value.contains('\n') {
-        true => format!("{name}:\n  | {}", value.replace('\n', "\n  | ")),
-        false => format!("{name}: {value}"),
-    };
-    let lines: Vec<String> = rows(context, None, required).into_iter().map(line).collect();
+/// Whether the unchanged lines of diffs are left out. All other values are always printed in full.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unchanged {
+    Folded,
+    Shown,
+}
+
+/// Every value after its path. The first two columns of a block hold our marks, so that no line of
+/// a value looks like a change or like another value.
+pub(super) fn full(context: &Context, rule: &ActionPolicy, unchanged: Unchanged) -> String {
+    let Parameters { rows, diff } = Parameters::new(context, rule);
+    let mut lines = Vec::new();
+    for Row { name, line, block: value } in &rows {
+        let (flag, style) = (if line.is_highlighted { "! " } else { "" }, style(line));
+        let space = if value.is_none() { " " } else { "" };
+        lines.push(format!("{style}{flag}{name}:{space}{}{style:#}", line.text));
+        lines.extend(value.iter().map(|value| block(value, Unchanged::Shown)));
+    }
+    if let Some(FieldDiff { name, note, block: changes }) = &diff {
+        lines.push(format!("{name}: {}. {note}.", changes.summary()));
+        lines.push(block(changes, unchanged));
+    }
     if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
+}
+
+pub(super) fn block(block: &Block, unchanged: Unchanged) -> String {
+    let mut lines = Vec::new();
+    for section in &block.sections {
+        if section.is_folded && unchanged == Unchanged::Folded {
+            let label = block.fold_label(section);
+            lines.push(format!("{LABEL}@@ {label} (`show --full` prints them){LABEL:#}"));
+            continue;
+        }
+        lines.extend(section.lines.iter().map(|line| {
+            let sign = match line.change {
+                Change::Same => ' ',
+                Change::Removed => '-',
+                Change::Added => '+',
+            };
+            let flag = if line.is_highlighted { '!' } else { ' ' };
+            let (bar, style) = (if line.is_verbatim { "| " } else { "" }, style(line));
+            format!("{style}{sign}{flag}{}{bar}{}{style:#}", line.indent(), line.text)
+        }));
+    }
+    lines.join("\n")
+}
+
+fn style(line: &Line) -> Style {
+    let style = match line.change {
+        Change::Removed => AnsiColor::Red.on_default(),
+        Change::Added => AnsiColor::Green.on_default(),
+        Change::Same if line.is_highlighted => AnsiColor::Yellow.on_default(),
+        Change::Same => Style::new(),
+    };
+    if line.is_highlighted { style.bold() } else { style }
 }
 
 /// The context in a question: short values in full, long ones by their size. Members that the
@@ -77,7 +128,7 @@ sql:
   | DELETE FROM a
   |     WHERE id = 1\u{202e}
   | n: 2";
-        assert_eq!(full(&context, &[]), expected);
+        assert_eq!(full(&context, &ActionPolicy::default(), Unchanged::Shown), expected);
     }
 
     #[test]

@@ -1,17 +1,22 @@
-//! Formats an approval for a terminal. Nothing is shortened and nothing stays hidden.
+//! Formats an approval for a terminal. Nothing is left out, except the unchanged lines of a diff.
 
 use std::fmt::Write;
 
 use approval_api::{
     digest::{Context, RequestHash},
-    display::{self, Line, requester},
+    display::{self, Line, comparison::Comparison, requester},
     escape::{Sentence, Visible, prose},
     names::{Action, WorkspaceId},
 };
 use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState};
 use jiff::{Timestamp, tz::TimeZone};
 
-use super::{LABEL, TITLE, colour, context, times, wrap::INDENT};
+use super::{
+    LABEL, TITLE, colour,
+    context::{self, Unchanged},
+    times,
+    wrap::INDENT,
+};
 use crate::exit::{CommandFailure, Exit};
 
 /// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
@@ -22,15 +27,24 @@ pub(crate) const SHORT_ID_DIGITS: usize = 8;
 const MAX_REASON_CHARS: usize = 130;
 
 /// The whole approval, and the policy's description of its action. The most important comes first:
-/// for an open approval the operation, and for a closed one what became of it.
-pub(crate) fn full(approval: &Approval, rule: &ActionPolicy) -> Result<String, CommandFailure> {
-    let context = context::full(&canonical(approval)?, &rule.required_context);
+/// for an open approval the operation, and for a closed one what became of it. `earlier` is
+/// the approval to compare it with.
+pub(crate) fn full(
+    approval: &Approval,
+    rule: &ActionPolicy,
+    earlier: Option<&Approval>,
+    unchanged: Unchanged,
+) -> Result<String, CommandFailure> {
+    // The approval's own list also covers an unlisted action, whose rule is unknown here.
+    let rule = &ActionPolicy { highlight: approval.highlights.clone(), ..rule.clone() };
+    let context = canonical(approval)?;
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
     for notice in display::notices::notices(approval) {
         let label = if notice.is_warning { "warning" } else { "note" };
         lines.add(label, &notice.text(TimeZone::system()));
     }
+    lines.add("warning", &display::highlights(approval));
     if !is_open {
         lines.add_state(approval);
     }
@@ -44,7 +58,16 @@ pub(crate) fn full(approval: &Approval, rule: &ActionPolicy) -> Result<String, C
         lines.add("reason", &prose(reason));
     }
     lines.add("warning", &display::denials(approval));
-    lines.add("context", &context);
+    lines.add("context", &context::full(&context, rule, unchanged));
+    let comparison = earlier.and_then(|earlier| {
+        Comparison::new((approval, &context), (earlier, &canonical(earlier).ok()?), rule)
+    });
+    if let Some(Comparison { heading, time, changes }) = comparison {
+        let changes = changes.map_or("No differences".to_owned(), |changes| {
+            format!("{}\n{}", changes.summary(), context::block(&changes, unchanged))
+        });
+        lines.add("history", &format!("{heading}, {}: {changes}", times::moment(Some(time))));
+    }
     if is_open {
         lines.add_state(approval);
     }
@@ -58,7 +81,9 @@ pub(crate) fn full(approval: &Approval, rule: &ActionPolicy) -> Result<String, C
 /// The sentences that an approver must read first.
 pub(crate) fn notices(approval: &Approval) -> Vec<String> {
     let notices = display::notices::notices(approval);
-    notices.iter().map(|notice| notice.text(TimeZone::system())).collect()
+    let highlights = Some(display::highlights(approval)).filter(|text| !text.is_empty());
+    let notices = notices.iter().map(|notice| notice.text(TimeZone::system()));
+    notices.chain(highlights.map(|text| text + ".")).collect()
 }
 
 /// A line after its word: `by tokens:alice, today 14:05: as discussed`. The reason must be escaped.
@@ -185,7 +210,8 @@ mod tests {
         for self_approval in [false, true] {
             let on_behalf_of = "sam".to_owned();
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
-            let shown = full(&approval, &ActionPolicy::default()).expect("readable");
+            let shown = full(&approval, &ActionPolicy::default(), None, Unchanged::Folded)
+                .expect("readable");
             assert_eq!(shown.contains("lets the person it is for approve"), self_approval);
         }
     }

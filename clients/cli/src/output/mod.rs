@@ -9,7 +9,7 @@ use prost::{Message, Name};
 
 use self::wrap::wrapped;
 
-mod context;
+pub(super) mod context;
 pub mod describe;
 pub(super) mod json;
 pub(super) mod page;

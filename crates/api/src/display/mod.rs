@@ -12,8 +12,13 @@ use crate::{
     proto::{Approval, ApprovalState, Decision, Result as OperationResult},
 };
 
+pub mod block;
+pub mod comparison;
+mod diff;
+mod highlight;
 pub mod notices;
 pub mod parameters;
+mod tree;
 
 /// Most open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
@@ -181,6 +186,24 @@ pub fn denials(approval: &Approval) -> String {
     format!("The same action was denied here {times} in the 24 hours before this request")
 }
 
+/// How many lines of the context contain one of the action's `highlight` strings. The approval
+/// need not have its context.
+pub fn highlight_count(approval: &Approval) -> usize {
+    usize::try_from(approval.highlighted_lines).unwrap_or_default()
+}
+
+/// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
+/// quotes only the policy, so it may go where the context must not.
+pub fn highlights(approval: &Approval) -> String {
+    let found = approval.highlights.iter().map(|text| format!("\"{}\"", Visible(text.trim())));
+    let found = found.collect::<Vec<_>>().join(" or ");
+    match highlight_count(approval) {
+        0 => String::new(),
+        1 => format!("1 highlighted line contains {found}"),
+        count => format!("{count} highlighted lines contain {found}"),
+    }
+}
+
 /// The namespace. Empty if it is the default one, which needs no mention.
 pub fn namespace(approval: &Approval) -> &str {
     match approval.namespace.as_str() {
@@ -199,6 +222,7 @@ pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
         ("hash", &approval.request_hash),
         ("policy", &approval.policy_digest),
         ("condition", &approval.condition),
+        ("budget", approval.budget_excess.as_ref().map_or("", |excess| &excess.budget)),
     ];
     let named = all.into_iter().filter(|(_, name)| !name.is_empty());
     named.map(|(label, name)| (label, Visible(name).to_string())).collect()

@@ -4,7 +4,8 @@ use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
 use crate::{
-    escape::{Visible, prose},
+    escape::{Sentence, Visible, prose},
+    money::Unit,
     proto::{self, Approval, ApprovalState, BudgetExcess, BudgetLimit, Run},
 };
 
@@ -79,10 +80,20 @@ fn result(run: &Run) -> &'static str {
     }
 }
 
+/// The `balance` of a [`BudgetExcess`]: `14.99 EUR requested, 2.00 of 50.00 left`. Without a unit,
+/// the numbers stay as they are.
+pub fn balance(unit: Option<&Unit>, amount: &str, left: &str, up_to: &str) -> String {
+    let (amount, [left, up_to]) = match unit {
+        Some(unit) => unit.format_with(amount, [left, up_to]),
+        None => (amount.to_owned(), [left, up_to].map(str::to_owned)),
+    };
+    format!("{amount} requested, {left} of {up_to} left")
+}
+
 /// Why approvers are asked although the operation has a budget.
 pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
-    let [budget, used, up_to, amount] =
-        [&excess.budget, &excess.used, &excess.up_to, &excess.amount].map(|text| Visible(text));
+    let [budget, used, up_to] =
+        [&excess.budget, &excess.used, &excess.up_to].map(|text| Visible(text));
     let since = if excess.since_time.is_some() { " since " } else { "" };
     let not_applicable = |why: &str| Notice {
         before: format!("The budget \"{budget}\" does not apply, because {why}."),
@@ -90,13 +101,14 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         after: String::new(),
         is_warning: true,
     };
-    let (before, after) = match excess.limit() {
+    let (why, time) = match excess.limit() {
         BudgetLimit::Sum | BudgetLimit::Unspecified => {
-            (format!("{used} of {up_to} were used{since}"), format!(", and this is {amount}."))
+            (Sentence(&excess.balance).to_string(), None)
         }
-        BudgetLimit::Calls => (format!("{used} of {up_to} calls were used{since}"), ".".to_owned()),
+        BudgetLimit::Calls => (format!("{used} of {up_to} calls used{since}"), excess.since_time),
         BudgetLimit::Restore => {
-            ("it counts as used up, because a backup was restored at ".to_owned(), ".".to_owned())
+            let why = "it counts as used up, because a backup was restored at ";
+            (why.to_owned(), excess.since_time)
         }
         BudgetLimit::Blocked => {
             return not_applicable("this operation was denied, revoked or stopped before");
@@ -106,10 +118,5 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         }
         BudgetLimit::Stale => return not_applicable("this request is stale"),
     };
-    Notice {
-        before: format!("Beyond the budget \"{budget}\": {before}"),
-        time: excess.since_time,
-        after,
-        is_warning: true,
-    }
+    Notice { before: format!("Over budget: {why}"), time, after: ".".to_owned(), is_warning: true }
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{
     digest::{canonical, sha256_hex},
+    money::Money,
     names::{Action, Namespace, Principal, Text, WorkspaceId},
 };
 use jiff::SignedDuration;
@@ -22,6 +23,7 @@ pub mod condition;
 pub mod draft;
 pub mod file;
 pub mod lint;
+mod money;
 mod required;
 pub mod routes;
 mod series;
@@ -79,6 +81,15 @@ pub struct Rule {
     pub self_approval: bool,
     /// An extra step that approvers take for each decision.
     pub confirm: Option<Confirmation>,
+    /// The paths of two context fields that approvers see as one diff: the old and the new value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub diff: Option<[String; 2]>,
+    /// Lines of the context that contain one of these strings are marked, and never folded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub highlight: Vec<String>,
+    /// The members that hold amounts of money.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub money: BTreeMap<String, Money>,
 }
 
 /// An extra step that approvers take for each decision.
@@ -112,6 +123,9 @@ impl Default for Rule {
             require_known_person: false,
             self_approval: false,
             confirm: None,
+            diff: None,
+            highlight: Vec::new(),
+            money: BTreeMap::new(),
         }
     }
 }
@@ -326,6 +340,11 @@ impl Policy {
         &self.defaults
     }
 
+    /// The rule of an action, or the defaults if it is not listed.
+    pub fn rule(&self, action: &Action) -> &Rule {
+        self.actions.get(action).unwrap_or(&self.defaults)
+    }
+
     /// The rule for actions that are not listed.
     pub fn unlisted_actions(&self) -> UnlistedActions {
         self.unlisted_actions
@@ -358,7 +377,7 @@ impl Policy {
 
     /// The extra step that an action demands for each decision.
     pub fn confirmation(&self, action: &Action) -> Option<Confirmation> {
-        self.actions.get(action).unwrap_or(&self.defaults).confirm
+        self.rule(action).confirm
     }
 
     /// Whether any action demands such a step.
@@ -414,7 +433,7 @@ impl Policy {
 
     /// The terms of an operation without the cases of its action.
     pub fn terms_of(&self, operation: &Operation) -> Terms {
-        self.terms(self.actions.get(&operation.action).unwrap_or(&self.defaults), operation)
+        self.terms(self.rule(&operation.action), operation)
     }
 
     fn terms(&self, rule: &Rule, operation: &Operation) -> Terms {

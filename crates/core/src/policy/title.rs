@@ -1,7 +1,10 @@
 //! Titles of operations: the words that approvers read first.
 
+use std::collections::BTreeMap;
+
 use approval_api::{
     escape::{is_invisible, quoted},
+    money::Money,
     names::Action,
 };
 use serde::{Deserialize, Serialize};
@@ -48,7 +51,13 @@ impl Title {
 
     /// The title of one operation. `name` writes a value within the sentence. Without `members`,
     /// there is a `…` in place of each.
-    fn render(&self, operation: &Operation, name: fn(&str) -> String, members: bool) -> String {
+    fn render(
+        &self,
+        operation: &Operation,
+        money: &BTreeMap<String, Money>,
+        name: fn(&str) -> String,
+        members: bool,
+    ) -> String {
         // Most titles need no context, which can be large.
         let context = match members && self.members().next().is_some() {
             true => context_fields(operation),
@@ -57,12 +66,14 @@ impl Title {
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (member, words) in parts.filter_map(|part| part.split_once('}')) {
-            title += &match (member, context.get(member)) {
-                (WORKSPACE_PLACEHOLDER, _) => name(operation.workspace_id.as_str()),
-                (_, None) => "…".to_owned(),
-                (_, Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
-                (_, Some(Value::String(text))) => abbreviate(text, name),
-                (_, Some(value)) => abbreviate(&value.to_string(), name),
+            let amount = money.get(member).and_then(|money| money.format(member, &context));
+            title += &match (member, amount, context.get(member)) {
+                (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
+                (_, Some(amount), _) => amount,
+                (.., None) => "…".to_owned(),
+                (.., Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
+                (.., Some(Value::String(text))) => abbreviate(text, name),
+                (.., Some(value)) => abbreviate(&value.to_string(), name),
             };
             title += words;
         }
@@ -98,12 +109,13 @@ impl Policy {
 
     /// The same, where `name` writes a value within the sentence.
     pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
-        self.title_of(&operation.action).render(operation, name, true)
+        let money = &self.rule(&operation.action).money;
+        self.title_of(&operation.action).render(operation, money, name, true)
     }
 
     /// The title for those who may not know the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).render(operation, quoted, false)
+        self.title_of(&operation.action).render(operation, &BTreeMap::new(), quoted, false)
     }
 
     fn title_of(&self, action: &Action) -> Title {
@@ -154,7 +166,7 @@ mod tests {
             context: Context::from_canonical(&context.to_string()),
             ..Operation::example()
         };
-        [true, false].map(|members| title.render(&operation, quoted, members))
+        [true, false].map(|members| title.render(&operation, &BTreeMap::new(), quoted, members))
     }
 
     #[test]

@@ -25,6 +25,7 @@ use crate::{
 mod backends;
 mod budgets;
 mod cases;
+mod presentation;
 mod routes;
 mod series;
 mod warnings;
@@ -92,6 +93,9 @@ struct RuleTable {
     require_known_person: Option<bool>,
     self_approval: Option<bool>,
     confirm: Option<Confirmation>,
+    diff: Option<Spanned<Vec<String>>>,
+    highlight: Option<Spanned<Vec<String>>>,
+    money: BTreeMap<Spanned<String>, presentation::MoneyTable>,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +127,9 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     }
     if defaults.replaces.is_some() || defaults.series.is_some() {
         errors.add(&WHOLE_FILE, "replaces and series belong to one action, not to [defaults]");
+    }
+    if defaults.diff.is_some() || !defaults.money.is_empty() {
+        errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
     }
     let actions = rules(file.actions, &built_in, &defaults, &mut errors);
     budgets::check_shared(&actions, &mut errors);
@@ -281,8 +288,9 @@ impl RuleTable {
             let message = format!("the title names {{{member}}}, which is not in members");
             errors.add(&title.span(), message);
         }
+        let title = self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref());
         Rule {
-            title: self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref()).cloned(),
+            title: title.cloned(),
             description: self.description.as_ref().unwrap_or(&base.description).clone(),
             severity,
             approvals_required,
@@ -301,6 +309,12 @@ impl RuleTable {
             require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
             self_approval: self.self_approval.unwrap_or(base.self_approval),
             confirm: self.confirm.or(base.confirm),
+            diff: self.diff.as_ref().and_then(|paths| presentation::diff(paths, errors)),
+            highlight: match &self.highlight {
+                Some(texts) => presentation::highlight(texts, errors),
+                None => base.highlight.clone(),
+            },
+            money: presentation::money(&self.money, &self.members, title, errors),
         }
     }
 

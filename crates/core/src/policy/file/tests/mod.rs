@@ -11,6 +11,7 @@ use crate::{
 
 mod cases;
 mod errors;
+mod presentation;
 
 /// A policy that says everything there is to say.
 const FULL_POLICY: &str = r#"
@@ -41,6 +42,8 @@ require_reason = true
 require_known_person = true
 self_approval = true
 confirm = "login"
+diff = ["before", "after"]
+highlight = ["DROP "]
 
 [[people]]
 name = "alice"
@@ -166,6 +169,9 @@ fn every_rule_key_is_parsed() {
         require_known_person: true,
         self_approval: true,
         confirm: Some(Confirmation::Login),
+        diff: Some(["before".to_owned(), "after".to_owned()]),
+        highlight: vec!["DROP ".to_owned()],
+        money: BTreeMap::new(),
         approvers_from: Vec::new(),
         members: Members::new(),
         cases: Vec::new(),

@@ -1,0 +1,325 @@
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::*;
+use crate::{
+    digest::RequestHash,
+    display::comparison::Comparison,
+    names::{Action, WorkspaceId},
+    proto::{Approval, MoneyField, Run},
+};
+
+pub(super) fn context(value: &Value) -> Context {
+    Context::from_canonical(&value.to_string())
+}
+
+pub(super) fn rule(highlight: &[&str]) -> ActionPolicy {
+    ActionPolicy {
+        diff: vec!["before".to_owned(), "after".to_owned()],
+        highlight: highlight.iter().map(ToString::to_string).collect(),
+        ..ActionPolicy::default()
+    }
+}
+
+/// The visible lines of a block, each after its two marks.
+fn visible(block: &Block) -> Vec<String> {
+    let line = |line: &Line| {
+        let sign = match line.change {
+            Change::Same => ' ',
+            Change::Removed => '-',
+            Change::Added => '+',
+        };
+        let flag = if line.is_highlighted { '!' } else { ' ' };
+        let bar = if line.is_verbatim { "| " } else { "" };
+        format!("{sign}{flag}{}{bar}{}", line.indent(), line.text)
+    };
+    let sections = block.sections.iter().flat_map(|section| match section.is_folded {
+        true => vec![block.fold_label(section)],
+        false => section.lines.iter().map(line).collect(),
+    });
+    sections.collect()
+}
+
+fn shown_under(rule: &ActionPolicy, value: &Value) -> Vec<String> {
+    let Parameters { rows, diff } = Parameters::new(&context(value), rule);
+    let rows = rows.iter().flat_map(|Row { name, line, block }| {
+        let first = format!("{name}: {}", line.text).trim_end().to_owned();
+        [first].into_iter().chain(block.iter().flat_map(visible))
+    });
+    rows.chain(diff.iter().flat_map(|diff| visible(&diff.block))).collect()
+}
+
+fn shown(value: &Value) -> Vec<String> {
+    shown_under(&rule(&["DROP "]), value)
+}
+
+fn diff(before: Value, after: Value) -> Vec<String> {
+    shown(&json!({ "before": before, "after": after }))
+}
+
+/// Numbered lines, of which one is replaced.
+fn script(count: usize, (at, replaced): (usize, &str)) -> String {
+    let line = |n| if n == at { replaced.to_owned() } else { format!("step {n}") };
+    (1..=count).map(line).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn objects_become_rows_and_lists_of_objects_one_block() {
+    let rules = json!([{"to": "a", "via": ["b", "c"]}, {}]);
+    let all = json!({"name": "w1", "force": true, "spec": {"ports": [80, "443"], "rules": rules}});
+    let rows = ["force: true", "name: w1", "spec.ports: [80, \"443\"]", "spec.rules:"];
+    let block = ["  • to: a", "    via:", "      • b", "      • c", "  • {}"];
+    assert_eq!(shown(&all), [&rows[..], &block].concat());
+}
+
+#[test]
+fn proxied_json_keeps_its_digits_and_lines() {
+    let arguments = r#"{"id":725653563933458433,"sql":"DROP\nTABLE a"}"#;
+    assert_eq!(
+        shown(&json!({"request": {"arguments": arguments, "body": "{}"}})),
+        [
+            "request.arguments.id: 725653563933458433",
+            "request.body: \"{}\"",
+            "request.arguments.sql:",
+            " !| DROP",
+            "  | TABLE a"
+        ]
+    );
+}
+
+#[test]
+fn different_values_never_look_the_same() {
+    let long = "b".repeat(99);
+    for (one, other) in [
+        (json!({"a": true}), json!({"a": "true"})),
+        (json!({"a": 1}), json!({"a": "1"})),
+        (json!({"a": null}), json!({"a": "null"})),
+        (json!({"a": null}), json!({"a": ""})),
+        (json!({"a": null}), json!({})),
+        (json!({"a": ""}), json!({"a": "\"\""})),
+        (json!({"a": [1, 2]}), json!({"a": "[1, 2]"})),
+        (json!({"a": ["1, 2"]}), json!({"a": ["1", "2"]})),
+        (json!({"a": {}}), json!({"a": "{}"})),
+        (json!({"a": {}}), json!({"a": []})),
+        (json!({"a.b": 1}), json!({"a": {"b": 1}})),
+        (json!({"a": "b"}), json!({"a": "b\u{200b}"})),
+        (json!({"a": "b"}), json!({"a": "b "})),
+        (json!({"a": "b\nc"}), json!({"a": "b\\nc"})),
+        (json!({"a": "b\nc"}), json!({"a": "b\r\nc"})),
+        (json!({"a": "b\nc"}), json!({"a": "b\nc\n"})),
+        (json!({"a": "b\n\tc"}), json!({"a": "b\n    c"})),
+        (json!({"request": {"body": "{\"a\":1}"}}), json!({"request": {"body": "{\"a\": 1}"}})),
+        (json!({"a": [{"b": long}]}), json!({"a": [format!("b: {long}")]})),
+        (json!({"a": [long, "c"]}), json!({"a": format!("• {long}\n• c")})),
+    ] {
+        assert_ne!(shown(&one), shown(&other), "{one} {other}");
+        let changes = diff(one, other);
+        assert!(changes.iter().any(|line| line.starts_with(['+', '-'])), "{changes:?}");
+    }
+}
+
+#[test]
+fn required_rows_come_first_and_long_rows_last() {
+    let all =
+        json!({"a": "x".repeat(201), "plan": {"changes": [{"a": 1}], "summary": "1\n2"}, "z": 1});
+    let names = |required: &[&str]| {
+        let required_context = required.iter().map(ToString::to_string).collect();
+        let rows = Parameters::new(&context(&all), &ActionPolicy { required_context, ..rule(&[]) });
+        rows.rows.into_iter().map(|row| row.name).collect::<Vec<_>>()
+    };
+    assert_eq!(names(&[]), ["z", "a", "plan.changes", "plan.summary"]);
+    assert_eq!(names(&["plan.summary"]), ["plan.summary", "z", "a", "plan.changes"]);
+}
+
+#[test]
+fn equal_list_items_are_aligned() {
+    let people = |names: &[&str]| names.iter().map(|n| json!({"admin": true, "name": n})).collect();
+    assert_eq!(
+        diff(people(&["ann", "bob", "cy"]), people(&["bob", "cy"]))[..4],
+        ["- • admin: true", "-   name: ann", "  • admin: true", "    name: bob"]
+    );
+    let objects = |count: u32| (1..=count).map(|id| json!({ "id": id })).collect();
+    assert_eq!(
+        diff(objects(8), objects(9)),
+        ["6 unchanged lines", "  • id: 7", "  • id: 8", "+ • id: 9"]
+    );
+}
+
+#[test]
+fn changed_line_stays_visible_with_its_parents() {
+    let manifest = |replicas| {
+        let labels = (1..=8).map(|n| format!("  label{n}: x\n")).collect::<String>();
+        json!(format!("kind: Deployment\nspec:\n{labels}  replicas: {replicas}\n{labels}end: 1"))
+    };
+    let expected = [
+        "  | kind: Deployment",
+        "  | spec:",
+        "6 unchanged lines",
+        "  |   label7: x",
+        "  |   label8: x",
+        "- |   replicas: 12",
+        "+ |   replicas: 0",
+        "  |   label1: x",
+        "  |   label2: x",
+        "7 unchanged lines",
+    ];
+    assert_eq!(diff(manifest(12), manifest(0)), expected);
+    let both = json!({ "before": manifest(12), "after": manifest(0) });
+    let block = Parameters::new(&context(&both), &rule(&[])).diff.expect("a diff").block;
+    let emphasised: Vec<&str> =
+        block.lines().map(|line| &line.text[line.emphasis.clone()]).collect();
+    assert_eq!(
+        (emphasised.concat(), block.summary()),
+        ("120".into(), "1 line removed, 1 added".into())
+    );
+}
+
+#[test]
+fn missing_side_of_a_diff_is_named() {
+    let note = |value| Parameters::new(&context(&value), &rule(&[])).diff.map(|diff| diff.note);
+    assert_eq!(note(json!({"after": 1})).as_deref(), Some("The requester sent no \"before\""));
+    assert!(
+        note(json!({"before": null, "after": 1})).expect("a diff").contains("requester's claim")
+    );
+    assert_eq!(note(json!({"other": 1})), None);
+    assert_eq!(diff(json!(null), json!("")), ["- null", "+ \"\""]);
+}
+
+#[test]
+fn diff_can_name_paths_in_a_proxied_body() {
+    let diff = ["request.body.old", "request.body.new"].map(str::to_owned).into();
+    let request = json!({"request": {"body": r#"{"new":2,"old":1}"#, "method": "PUT"}});
+    let shown = shown_under(&ActionPolicy { diff, ..rule(&[]) }, &request);
+    assert_eq!(shown, ["request.method: PUT", "- 1", "+ 2"]);
+}
+
+#[test]
+fn slow_diff_shows_both_values_in_full() {
+    let [old, new] = ["a", "b"].map(|line| Node::String(script(600, (300, line))));
+    let Diff { lines, timed_out } = Diff::new(Some(&old), Some(&new), Duration::ZERO);
+    let block = Block::of_diff(lines, timed_out);
+    assert_eq!((visible(&block).len(), block.folded_lines()), (1_200, 0));
+    assert!(block.summary().contains("took too long"));
+}
+
+#[test]
+fn only_very_long_values_are_folded_and_never_at_a_highlight() {
+    assert_eq!(shown(&json!({ "sql": script(100, (0, "")) })).len(), 101);
+    let long = shown(&json!({ "sql": script(200, (90, "drop table a;")) }));
+    let middle = ["81 more lines", "  | step 88", "  | step 89", " !| drop table a;"];
+    assert_eq!(long[7..11], middle);
+    let unchanged = diff(json!(script(30, (20, "DROP a"))), json!(script(31, (20, "DROP a"))));
+    assert!(unchanged.contains(&" !| DROP a".to_owned()), "{unchanged:?}");
+}
+
+#[test]
+fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
+    let count = |value: Value| {
+        let (context, rule) = (context(&value), rule(&["DROP TABLE", "rm -rf ", "force: true"]));
+        let marked = Parameters::new(&context, &rule).highlighted().count();
+        assert_eq!(Highlights::new(&context, &rule).lines, marked, "{value}");
+        marked
+    };
+    for sql in [
+        "drop table a",
+        "Drop\t \u{a0}Table a",
+        "DR\u{200b}OP TA\u{1b}BLE a",
+        "-- note\rDROP TABLE a",
+        "rm -rf\n/",
+    ] {
+        for value in [json!(sql), json!([sql]), json!([{ "b": sql }]), json!({ sql: 1 })] {
+            let is_split_name = value.is_object() && sql.contains('\n');
+            assert!(count(json!({ "a": value })) == 1 || is_split_name, "{sql:?}");
+        }
+    }
+    assert_eq!(count(json!({"args": ["rm", "-rf", "/"], "options": {"force": true}})), 2);
+    assert_eq!(count(json!({"a": "dropped table", "force": false})), 0);
+    assert_eq!(
+        count(json!({"before": "drop table a\n1", "after": "drop table a\ndrop table b"})),
+        2
+    );
+    let found = Highlights::new(&context(&json!({"a": "Destroy"})), &rule(&["DROP ", "destroy"]));
+    assert_eq!(found.found, ["destroy"]);
+}
+
+#[test]
+fn requester_cannot_imitate_marks_or_hide_lines() {
+    let text = format!("+ a\u{1b}[1A\u{2028}- b\r⟨9 empty lines⟩{}c", "\n".repeat(10));
+    assert_eq!(
+        shown(&json!({ "-a": text })),
+        [
+            "\"-a\":",
+            r"  | + a\u{1b}[1A\u{2028}- b␍\u{27e8}9 empty lines⟩",
+            "  | ⟨9 empty lines⟩",
+            "  | c"
+        ]
+    );
+}
+
+#[test]
+fn money_is_shown_with_the_value_as_sent() {
+    let decimals = [("EUR".to_owned(), 2)].into();
+    let money =
+        [("amount".to_owned(), MoneyField { currency: "unit".to_owned(), decimals })].into();
+    let rule = ActionPolicy { money, ..ActionPolicy::default() };
+    let amount = |value| shown_under(&rule, &value).remove(0);
+    assert_eq!(amount(json!({"amount": 1499, "unit": "eur"})), "amount: 14.99 EUR (sent as 1499)");
+    assert_eq!(amount(json!({"amount": 1499, "unit": "XYZ"})), "amount: 1499 minor units of XYZ");
+    assert_eq!(amount(json!({"amount": 1499})), "amount: 1499");
+}
+
+fn approval(id: &str, title: &str, value: &Value) -> (Approval, Context) {
+    let (workspace, action) = (WorkspaceId::parse("w1"), Action::parse("run"));
+    let context = context(value);
+    let hash = RequestHash::of(&workspace.expect("valid"), &action.expect("valid"), &context);
+    let approval = Approval {
+        id: id.to_owned(),
+        title: title.to_owned(),
+        workspace_id: "w1".to_owned(),
+        action: "run".to_owned(),
+        request_hash: hash.to_string(),
+        create_time: Some(Default::default()),
+        ..Approval::default()
+    };
+    (approval, context)
+}
+
+fn compare(now: &(Approval, Context), earlier: &(Approval, Context)) -> Option<Vec<String>> {
+    let comparison = Comparison::new((&now.0, &now.1), (&earlier.0, &earlier.1), &rule(&[]))?;
+    let changes = comparison.changes.iter().flat_map(visible);
+    Some([comparison.heading.to_owned()].into_iter().chain(changes).collect())
+}
+
+#[test]
+fn only_related_requests_are_compared() {
+    let earlier = approval("1", "Scale", &json!({"before": 1, "after": 2}));
+    let heading = "Compared with the last approved request";
+    assert_eq!(compare(&earlier, &earlier).expect("related"), [heading]);
+    let next = approval("2", "Scale", &json!({"before": 2, "after": 3}));
+    assert_eq!(compare(&next, &earlier).expect("related"), [heading, "- after: 2", "+ after: 3"]);
+    let other_claim = approval("2", "Scale", &json!({"before": 5, "after": 2}));
+    assert_eq!(compare(&other_claim, &earlier).expect("related")[2], "- before: 1");
+
+    let erased = (earlier.0.clone(), context(&json!({})));
+    assert_eq!(compare(&next, &erased), None);
+    assert_eq!(
+        compare(&approval("2", "Scale", &json!({"a": script(20, (0, ""))})), &earlier),
+        None
+    );
+    let mut retitled = approval("2", "Scale more", &json!({"after": 3}));
+    assert_eq!(compare(&retitled, &earlier), None);
+
+    let run = |id: &str| Run {
+        approval_id: id.to_owned(),
+        time: Some(Default::default()),
+        ..Run::default()
+    };
+    retitled.0.last_run = Some(run("1"));
+    assert_eq!(
+        compare(&retitled, &earlier).expect("its last run")[0],
+        "Compared with the last run"
+    );
+    let in_series = (Approval { last_run: Some(run("7")), ..next.0 }, next.1);
+    assert_eq!(compare(&in_series, &earlier), None);
+}

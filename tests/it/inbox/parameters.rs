@@ -1,0 +1,225 @@
+//! Diffs, highlights and money, with the examples of the docs: on the page, in the terminal and in
+//! messages.
+
+use approval_client::proto::{Outcome, RequireApprovalRequest};
+use serde_json::{Value, json};
+
+use super::{
+    Site,
+    browser::{Browser, DESKTOP, PHONE},
+    reading::{Reader, check},
+    recipes::with_chat,
+};
+use crate::{
+    cli::{Person, bare, run},
+    documents::recipe,
+    envoy::{Backend, Envoy},
+    harness::{id, request_with},
+    policy::series::{HEADING, deploy, execute},
+};
+
+const DIFFS: &str = "Diffs and highlights";
+const MANIFEST: &str = include_str!("fixtures/deployment.yaml");
+
+fn migration() -> RequireApprovalRequest {
+    let step = |number| match number {
+        1 => "BEGIN;".to_owned(),
+        37 => "drop table customers;".to_owned(),
+        60 => "COMMIT;".to_owned(),
+        number => format!("ALTER TABLE orders ADD COLUMN note_{number} text;"),
+    };
+    let sql: Vec<String> = (1..=60).map(step).collect();
+    request_with("prod", "migrate", json!({ "database": "orders", "sql": sql.join("\n") }))
+}
+
+fn terraform_plan() -> RequireApprovalRequest {
+    let plan: Value = serde_json::from_str(include_str!("fixtures/plan.json")).expect("JSON");
+    request_with("prod", "terraform_apply", json!({ "changes": plan["resource_changes"] }))
+}
+
+fn scale_to(replicas: u32) -> RequireApprovalRequest {
+    let after = MANIFEST.replace("replicas: 12", &format!("replicas: {replicas}"));
+    request_with("prod", "apply_manifest", json!({ "before": MANIFEST, "after": after }))
+}
+
+async fn show(site: &Site, arguments: &[&str]) -> String {
+    let alice = Person::of("alice", site.process.address);
+    let shown = alice.runs(&[&["show"][..], arguments].concat()).await;
+    assert_eq!(shown.code, Some(0), "{shown:?}");
+    shown.out
+}
+
+/// The lines of values that are visible without a tap, and by how much the page overflows.
+const VISIBLE_LINES: &str = "return await page.evaluate(() => [
+    [...document.querySelectorAll('.code-line')].filter((line) => line.checkVisibility())
+        .map((line) => line.innerText.replace(/\\s+/g, ' ').trim()),
+    document.documentElement.scrollWidth - innerWidth,
+])";
+
+#[tokio::test]
+async fn dangerous_line_is_visible_without_a_tap() {
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let site = Site::with_policy(&recipe(DIFFS)).await;
+    site.log_in(&mut browser, "alice", "/").await;
+    // The manifest is also compared with this one.
+    execute(&site.backend, &site.process.caller("bob").await, scale_to(14)).await;
+    let database = "address: terraform_data.orders_database[0]";
+    for (name, asked, dangerous, most_lines) in [
+        ("migration", migration(), ["! drop table customers;", "COMMIT;"], 60),
+        ("plan", terraform_plan(), ["! • delete", database], 25),
+        ("manifest", scale_to(0), ["− replicas: 12", "+ replicas: 0"], 25),
+    ] {
+        browser.open(&site.ask(asked).await.url).await;
+        for ((width, height), scheme) in
+            [(PHONE, "light"), (PHONE, "dark"), (DESKTOP, "light"), (DESKTOP, "dark")]
+        {
+            let screen = format!(
+                "await page.setViewportSize({{ width: {width}, height: {height} }});
+                await page.emulateMedia({{ colorScheme: '{scheme}' }})"
+            );
+            browser.run(&screen).await;
+            browser.picture(&format!("{name}-{width}-{scheme}")).await;
+            let (lines, overflow): (Vec<String>, i64) =
+                serde_json::from_value(browser.run(VISIBLE_LINES).await).expect("lines");
+            assert!(dangerous.iter().all(|line| lines.contains(&line.to_string())), "{lines:#?}");
+            assert!(lines.len() <= most_lines && overflow == 0, "{name}, {overflow}: {lines:#?}");
+            browser.check().await;
+        }
+    }
+    browser.run("await page.locator('.code summary').first().click()").await;
+    browser.see("namespace: shop").await;
+}
+
+#[tokio::test]
+async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
+    let (site, mut chat, _endpoint) = with_chat(&recipe(DIFFS), "REQUESTED").await;
+    let held = id(&site.ask(migration()).await);
+    let message = chat.next().await.json();
+    let warning = "1 highlighted line contains \"DROP\"";
+    check(message["text"].as_str().expect("text"), &[warning, "Requested by"], &["customers"]);
+
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let (count, line) = ("1 highlighted line contains", "<mark>drop</mark> table customers;");
+    let page = alice.read(&format!("/approvals/{held}")).await;
+    check(&page, &[count, line, "BEGIN;", line, "COMMIT;", count, "value=\"approve\""], &[]);
+
+    let marked = "\n            !| drop table customers;\n";
+    check(&show(&site, &[&held]).await, &[warning, "  | BEGIN;", marked], &[]);
+    let plan = id(&site.ask(terraform_plan()).await);
+    check(&show(&site, &[&plan]).await, &["app[\"web\"]", " !      • delete"], &["@@"]);
+}
+
+#[tokio::test]
+async fn diff_is_only_a_view_of_both_values() {
+    let mut site = Site::with_policy(&recipe(DIFFS)).await;
+    let held = site.ask(scale_to(0)).await.approval.expect("held");
+    let changes =
+        ["requester's claim", "unchanged lines", "- |   replicas: 12", "+ |   replicas: 0"];
+    check(&show(&site, &[&held.id]).await, &changes, &["readinessProbe"]);
+    check(&show(&site, &[&held.id, "--full"]).await, &["readinessProbe"], &["unchanged lines"]);
+
+    site.process.caller("bob").await.approve(&held.id).await;
+    let after = MANIFEST.replace("replicas: 12", "replicas: 0");
+    let other_claim = json!({ "before": after, "after": after });
+    let other_claim = site.ask(request_with("prod", "apply_manifest", other_claim)).await;
+    assert_eq!(other_claim.outcome(), Outcome::Pending);
+
+    let policy = std::fs::read_to_string(site.process.file("policy.toml")).expect("the policy");
+    site.process.write("policy.toml", &policy.replace("diff = ", "# diff = "));
+    site.process.signal(nix::sys::signal::Signal::SIGHUP);
+    site.process.logs("reloaded the policy").await;
+    check(&show(&site, &[&held.id]).await, &["after:", "before:"], &["claim"]);
+    let used = site.ask(scale_to(0)).await;
+    assert_eq!(used.outcome(), Outcome::Approved);
+    assert_eq!(used.approval.expect("consumed").request_hash, held.request_hash);
+}
+
+#[tokio::test]
+async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one() {
+    let run = "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nmembers.command = 'text'\n";
+    let site = Site::with_policy(&(recipe(HEADING) + run)).await;
+    let (bob, alice) =
+        (site.process.caller("bob").await, Reader::new(&site, "alice", &["approvers"]).await);
+    let views = async |asked| {
+        let held = id(&site.ask(asked).await);
+        [alice.read(&format!("/approvals/{held}")).await, show(&site, &[&held]).await]
+    };
+    execute(&site.backend, &bob, deploy("api", 41)).await;
+    execute(&site.backend, &bob, deploy("billing", 7)).await;
+    let [page, terminal] = views(deploy("api", 42)).await;
+    let heading = "Compared with the last run";
+    let changes =
+        [heading, "<del>version: <mark>41</mark></del>", "<ins>version: <mark>42</mark></ins>"];
+    check(&page, &changes, &["service: billing"]);
+    check(&terminal, &[heading, "- version: 41", "+ version: 42"], &["billing"]);
+
+    let command =
+        |command, dir| request_with("w1", "run", json!({ "command": command, "dir": dir }));
+    execute(&site.backend, &bob, command("ls", "/a")).await;
+    for unrelated in [deploy("web", 1), command("date", "/a")] {
+        views(unrelated).await.iter().for_each(|view| check(view, &[], &["Compared with"]));
+    }
+    for view in views(command("ls", "/b")).await {
+        check(&view, &["Compared with the last approved request", "1 line removed, 1 added"], &[]);
+    }
+}
+
+#[tokio::test]
+async fn hidden_value_is_neither_shown_in_a_diff_nor_counted() {
+    const ROUTE: &str = r#"
+[actions.configure]
+diff = ["request.body.before", "request.body.after"]
+highlight = ["hunter"]
+
+[[routes]]
+request = "PUT /configs/{workspace_id}"
+action = "configure"
+hide = ["body:/before/password", "body:/after/password"]
+"#;
+    let key = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&key, "k".repeat(32)).expect("written");
+    let config =
+        format!("[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = {:?}\n", key.path());
+    let site = Site::with(ROUTE, &config).await;
+    let backend = Backend::start().await;
+    let envoy = Envoy::start(site.process.address, backend.address).await;
+    let body = json!({ "before": { "password": "hunter1" }, "after": { "password": "hunter2" } });
+    let json = [("content-type", "application/json")];
+    let held = envoy.send("PUT /configs/w1", &json, &body.to_string()).await.id();
+
+    assert_eq!(site.backend.get(&held).await.expect("held").highlighted_lines, 0);
+    let page =
+        Reader::new(&site, "alice", &["approvers"]).await.read(&format!("/approvals/{held}")).await;
+    for view in [page, show(&site, &[&held]).await] {
+        check(&view, &["1 line removed, 1 added", "password: ", "password: "], &["hunter"]);
+    }
+}
+
+#[tokio::test]
+async fn money_has_the_declared_scale_everywhere() {
+    let (site, mut chat, _endpoint) = with_chat(&recipe("Money"), "REQUESTED").await;
+    let refund = |amount: u32, currency: &str| {
+        request_with("shop", "refund", json!({ "amount": amount, "currency": currency }))
+    };
+    for _ in 0..3 {
+        assert_eq!(site.ask(refund(1_600, "EUR")).await.outcome(), Outcome::NotRequired);
+    }
+    let held = id(&site.ask(refund(1_499, "EUR")).await);
+    let (title, over) =
+        ("Refund 14.99 EUR in ", "Over budget: 14.99 EUR requested, 2.00 of 50.00 left.");
+    let message = chat.next().await.json().to_string();
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    for view in [alice.read(&format!("/approvals/{held}")).await, show(&site, &[&held]).await] {
+        check(&view, &[title, over, "14.99 EUR (sent as 1499)", "small refunds"], &[]);
+    }
+    check(&message, &[title, over], &[]);
+    for (currency, title) in [("jpy", "1499 JPY"), ("ISK", "1499 minor units of ISK")] {
+        let held = site.ask(refund(1_499, currency)).await.approval.expect("held");
+        assert_eq!(held.title, format!("Refund {title} in shop"));
+    }
+
+    let mut explain = bare(&["explain", "--action", "refund", "--workspace", "shop"]);
+    explain.args(["--context", r#"{"amount": 1499, "currency": "EUR"}"#]);
+    explain.arg("--config").arg(site.process.file("approval-authority.toml"));
+    check(&run(explain).await.out, &["50.00 of 50.00 EUR", "amount is shown as 14.99 EUR"], &[]);
+}
