@@ -10,31 +10,31 @@ checks := fmt check-architecture check-sql test-checks deploy check-workflows bu
 .DEFAULT_GOAL := run
 .PHONY: run check test agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks linker help
 
-run: linker ## start the service for trying it out; ARGS="--listen 127.0.0.1:50052" goes to `dev`
+run: linker ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo run --locked -- dev $(ARGS)
 
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
 	cargo test --workspace --locked --lib
 
-test: linker ## run the tests; ARGS="name" for some, PG_BIN=DIR for another server
+test: linker ## run the tests; ARGS=NAME filters them, PG_BIN=DIR selects a PostgreSQL
 	scripts/test $(ARGS)
 
-agent-test: linker ## test with the large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
+agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	scripts/test --ignored large_agents
 
-bench: linker ## measure; figures of one run belong together
+bench: linker ## run the benchmarks; compare figures only within one run
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --bench '*' $(ARGS)
 
-failover: linker ## let the primary of a cluster fail under load, as root, MINUTES=10; see scripts/failover
+failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
 	scripts/failover $(or $(MINUTES),10)
 
-dist: linker ## build what a release consists of: program, images, chart, clients
+dist: linker ## build the release artifacts: binary, images, chart, clients
 	scripts/dist/build
 
-dist-test: ## test dist/ as a new user would, as root, where there is no Rust
+dist-test: ## test dist/ as a new user would, as root, on a system without Rust
 	scripts/dist/test
 
-systemd-test: ## test the systemd unit, as root, in a Debian that is booted for it; see scripts/test-systemd
+systemd-test: ## test the systemd unit, as root, in a freshly booted Debian; see scripts/test-systemd
 	cargo build --release --locked && scripts/test-systemd
 
 compose-test: ## test deploy/compose.yaml, with docker and the image it names; see scripts/test-compose
@@ -43,9 +43,9 @@ compose-test: ## test deploy/compose.yaml, with docker and the image it names; s
 image-test: ## test a container image, IMAGE=NAME, with docker, podman or buildah; see scripts/test-image
 	scripts/test-image $(IMAGE)
 
-lint: $(checks) ## check all that can be checked without running it
+lint: $(checks) ## run all static checks
 
-fmt: ## check the format of the code
+fmt: ## check code formatting
 	cargo fmt --all --check
 	# rustfmt does not wrap comments. Tables cannot be wrapped.
 	! git grep -nE '^.{101,}$$' -- '*.rs' | grep -E ':[0-9]+: *//[/!]? [^|]'
@@ -53,28 +53,28 @@ fmt: ## check the format of the code
 clippy: linker ## check the code with clippy; warnings are errors
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 
-deploy: ## check the files of deploy/ against the schemas of those who read them
+deploy: ## validate the files in deploy/ against their schemas
 	scripts/check-deploy
 
-buf: ## check the style of the proto files
+buf: ## lint the proto files
 	buf=$$(scripts/tool buf) && "$$buf" lint proto
 
 deny: ## check licences, sources and unwanted crates
 	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check bans licenses sources
 
-advisories: ## check dependencies for known vulnerabilities, whose list is fetched; not a part of lint
+advisories: ## check dependencies for known vulnerabilities; needs the network, so not part of lint
 	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check advisories
 
 check-architecture: ## check the direction of dependencies
 	scripts/check-architecture
 
-check-sql: ## check that the SQL stays portable and keeps the promises
+check-sql: ## check that the SQL stays portable and preserves the guarantees
 	scripts/check-sql
 
-check-workflows: ## check the workflows for GitHub Actions
+check-workflows: ## check the GitHub Actions workflows
 	scripts/check-workflows
 
-test-checks: ## check check-architecture and check-sql
+test-checks: ## test check-architecture and check-sql
 	scripts/test-checks
 
 # For .ci/run, which times each.

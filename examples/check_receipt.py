@@ -57,7 +57,7 @@ def decode_point(data):
     xx = (y * y - 1) * pow(D * y * y + 1, -1, P) % P
     x = pow(xx, (P + 3) // 8, P)
     x = x if x * x % P == xx else x * pow(2, (P - 1) // 4, P) % P
-    must(y < P and x * x % P == xx and not (x == 0 and sign), "the signature is wrong")
+    must(y < P and x * x % P == xx and not (x == 0 and sign), "the signature is invalid")
     return (x if x % 2 == sign else P - x), y
 
 
@@ -72,7 +72,7 @@ def is_signed(key, text, signature):
 
 
 def members(pairs):
-    must(len(dict(pairs)) == len(pairs), "the receipt has a member twice", 2)
+    must(len(dict(pairs)) == len(pairs), "the receipt has a duplicate field", 2)
     return dict(pairs)
 
 
@@ -98,9 +98,9 @@ def verify_head(note, keys):
             # A key signs only heads of logs that have its name.
             is_its_own = name == key_name and origin.rsplit("/", 2)[:-2] == [name]
             if is_its_own and signature[:4] == sha256(f"{name}\n".encode() + public).digest()[:4]:
-                must(is_signed(public[1:], (text + "\n").encode(), signature[4:]), "the signature is wrong")
+                must(is_signed(public[1:], (text + "\n").encode(), signature[4:]), "the signature is invalid")
                 signed = True
-    must(signed, "no key that you trust has signed the head", 2)
+    must(signed, "the head is not signed by a trusted key", 2)
     return origin, int(size), base64(root)
 
 
@@ -122,7 +122,7 @@ def check(receipt, keys):
     must(receipt["events"], "the receipt has no events", 2)
     known = receipt.keys() == {"format", "limits", "events"}
     known = known and all({"leaf", "proof"} <= entry.keys() <= {"leaf", "private", "proof"} for entry in receipt["events"])
-    must(known, "the receipt has unknown members", 2)
+    must(known, "the receipt has unknown fields", 2)
     before, heads, story = None, set(), []
     for entry in receipt["events"]:
         proof, head = entry["proof"].split("\n\n", 1)
@@ -140,7 +140,7 @@ def check(receipt, keys):
         before = place
         heads.add(head)
         story.append((event, json.loads(private) if private else {"actor": "(not in this file)"}))
-    must(len(heads) == 1, "the events are below different heads")
+    must(len(heads) == 1, "the events belong to different signed heads")
     print(f"verified: these events are in the log {origin}, as signed at revision {size}\n")
     for event, private in story:
         when = datetime.fromtimestamp(event["event_time"] // 10**6, timezone.utc)
@@ -161,4 +161,4 @@ if __name__ == "__main__":
     except Fault as fault:
         sys.exit(print(f"{'altered' if fault.code == 1 else 'cannot verify'}: {fault}") or fault.code)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, OSError) as error:
-        sys.exit(print(f"cannot verify: the file is no receipt: {error!r}") or 2)
+        sys.exit(print(f"cannot verify: the file is not a receipt: {error!r}") or 2)

@@ -70,7 +70,7 @@ def end_or_pause(result: AgentRunResult) -> None:
     run = (result.all_messages_json().decode(), requests_type.dump_json(result.output).decode())
     for about in result.output.metadata.values():
         store.execute("INSERT OR REPLACE INTO paused VALUES (?, ?, ?)", (about["approval"], *run))
-        print(f"{about['title']} waits for an approver: {about['url'] or about['approval']}", flush=True)
+        print(f"{about['title']} is waiting for an approver: {about['url'] or about['approval']}", flush=True)
 
 
 async def resume(approval_id: str) -> None:

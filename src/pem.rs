@@ -9,7 +9,7 @@ use rustls::{
 pub fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(|error| format!("holds no certificate of a CA: {error}"))?;
+        roots.add(certificate).map_err(|error| format!("contains no CA certificate: {error}"))?;
     }
     Ok(roots)
 }
@@ -18,9 +18,9 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match read {
-        Ok(certificates) if certificates.is_empty() => Err("holds no certificate".to_owned()),
+        Ok(certificates) if certificates.is_empty() => Err("contains no certificate".to_owned()),
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(format!("is no PEM file: {error}")),
+        Err(error) => Err(format!("is not a PEM file: {error}")),
     }
 }
 

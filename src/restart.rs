@@ -17,7 +17,7 @@ pub async fn restart_on_panic<Work: Future>(name: &str, begin: impl Fn() -> Work
         match AssertUnwindSafe(begin()).catch_unwind().await {
             Ok(done) => return done,
             // The process's hook has printed the panic.
-            Err(_) => tracing::error!(name, "background work panicked; restarting it"),
+            Err(_) => tracing::error!(name, "a background task panicked; restarting it"),
         }
         tokio::time::sleep(RESTART_DELAY).await;
     }

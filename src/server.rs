@@ -88,7 +88,7 @@ impl Server {
         let feed = Feed::new(self.store.clone());
         let stops = Stops::new(&self.store, self.stop_max_staleness);
         if let Err(failure) = stops.read().await {
-            failure.log("ungated calls must wait until the stops are read");
+            failure.log("ungated calls must wait until the stops are loaded");
         }
         let executor = Executor::new(self.store.clone());
         let jobs = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
@@ -141,7 +141,7 @@ impl Server {
         let serving = async {
             calls.await;
             if let Err(failure) = notifications.await {
-                tracing::error!(%failure, "notifying ended early");
+                tracing::error!(%failure, "the notification task exited early");
             }
         };
 
@@ -168,9 +168,11 @@ impl Server {
             () = stopping => Drained::OutOfTime,
         };
         match drained {
-            Drained::Completely => tracing::info!("drained: every call has ended"),
+            Drained::Completely => tracing::info!("drained: all calls have finished"),
             Drained::OutOfTime => {
-                tracing::warn!("drained: the grace is over and some calls are cut off");
+                tracing::warn!(
+                    "drained: the grace period is over, so the remaining calls were cancelled"
+                );
             }
         }
         background.abort_all();

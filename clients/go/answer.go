@@ -10,7 +10,7 @@ func read(asked *pb.RequireApprovalRequest, hash string, answer *pb.RequireAppro
 		if outcome == pb.Outcome_OUTCOME_NOT_REQUIRED {
 			return nil, nil
 		}
-		return nil, untrue("it comes without its approval")
+		return nil, untrue("it has no approval")
 	}
 	if !isAbout(asked, hash, approval) {
 		return nil, untrue("its approval is for another operation")
@@ -22,18 +22,18 @@ func read(asked *pb.RequireApprovalRequest, hash string, answer *pb.RequireAppro
 		return nil, &Denied{approval, answer.GetRetryAfter().AsDuration()}
 	case pb.Outcome_OUTCOME_APPROVED:
 		if named := asked.GetApprovalId(); named != "" && named != approval.GetId() {
-			return nil, untrue("its approval is not the one that was named")
+			return nil, untrue("its approval is not the requested one")
 		}
 		if approval.GetState() != pb.ApprovalState_APPROVAL_STATE_CONSUMED {
 			return nil, untrue("its approval was not consumed")
 		}
 		// Everybody who requests the same operation sees its denial. Only the requester sees a permission.
 		if approval.GetOnBehalfOf() != asked.GetOnBehalfOf() {
-			return nil, untrue("its approval was requested in another's name")
+			return nil, untrue("its approval was requested on behalf of someone else")
 		}
 		return approval, nil
 	}
-	return nil, untrue("its outcome is not known, or needs no approval and comes with one")
+	return nil, untrue("its outcome is unknown, or includes an approval although none is required")
 }
 
 // isAbout tells whether an approval is for the operation of a request.
@@ -46,5 +46,5 @@ func isAbout(asked *pb.RequireApprovalRequest, hash string, approval *pb.Approva
 }
 
 func untrue(why string) error {
-	return unavailable(Untrue, "the authority's answer cannot be relied upon: %s", why)
+	return unavailable(Untrue, "the authority's response is invalid: %s", why)
 }

@@ -40,11 +40,11 @@ func (c *Config) check() error {
 	}
 	switch {
 	case len(c.Endpoints) == 0:
-		return errors.New("Endpoints: name at least one server")
+		return errors.New("Endpoints: at least one server is required")
 	case c.Deadline < 0 || c.Deadline > time.Hour:
-		return errors.New("Deadline: must be an hour at most")
+		return errors.New("Deadline: must be at most an hour")
 	case c.Wait < 0 || c.Wait >= c.Deadline || c.Wait > time.Minute:
-		return errors.New("Wait: must be less than the deadline, and a minute at most")
+		return errors.New("Wait: must be less than the deadline, and at most a minute")
 	}
 	return nil
 }
@@ -64,9 +64,9 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 		transport = credentials.NewTLS(c.TLS)
 		port = cmp.Or(port, "443")
 	case c.TLS != nil:
-		return nil, fmt.Errorf("%s: is no https", endpoint)
+		return nil, fmt.Errorf("%s: is not an https URL", endpoint)
 	case !c.AllowPlaintext && !isThisMachine(host):
-		return nil, fmt.Errorf("%s: leads off this machine without TLS; make it https, or AllowPlaintext", endpoint)
+		return nil, fmt.Errorf("%s: is a remote address without TLS; use https, or set AllowPlaintext", endpoint)
 	default:
 		port = cmp.Or(port, "80")
 	}
@@ -96,7 +96,7 @@ func (c *Config) readToken() (string, error) {
 	token := strings.TrimSpace(string(text))
 	isHidden := func(c rune) bool { return c <= ' ' || c > '~' }
 	if token == "" || strings.ContainsFunc(token, isHidden) {
-		return "", fmt.Errorf("%s holds no token", c.TokenFile)
+		return "", fmt.Errorf("%s does not contain a token", c.TokenFile)
 	}
 	return token, nil
 }

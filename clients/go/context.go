@@ -30,7 +30,7 @@ func Canonical(context map[string]any) (string, error) {
 		return "", err
 	}
 	if text.Len() > longestContext {
-		return "", errors.New("takes more than 64 KiB in canonical form")
+		return "", errors.New("is larger than 64 KiB in canonical form")
 	}
 	return text.String(), nil
 }
@@ -68,7 +68,7 @@ func write(text *strings.Builder, value any, level int) error {
 	case *structpb.Value_NumberValue:
 		return writeNumber(text, kind.NumberValue, value)
 	default:
-		return fmt.Errorf("holds a %T, which is not JSON", value)
+		return fmt.Errorf("contains a %T, which is not JSON", value)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ var escapes = map[rune]string{'"': `\"`, '\\': `\\`, '\b': `\b`, '\f': `\f`, '\n
 
 func writeText(text *strings.Builder, s string) error {
 	if !utf8.ValidString(s) {
-		return errors.New("holds text that is not UTF-8")
+		return errors.New("contains a string that is not UTF-8")
 	}
 	text.WriteByte('"')
 	for _, c := range s {
@@ -134,7 +134,7 @@ func writeText(text *strings.Builder, s string) error {
 func writeNumber(text *strings.Builder, number float64, written any) error {
 	// NaN is not within the limits either.
 	if !(math.Abs(number) <= largestNumber) {
-		return fmt.Errorf("holds %v; numbers must be within +/-(2^53 - 1), so send it as a string", written)
+		return fmt.Errorf("contains %v; numbers must be within +/-(2^53 - 1), so send it as a string", written)
 	}
 	// Adding zero makes minus zero plain. The rest is written as JavaScript does.
 	digits, err := json.Marshal(number + 0)

@@ -74,7 +74,7 @@ func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approva
 	request.ApprovalId = approvalID
 	var key [16]byte
 	if _, err := rand.Read(key[:]); err != nil {
-		return nil, unavailable(Unreachable, "no idempotency key: %v", err)
+		return nil, unavailable(Unreachable, "cannot generate an idempotency key: %v", err)
 	}
 	request.IdempotencyKey = fmt.Sprintf("%x", key)
 	message := func(wait time.Duration) proto.Message {

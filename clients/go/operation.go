@@ -40,7 +40,7 @@ func ask(operation Operation) (*pb.RequireApprovalRequest, string, error) {
 	}
 	switch operation.OnBehalfOf {
 	case "":
-		return nil, "", unavailable(Invalid, "OnBehalfOf is empty: name the user, or say Nobody")
+		return nil, "", unavailable(Invalid, "OnBehalfOf is empty: set it to the user, or to Nobody")
 	case Nobody:
 		request.OnBehalfOf = ""
 	}

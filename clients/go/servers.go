@@ -129,7 +129,7 @@ func (s *servers) call(
 			if refusal.code == codes.InvalidArgument {
 				fault = Invalid
 			}
-			held := unavailable(fault, "the authority refuses the call: %s", refusal.message)
+			held := unavailable(fault, "the authority refused the call: %s", refusal.message)
 			held.Reason, held.State = refusal.reason, refusal.state
 			return held
 		}

@@ -1,4 +1,4 @@
-# What to be told of. Each alert is explained, with what to do, under its name in docs/runbook.md.
+# Prometheus alerts. docs/runbook.md has a section for each, with what to do.
 # Tested by alerts_test.yml.
 groups:
   - name: approval-authority
@@ -25,21 +25,21 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: More than one call in twenty ends in UNAVAILABLE.
+          summary: More than 5% of calls fail with UNAVAILABLE.
           runbook: docs/runbook.md#approvalauthoritycallsfail
       - alert: ApprovalAuthorityInternalErrors
         expr: sum by (grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.]v1[.].+",grpc_code="Internal"}[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.grpc_method }} ends in INTERNAL: a fault of the service's own."
+          summary: "{{ $labels.grpc_method }} fails with INTERNAL, which indicates a bug in the service."
           runbook: docs/runbook.md#approvalauthorityinternalerrors
       - alert: ApprovalAuthorityCommitOutcomeUnknown
         expr: sum(increase(approval_authority_commits_unknown_total{found="nothing"}[15m])) > 0
         labels:
           severity: critical
         annotations:
-          summary: The database did not say what became of a COMMIT, and it could not be found out.
+          summary: The outcome of a COMMIT is unknown and could not be determined.
           runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
       - alert: ApprovalAuthorityBackgroundJobStuck
         expr: time() - max by (work) (approval_authority_background_job_last_run_timestamp_seconds) > 120
@@ -47,7 +47,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "No server has got through a round of {{ $labels.work }} for two minutes."
+          summary: "No server has completed the background job {{ $labels.work }} for two minutes."
           runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
       - alert: ApprovalAuthorityFeedLags
         expr: max by (instance) (approval_authority_feed_lag_seconds) > 10
@@ -55,7 +55,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not pass events on."
+          summary: "{{ $labels.instance }} is slow to deliver events."
           runbook: docs/runbook.md#approvalauthorityfeedlags
       - alert: ApprovalAuthorityPoolExhausted
         expr: approval_authority_database_pool_waiting > 0 and approval_authority_database_pool_in_use >= approval_authority_database_pool_limit
@@ -63,7 +63,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} waits for connections to its database."
+          summary: "{{ $labels.instance }} has exhausted its database connection pool."
           runbook: docs/runbook.md#approvalauthoritypoolexhausted
       - alert: ApprovalAuthorityRefusesCalls
         expr: sum by (limit) (rate(approval_authority_refused_calls_total[5m])) > 0
@@ -71,7 +71,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Calls are refused by the limits of the {{ $labels.limit }}."
+          summary: "Calls are being refused by the limits of the {{ $labels.limit }}."
           runbook: docs/runbook.md#approvalauthorityrefusescalls
       - alert: ApprovalAuthorityCredentialExpires
         expr: min by (credential) (approval_authority_expires_timestamp_seconds) - time() < 14 * 86400
@@ -86,7 +86,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A request has waited for people for more than four hours.
+          summary: A request has been pending for more than four hours.
           runbook: docs/runbook.md#approvalauthoritynobodydecides
       - alert: ApprovalAuthorityNotificationsLate
         expr: max by (endpoint) (time() - (approval_authority_notify_waiting_since_timestamp_seconds > 0)) > 600
@@ -109,5 +109,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "On {{ $labels.instance }}, {{ $labels.part }} fails."
+          summary: "On {{ $labels.instance }}, {{ $labels.part }} is failing."
           runbook: docs/runbook.md#approvalauthoritypartfails

@@ -57,7 +57,7 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: 'More than one call in twenty ends in UNAVAILABLE.'
+              summary: 'More than 5% of calls fail with UNAVAILABLE.'
               runbook: docs/runbook.md#approvalauthoritycallsfail
   - name: a fault of ours
     interval: 1m
@@ -77,7 +77,7 @@ tests:
               severity: warning
               grpc_method: Decide
             exp_annotations:
-              summary: "Decide ends in INTERNAL: a fault of the service's own."
+              summary: "Decide fails with INTERNAL, which indicates a bug in the service."
               runbook: docs/runbook.md#approvalauthorityinternalerrors
   - name: what became of a commit is not known
     interval: 1m
@@ -96,7 +96,7 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: 'The database did not say what became of a COMMIT, and it could not be found out.'
+              summary: 'The outcome of a COMMIT is unknown and could not be determined.'
               runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
   - name: a background job is stuck on every server
     interval: 1m
@@ -118,7 +118,7 @@ tests:
               severity: warning
               work: deadlines
             exp_annotations:
-              summary: 'No server has got through a round of deadlines for two minutes.'
+              summary: 'No server has completed the background job deadlines for two minutes.'
               runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
   - name: a feed lags
     interval: 1m
@@ -138,7 +138,7 @@ tests:
               severity: warning
               instance: a
             exp_annotations:
-              summary: 'a does not pass events on.'
+              summary: 'a is slow to deliver events.'
               runbook: docs/runbook.md#approvalauthorityfeedlags
   - name: a pool is exhausted
     interval: 1m
@@ -166,7 +166,7 @@ tests:
               severity: warning
               instance: a
             exp_annotations:
-              summary: 'a waits for connections to its database.'
+              summary: 'a has exhausted its database connection pool.'
               runbook: docs/runbook.md#approvalauthoritypoolexhausted
   - name: limits are reached
     interval: 1m
@@ -186,7 +186,7 @@ tests:
               severity: warning
               limit: principal
             exp_annotations:
-              summary: 'Calls are refused by the limits of the principal.'
+              summary: 'Calls are being refused by the limits of the principal.'
               runbook: docs/runbook.md#approvalauthorityrefusescalls
   - name: a certificate and a token end
     interval: 1m
@@ -223,7 +223,7 @@ tests:
           - exp_labels:
               severity: warning
             exp_annotations:
-              summary: 'A request has waited for people for more than four hours.'
+              summary: 'A request has been pending for more than four hours.'
               runbook: docs/runbook.md#approvalauthoritynobodydecides
   - name: an endpoint refuses its notifications
     interval: 1m
@@ -278,7 +278,7 @@ tests:
               instance: a
               part: writing to the database
             exp_annotations:
-              summary: 'On a, writing to the database fails.'
+              summary: 'On a, writing to the database is failing.'
               runbook: docs/runbook.md#approvalauthoritypartfails
   - name: a renewed certificate cannot be used
     interval: 1m
@@ -299,5 +299,5 @@ tests:
               instance: a
               part: reloading the certificates
             exp_annotations:
-              summary: 'On a, reloading the certificates fails.'
+              summary: 'On a, reloading the certificates is failing.'
               runbook: docs/runbook.md#approvalauthoritypartfails

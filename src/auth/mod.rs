@@ -119,7 +119,7 @@ impl Access {
             (Some(bearer), None) => Credential::Token(TokenHash::of(bearer)?),
             (None, Some(certificate)) => Credential::Certificate(certificate.clone()),
             (Some(_), Some(_)) => {
-                tracing::info!("refused a bearer token beside a client certificate");
+                tracing::info!("refused a call with both a bearer token and a client certificate");
                 return Err(Error::Unauthenticated);
             }
             (None, None) => return Err(Error::Unauthenticated),

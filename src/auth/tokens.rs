@@ -90,7 +90,7 @@ impl Entry {
             let time = expires.get_ref().to_string().parse::<Timestamp>();
             time.map_err(|_| {
                 let message =
-                    "expires must be a time with its offset, such as 2027-01-01T00:00:00Z";
+                    "expires must be a timestamp with a UTC offset, such as 2027-01-01T00:00:00Z";
                 errors.add(&expires.span(), message);
             })
         });
@@ -217,7 +217,7 @@ mod tests {
             "line 5: another entry has the same sha256",
             "line 11: the name must not be empty",
             "line 12: sha256 must be 64 hexadecimal digits",
-            "line 16: expires must be a time with its offset, such as 2027-01-01T00:00:00Z",
+            "line 16: expires must be a timestamp with a UTC offset, such as 2027-01-01T00:00:00Z",
         ];
         assert_eq!(reported, expected);
     }

@@ -46,7 +46,7 @@ async fn recount(store: &Store, executor: &Executor, rights: &CommitRights) -> R
     for (namespace, id) in store.approved_by(distrusted).await? {
         let recounted = executor.command(&namespace, id, Command::Recount, rights.clone()).await?;
         tracing::info!(%namespace, %id, state = recounted.state().as_str(),
-            "counted the verdicts of an approval again: an approver is distrusted");
+            "recounted the verdicts of an approval, because an approver is distrusted");
     }
     Ok(())
 }

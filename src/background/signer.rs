@@ -189,7 +189,7 @@ impl Signer {
         let checkpoint = Checkpoint { origin, size: grown.size.cast_unsigned(), root: grown.root };
         let note = self.key.sign(&checkpoint.to_string());
         if Checkpoint::verify(&note, std::slice::from_ref(self.key.public())) != Ok(checkpoint) {
-            return Err(StoreError::Internal("a new signature is wrong".to_owned()));
+            return Err(StoreError::Internal("a new signature failed verification".to_owned()));
         }
         self.store.publish_checkpoint(tree, grown.size, &note).await?;
         Ok(Some((grown, note)))

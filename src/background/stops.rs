@@ -230,7 +230,7 @@ impl Stops {
 async fn sweep_all(store: Store, executor: Executor, stops: Vec<Stop>, people: Arc<People>) {
     for stop in stops {
         if let Err(error) = sweep(&store, &executor, &stop, &people).await {
-            log_retry(&error, "cannot end what was stopped yet");
+            log_retry(&error, "cannot expire the approvals of a stop yet");
         }
     }
 }

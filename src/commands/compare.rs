@@ -32,7 +32,7 @@ Operations that needed no approval are not recorded, so they are not compared.
 Examples:
   approval-authority policy compare new.toml --since 7d")]
 pub(super) struct Compare {
-    /// The file with the new policy.
+    /// The new policy file.
     file: PathBuf,
     /// How far to look back, such as 7d.
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = duration::parse)]
@@ -83,16 +83,25 @@ impl Compare {
             "Operations that needed no approval are not recorded, so they are missing here.\n",
         );
         if policy.actions().keys().any(|action| policy.reads_path(action)) {
-            text.push_str("Cases that read path were taken as not fitting: the record does not tell the path.\n");
+            text.push_str(
+                "Cases that read path were treated as not matching, because the path is not \
+                 recorded.\n",
+            );
         }
         if policy.actions().values().flat_map(|rule| &rule.cases).any(|case| case.budget.is_some())
         {
-            text.push_str("This cannot foretell how long a first budget lasts: what is allowed today is not recorded.\n");
+            text.push_str(
+                "This cannot predict how long a new budget lasts, because operations that are \
+                 allowed today are not recorded.\n",
+            );
         }
         let allows = |case: &Case| case.terms == CaseTerms::Allow;
         let has_routes = !policy.backends().is_empty();
         if has_routes && policy.actions().values().any(|rule| rule.cases.iter().any(allows)) {
-            text.push_str("Cases with allow may fit other requests of a proxy: the record does not tell the whole request.\n");
+            text.push_str(
+                "Cases with allow may match other proxy requests, because the complete request \
+                 is not recorded.\n",
+            );
         }
         Ok(paged(&text)?)
     }
@@ -104,10 +113,10 @@ const PAGE_SIZE: usize = 500;
 fn approvals(required: u32, from: &[String], self_approval: bool) -> String {
     let count =
         if required == 1 { "1 approval".to_owned() } else { format!("{required} approvals") };
-    let own = if self_approval { ", also by the user" } else { "" };
+    let own = if self_approval { ", self-approval allowed" } else { "" };
     match from {
         [] => format!("{count}{own}"),
-        groups => format!("{count}{own}, one of each: {}", groups.join(", ")),
+        groups => format!("{count}{own}, one from each of: {}", groups.join(", ")),
     }
 }
 
@@ -129,7 +138,7 @@ fn under(policy: &Policy, approval: &Approval) -> String {
             if terms.charges.is_empty() || approval.budget_excess.is_some() {
                 approvals
             } else {
-                format!("beyond a budget: {approvals}")
+                format!("over budget: {approvals}")
             }
         }
         Ok(Requirement::Exempt | Requirement::Nothing) => "no approval".to_owned(),

@@ -64,7 +64,7 @@ const SAMPLE_TOKENS: &[(&str, &[&str])] = &[
 /// Arguments of `dev`.
 #[derive(clap::Args)]
 pub(super) struct DevArgs {
-    /// The folder for the database, tokens and policy [default: a folder of this user]
+    /// The directory for the database, tokens and policy [default: a per-user directory]
     #[arg(long)]
     data_dir: Option<PathBuf>,
     /// The address to listen on; port 0 for any free port
@@ -73,11 +73,11 @@ pub(super) struct DevArgs {
     /// The address of the inbox page [default: 127.0.0.1:8080, or another port if that is taken]
     #[arg(long, value_name = "ADDRESS")]
     inbox: Option<SocketAddr>,
-    /// The address of a tunnel that leads to the inbox page. You then sign in with a passkey, also
-    /// on a phone.
+    /// The public URL of a tunnel to the inbox page. You then sign in with a passkey, which also
+    /// works on a phone.
     #[arg(long, value_name = "URL", value_parser = passkey_url)]
     public_url: Option<PublicUrl>,
-    /// Tell your phone about requests: the URL of an ntfy topic, such as https://ntfy.sh/TOPIC
+    /// Notify your phone through this ntfy topic, such as https://ntfy.sh/TOPIC
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
 }
@@ -85,7 +85,7 @@ pub(super) struct DevArgs {
 pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     for address in [Some(arguments.listen), arguments.inbox].into_iter().flatten() {
         if !address.ip().is_loopback() {
-            bail!("dev listens on loopback only; {address} is not");
+            bail!("dev only listens on loopback addresses, and {address} is not one");
         }
     }
     let (stop, terminal) = (stop_signal()?, closed_terminal()?);
@@ -99,7 +99,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     let dir = std::path::absolute(arguments.data_dir.clone().unwrap_or_else(default_data_dir))?;
     if dir.join(CONFIG_FILE).exists() {
         bail!(
-            "{} holds an installation, and dev could delete its database; run `serve` there",
+            "{} contains an installation, whose database dev could delete; run `serve` there",
             dir.display()
         );
     }
@@ -121,7 +121,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         () = &mut stop => return Ok(()),
     };
     if database.has_changed_schema().await? {
-        println!("The schema has changed: dev deletes its database and makes a new one.");
+        println!("The schema has changed, so dev is deleting its database and creating a new one.");
         database.recreate().await?;
     }
     if database.is_new && dir.join(HEADS_FILE).exists() {
@@ -256,7 +256,7 @@ fn lock(dir: &Path) -> Result<File> {
     let ours = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
     if !ours || metadata.mode() & 0o022 != 0 {
         bail!(
-            "{} must be a folder that belongs to you and that nobody else can write to",
+            "{} must be a directory that you own and that nobody else can write to",
             dir.display()
         );
     }
@@ -265,7 +265,9 @@ fn lock(dir: &Path) -> Result<File> {
         options.write(true).create(true).truncate(false).mode(0o600).open(dir.join("lock"))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(fs::TryLockError::WouldBlock) => bail!("another dev is using {}", dir.display()),
+        Err(fs::TryLockError::WouldBlock) => {
+            bail!("another dev process is using {}", dir.display())
+        }
         Err(fs::TryLockError::Error(error)) => Err(error.into()),
     }
 }
@@ -302,7 +304,7 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
 fn welcome(address: SocketAddr, dir: &Path, environment: &Path) {
     println!(
         r#"
-To play the backend, paste this line into another terminal:
+To act as the backend, paste this line into another terminal:
 
 . {environment}
 
@@ -320,8 +322,8 @@ The hook applies to all your projects, and refuses those commands while this ser
 
 {executable_path} hook uninstall claude
 
-The policy is {dir}/policy.toml. It gates every action. org_token_mint takes two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
-Ctrl-C stops the server; the data stays."#,
+The policy is {dir}/policy.toml. It gates every action. org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
+Ctrl-C stops the server; the data is kept."#,
         dir = dir.display(),
         environment = quoted(environment),
         executable_path = quoted(&config::executable_path()),

@@ -31,13 +31,13 @@ use crate::{
 pub(super) struct ReceiptArgs {
     #[command(subcommand)]
     check: Option<ReceiptCommand>,
-    /// The id of the approval, as `show` prints it in full.
+    /// The approval's full id, as printed by `show`.
     #[arg(required = true)]
     id: Option<Uuid>,
     /// The namespace of the approval.
     #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
     namespace: Namespace,
-    /// The file to write. Default: receipt-ID.json
+    /// The file to write [default: receipt-ID.json]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// The configuration file.
@@ -47,15 +47,15 @@ pub(super) struct ReceiptArgs {
 
 #[derive(clap::Subcommand)]
 enum ReceiptCommand {
-    /// Check a receipt and print its events. This needs no network and no database. Exit codes: 0
-    /// verified, 1 altered, 2 cannot verify.
+    /// Verify a receipt offline and print its events. Exit codes: 0 verified, 1 altered, 2 cannot
+    /// verify.
     #[command(
         after_help = "Examples:\n  approval-authority receipt check receipt.json --key \"$(cat approvals.pub)\""
     )]
     Check {
-        /// The receipt.
+        /// The receipt file.
         file: PathBuf,
-        /// A public key that you trust, from `key new`; can be repeated.
+        /// A trusted public key, from `key new`; can be repeated.
         #[arg(long = "key", value_name = "KEY", required = true, value_parser = PublicKey::parse)]
         keys: Vec<PublicKey>,
     },
@@ -67,7 +67,7 @@ pub(super) struct AuditArgs {
     /// Check only this namespace.
     #[arg(long, value_parser = |name: &str| Namespace::parse(name))]
     namespace: Option<Namespace>,
-    /// A public key that you trust; can be repeated. Default: the server's own.
+    /// A trusted public key; can be repeated [default: the server's key]
     #[arg(long = "key", value_name = "KEY", value_parser = PublicKey::parse)]
     keys: Vec<PublicKey>,
     /// An older receipt or signed head, which the log must extend; can be repeated.
@@ -117,7 +117,7 @@ pub(super) async fn receipt(arguments: ReceiptArgs) -> ExitCode {
     let done = match (check, id) {
         (Some(ReceiptCommand::Check { file, keys }), _) => return check_receipt(&file, &keys),
         (None, Some(id)) => write_receipt(id, &namespace, output, &config).await,
-        (None, None) => Err(anyhow!("name an approval")),
+        (None, None) => Err(anyhow!("an approval id is required")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -177,7 +177,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
     let AuditArgs { namespace, mut keys, seen, config } = arguments;
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     if keys.is_empty() {
-        let evidence = config.evidence.as_ref().context("name a public key with --key")?;
+        let evidence = config.evidence.as_ref().context("pass a public key with --key")?;
         keys.push(evidence.private_key().map_err(Error::msg)?.public().clone());
     }
     let seen = seen
@@ -220,7 +220,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
     for Checkpoint { origin, .. } in &unknown {
-        print_line!("altered: the database has another history than the log {}", Sentence(origin));
+        print_line!("altered: the database's history differs from the log {}", Sentence(origin));
         worst = Some(AuditOutcome::Altered);
     }
     worst.context("there are no events")
@@ -244,7 +244,9 @@ async fn audit_log(
     match Checkpoint::verify(note, keys) {
         Ok(checkpoint) if is_its_own(&checkpoint) => checkpoints.insert(0, checkpoint),
         Ok(_) => {
-            return Ok(Err(VerifyError::Altered("the signed head is of another log".to_owned())));
+            return Ok(Err(VerifyError::Altered(
+                "the signed head belongs to another log".to_owned(),
+            )));
         }
         Err(error) => return Ok(Err(error)),
     }
@@ -277,11 +279,12 @@ pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Res
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => bail!("the namespace {namespace} has no approval {id}"),
         Ok(Err(NotErased::InForce)) => {
-            bail!("{id} is open, or its denial is still in force; try again when it has ended")
+            bail!("{id} is open, or its denial's cooldown is still active; try again later")
         }
-        Ok(Err(NotErased::Already)) => bail!("{id} was erased before"),
+        Ok(Err(NotErased::Already)) => bail!("{id} is already erased"),
         Err(failure @ StoreError::Denied(_)) => {
-            return Err(anyhow!(failure).context("database.url must be the schema owner's here"));
+            return Err(anyhow!(failure)
+                .context("this command needs the schema owner's login in database.url"));
         }
         Err(failure) => return Err(failure.into()),
     }
@@ -291,7 +294,7 @@ pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Res
 /// Makes a key. Writes the private half to a file and prints the public half.
 pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
     if file.exists() {
-        bail!("{} exists; a key that is overwritten cannot be restored", file.display());
+        bail!("{} already exists; refusing to overwrite a key", file.display());
     }
     let (key, text) = random_key(name)?;
     private_file::write(file, &text).with_context(|| format!("cannot write {}", file.display()))?;
@@ -304,6 +307,6 @@ pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
 /// A new key, and the content of its file.
 pub(super) fn random_key(name: &str) -> Result<(PrivateKey, String)> {
     let mut seed = [0; 32];
-    aws_lc_rs::rand::fill(&mut seed).context("no random numbers")?;
+    aws_lc_rs::rand::fill(&mut seed).context("cannot generate random numbers")?;
     PrivateKey::new(name, &seed).map_err(|why| anyhow!(why))
 }

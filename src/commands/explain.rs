@@ -32,20 +32,20 @@ pub(super) struct ExplainArgs {
     /// The path and the query.
     #[arg(required_unless_present = "action")]
     path: Option<String>,
-    /// The backend that the proxy names. Without it, the top-level routes and tools apply.
+    /// The backend that the proxy selects [default: the top-level routes and tools]
     #[arg(long, value_name = "NAME", conflicts_with = "action")]
     backend: Option<String>,
     /// A header, such as "X-Team: red"; can be repeated.
     #[arg(long = "header", value_name = "HEADER", value_parser = header)]
     headers: Vec<(String, String)>,
-    /// The body, or @FILE for the content of a file.
+    /// The body, or @FILE to read it from a file.
     #[arg(long, default_value = "", hide_default_value = true)]
     body: String,
     /// The configuration file. Without --principal, only policy.file, mcp and proxy matter
     /// [default: approval-authority.toml, or dev.toml in the directory of dev]
     #[arg(long)]
     config: Option<PathBuf>,
-    /// The caller, such as tokens:backend: reads the rest of its budgets from the database.
+    /// The caller, such as tokens:backend. Its remaining budgets are read from the database.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| Principal::parse(name))]
     principal: Option<Principal>,
     #[command(flatten)]
@@ -96,13 +96,13 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         ..HttpRequest::default()
     };
     if policy.backends().is_empty() {
-        print_line!("refuse: the policy has no routes or tools, so the service for proxies is off");
+        print_line!("refuse: the policy has no routes or tools, so proxy checks are disabled");
         return Ok(());
     }
     let backend = policy.backends().get(arguments.backend.as_deref()).map_err(|why| {
         let names = policy.backends().iter().filter_map(|backend| backend.name.as_ref());
         match names.map(|name| name.as_str()).collect::<Vec<_>>().join(", ") {
-            names if names.is_empty() => anyhow!("{why}: leave out --backend"),
+            names if names.is_empty() => anyhow!("{why}: omit --backend"),
             names => anyhow!("{why}: set --backend to one of {names}"),
         }
     })?;
@@ -169,7 +169,7 @@ async fn describe_gated(
         let _ = write!(text, "\nA held request waits up to {wait:?} for the decision.");
     }
     if *idempotent {
-        text.push_str("\nA request with the same Idempotency-Key passes again.");
+        text.push_str("\nA retry with the same Idempotency-Key is allowed again.");
     }
     Ok(text)
 }

@@ -66,7 +66,7 @@ impl Budgets {
             }
         }
         if self.0.is_none() && !charges.is_empty() {
-            lines += "\nif nothing is used yet: name the caller with --principal";
+            lines += "\nassuming the budget is unused: pass --principal to check a caller's usage";
         }
         Ok(match has_room {
             true => format!("allow: {what}, within a budget{lines}"),

@@ -25,13 +25,13 @@ use super::explain_budgets::Budgets;
 #[derive(clap::Args)]
 #[group(skip)]
 pub(super) struct OperationArgs {
-    /// The action of an operation, instead of a request behind a proxy.
+    /// Explain an operation with this action, instead of an HTTP request.
     #[arg(long, value_name = "NAME", requires = "workspace", conflicts_with = "method", value_parser = |name: &str| Action::parse(name))]
     action: Option<Action>,
     /// The workspace of the operation.
     #[arg(long, value_name = "ID", requires = "action", value_parser = |id: &str| WorkspaceId::parse(id))]
     workspace: Option<WorkspaceId>,
-    /// A workspace above it, the nearest first; can be repeated.
+    /// An ancestor of the workspace, nearest first; can be repeated.
     #[arg(long = "below", value_name = "ID", requires = "action", value_parser = |id: &str| WorkspaceId::parse(id))]
     above: Vec<WorkspaceId>,
     /// The context of the operation, as JSON.
@@ -93,7 +93,7 @@ async fn explain(
         Err(error) => return Ok(format!("refuse: {what}. {}", Sentence(&error.to_string()))),
     };
     if path.len() == 1 && policy.reads_path(action) {
-        text.push_str("\nif nothing is above the workspace: name what is with --below");
+        text.push_str("\nassuming the workspace has no ancestors: list them with --below");
     }
     Ok(text + &amounts(policy, operation) + &case_explanation(policy, operation, path, &[]))
 }
@@ -134,7 +134,8 @@ pub(super) fn case_explanation(
                     fields.iter().map(String::as_str).partition(is_rest);
                 if !named.is_empty() {
                     text += &format!(
-                        "\ncase {number} would allow it, but does not read these members of the context: {}. If they do not matter, name them in others",
+                        "\ncase {number} would allow it, but does not read these context \
+                         fields: {}. If they do not matter, list them in others",
                         Sentence(&named.join(", "))
                     );
                 }
@@ -153,16 +154,16 @@ pub(super) fn case_explanation(
                 return format!("{text}\nbecause case {number} allows it: {when}");
             }
             (CaseMatch::Yes, CaseTerms::Approvals { .. }) => {
-                return format!("{text}\nbecause case {number} sets the terms: {when}");
+                return format!("{text}\nbecause case {number} applies: {when}");
             }
             (CaseMatch::Unknown, _) => break,
         }
     }
     if has_budget {
-        return format!("{text}\nbeyond that, the action's own terms apply");
+        return format!("{text}\nover the budget, the action's own rule applies");
     }
     let count = rule.cases.len();
-    format!("{text}\nbecause none of the {count} cases fits, and the action's own terms apply")
+    format!("{text}\nbecause none of the {count} cases matches, so the action's own rule applies")
 }
 
 /// The context fields that a case reads or sums, as in ` with amount = 50`.
@@ -191,7 +192,7 @@ pub(super) fn people(terms: &Terms) -> String {
         [] => count,
         groups => {
             let groups: Vec<&str> = groups.iter().map(Principal::as_str).collect();
-            format!("{count}, at least one of each: {}", groups.join(", "))
+            format!("{count}, at least one from each of: {}", groups.join(", "))
         }
     }
 }

@@ -145,7 +145,7 @@ fn key_set(file: &Path) -> Result<KeySet, FileErrors> {
         std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
     let keys = KeySet::parse(&json).map_err(file_error)?;
     if keys.is_empty() {
-        return Err(file_error("holds no key that can be used".to_owned()));
+        return Err(file_error("contains no usable key".to_owned()));
     }
     Ok(keys)
 }

@@ -60,7 +60,7 @@ Examples:
   approval-authority man | man -l -
   approval-authority man --dir /usr/local/share/man/man1")]
 pub(super) struct Man {
-    /// Write a page for every command into this folder.
+    /// Write a page for every command into this directory.
     #[arg(long)]
     dir: Option<PathBuf>,
 }

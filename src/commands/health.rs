@@ -13,14 +13,14 @@ use crate::{auth::http_client, config::Config};
 
 pub(super) async fn run(config: PathBuf, seconds: u64) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
-    let listen = config.admin.listen.context("admin.listen is off, and `health` asks there")?;
+    let listen = config.admin.listen.context("`health` needs admin.listen, which is off")?;
     let address = reachable(listen)?;
     let url = Url::parse(&format!("http://{address}/readyz"))?;
     match get(url, Duration::from_secs(seconds)).await {
         Ok((StatusCode::OK, _)) => Ok(()),
         Ok((_, state)) => bail!("the server on {address} is not ready: {}", state.trim_end()),
-        Err(error) if error.is_timeout() => bail!("no answer from {address} within {seconds} s"),
-        Err(error) => Err(error.without_url()).context(format!("no answer from {address}")),
+        Err(error) if error.is_timeout() => bail!("no response from {address} within {seconds} s"),
+        Err(error) => Err(error.without_url()).context(format!("no response from {address}")),
     }
 }
 
@@ -33,7 +33,7 @@ async fn get(url: Url, timeout: Duration) -> reqwest::Result<(StatusCode, String
 /// The address for connecting from this machine to a server that listens there.
 fn reachable(listen: SocketAddr) -> Result<SocketAddr> {
     if listen.port() == 0 {
-        bail!("admin.listen = {listen} takes any free port, so `health` cannot know it");
+        bail!("admin.listen = {listen} uses a random port, which `health` cannot find");
     }
     let ip = match listen.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),

@@ -32,18 +32,18 @@ pub(super) struct MigrateArgs {
     /// database.
     #[arg(long, conflicts_with_all = ["new_history", "stopped", "release_budgets"])]
     status: bool,
-    /// Start a new history after a restore, before any server starts: end every open approval
-    /// and refuse old cursors.
+    /// Start a new history after a restore, before any server starts: expire all open approvals and
+    /// invalidate old cursors.
     #[arg(long)]
     new_history: bool,
     /// First load this dump from `pg_dump -Fc` into the private PostgreSQL, which must be empty.
     #[arg(long, value_name = "FILE", requires = "new_history", conflicts_with = "status")]
     restore: Option<PathBuf>,
-    /// Start the new history with every namespace stopped, so that approvers can first repeat the
-    /// stops that the backup lacks.
+    /// Start the new history with every namespace stopped, so that approvers can first recreate the
+    /// stops that are missing from the backup.
     #[arg(long, requires = "new_history")]
     stopped: bool,
-    /// Let budgets allow operations again. After a restore, each counts as used up for one window.
+    /// Re-enable budgets. After a restore, each budget counts as used up for one window.
     #[arg(long)]
     release_budgets: bool,
 }
@@ -53,7 +53,7 @@ pub(super) async fn run(arguments: MigrateArgs) -> Result<()> {
     let done = migrate(&config, &arguments).await;
     done.map_err(|error| match error.downcast_ref() {
         Some(StoreError::Denied(_)) => {
-            error.context("database.url must be the schema owner's here")
+            error.context("this command needs the schema owner's login in database.url")
         }
         Some(_) | None => error,
     })
@@ -95,7 +95,8 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
         config.database.data_dir.as_deref().map(PrivateDatabase::finish_restore).transpose()?;
         if !release_budgets {
             print_line!(
-                "Each budget counts as used up for one window. `migrate --release-budgets` ends this wait."
+                "Each budget counts as used up for one window. To re-enable budgets sooner, run \
+                 `migrate --release-budgets`."
             );
         }
     } else if is_compatible && store.has_unfinished_history().await? {
@@ -104,10 +105,12 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     }
     if release_budgets {
         store.release_budgets().await?;
-        print_line!("Budgets allow operations again. Uses that a restore has lost do not count.");
+        print_line!(
+            "Budgets allow operations again. Usage that was lost in a restore is not counted."
+        );
     }
     if status && !is_compatible {
-        bail!("this release cannot serve from the database as it is");
+        bail!("this release cannot use the database in its current state");
     }
     Ok(())
 }
@@ -126,7 +129,7 @@ async fn restore(config: &Config, dump: &Path) -> Result<OwnerStore> {
 async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
     // Its lock belongs to a session.
     if store.session_mode().await? != SessionMode::Dedicated {
-        bail!("database.url must lead past the pooler here");
+        bail!("this command needs a database.url that bypasses the pooler");
     }
     let signed = signed_namespaces(config)?;
     let mut to_stop = BTreeSet::new();
@@ -140,7 +143,7 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     let executor = Executor::new(begun.store.clone());
     for namespace in store.namespaces().await? {
         let ended = executor.begin_history(&namespace).await?;
-        print_line!("{namespace}: a new history; open approvals ended: {ended}");
+        print_line!("{namespace}: started a new history; open approvals expired: {ended}");
     }
     // While servers still refuse to start, so that no call gets ahead of the stops.
     for namespace in to_stop {
@@ -149,9 +152,7 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     begun.store.end_restored_logins().await?;
     begun.end().await?;
     print_line!("Stops and denials made since the backup are lost. Approvers must repeat them.");
-    print_line!(
-        "Series have forgotten their runs since the backup, so an outdated request gets no warning."
-    );
+    print_line!("Series runs since the backup are lost, so a stale request may show no warning.");
     if !store.passkeys(None).await?.is_empty() {
         print_line!(
             "Passkeys that were removed since the backup work again: check `passkeys list`. Open invitations were cancelled."

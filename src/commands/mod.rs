@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use approval_api::names::Namespace;
 use approval_cli::exit;
-use clap::{CommandFactory, Parser, Subcommand, error::ErrorKind};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use tokio::runtime;
 use uuid::Uuid;
 
@@ -29,6 +29,7 @@ mod explain_operation;
 mod files;
 mod generate;
 mod health;
+mod help;
 mod init;
 mod logs;
 mod mcp;
@@ -43,13 +44,14 @@ mod proxy;
 mod serve;
 mod token;
 
-/// Ask a person before a destructive operation, and permit it once.
+/// Require a person's approval for destructive operations.
 #[derive(Parser)]
 #[command(
     version,
     after_help = "\
-Exit codes of the commands that call the authority: 0 done, or allowed; 1 failure; 2 usage; 3 held, approvers have been \
-asked; 4 credential; 5 refused by an approver, by the policy, or because you lack a role; 6 too late; 7 try again.
+Exit codes of commands that call the authority: 0 success or allowed; 1 failure; 2 usage error; \
+3 held for approval; 4 invalid credential; 5 refused by an approver, the policy or a missing \
+role; 6 the state has changed; 7 try again.
 
 Examples:
   approval-authority dev
@@ -63,12 +65,12 @@ struct CommandLine {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Try the service: with a private PostgreSQL, a sample policy, and tokens for a backend and
-    /// two people.
+    /// Try the service locally. Starts a private PostgreSQL, with a sample policy and tokens for a
+    /// backend and two people.
     #[command(after_help = "Examples:\n  approval-authority dev --listen 127.0.0.1:50052")]
     Dev(dev::DevArgs),
-    /// Write a working installation into the current directory: configuration, policy, tokens, keys
-    /// and a Caddyfile.
+    /// Set up an installation in the current directory. Writes the configuration, policy, tokens,
+    /// keys and a Caddyfile.
     #[command(after_help = "\
 Examples:
   approval-authority init https://approvals.example.com --approver alice --approver bob")]
@@ -88,20 +90,21 @@ Examples:
   approval-authority migrate --config approval-authority.toml --status
   approval-authority migrate --new-history --stopped")]
     Migrate(migrate::MigrateArgs),
-    /// Print a link and a QR code with which a person creates a passkey. It works once, for 24
-    /// hours. Needs the login of the schema's owner.
+    /// Invite a person to create a passkey. Prints a link and a QR code that work once, within 24
+    /// hours. Needs the schema owner's login.
     #[command(after_help = "Examples:\n  approval-authority invite alice")]
     Invite(passkeys::InviteArgs),
     /// List and remove passkeys and invitations.
     #[command(subcommand)]
     Passkeys(passkeys::PasskeysCommand),
-    /// Lift a stop that no approver or admin can lift, as the schema's owner. The event log records
-    /// it.
+    /// Resume from a stop when no approver or admin can. Needs the schema owner's login, and is
+    /// recorded in the event log.
     #[command(
-        after_help = "Examples:\n  approval-authority force-resume 2233aabb --reason \"no approver can lift it\""
+        after_help = "Examples:\n  approval-authority force-resume 2233aabb --reason \"no approver is \
+             available\""
     )]
     ForceResume(owner_stops::ForceResume),
-    /// Ask this machine's server whether it is ready. Exit code 0 if it is, else 1.
+    /// Check whether the local server is ready. Exits with 0 if it is, and with 1 otherwise.
     #[command(
         after_help = "Examples:\n  approval-authority health --config approval-authority.toml"
     )]
@@ -109,15 +112,14 @@ Examples:
         /// The configuration file.
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
-        /// How long to wait for an answer, in seconds.
+        /// How long to wait for a response, in seconds.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=60))]
         timeout: u64,
     },
     /// Draft and check policies.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Print what the policy does with an operation, or with an HTTP request behind a proxy. It
-    /// needs no server.
+    /// Show what the policy does with an operation or HTTP request. Needs no server.
     #[command(after_help = "\
 Examples:
   approval-authority explain --action refund --workspace w1 --context '{\"amount\": 2000, \"currency\": \"EUR\"}'
@@ -127,24 +129,25 @@ Examples:
     /// Create tokens.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Write a file that proves who asked for one approval, who approved it and what became of it.
+    /// Write or verify a receipt for an approval. A receipt proves who requested it, who decided,
+    /// and the outcome.
     #[command(
         after_help = "Examples:\n  approval-authority receipt 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Receipt(evidence::ReceiptArgs),
-    /// Check that nobody has changed an event or an approval. Exit codes: 0 verified, 1 altered, 2
-    /// cannot verify, 3 verified with limits.
+    /// Verify that no event or approval was altered. Exit codes: 0 verified, 1 altered, 2 cannot
+    /// verify, 3 verified with limits.
     #[command(
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]
     Audit(evidence::AuditArgs),
-    /// Remove the names, reasons and context of a closed approval, as the schema's owner. All
-    /// proofs stay valid.
+    /// Erase the names, reasons and context of a closed approval. All proofs stay valid. Needs the
+    /// schema owner's login.
     #[command(
         after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Erase {
-        /// The id of the approval, as `show` prints it in full.
+        /// The approval's full id, as printed by `show`.
         id: Uuid,
         /// The namespace of the approval.
         #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
@@ -153,19 +156,17 @@ Examples:
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
     },
-    /// Create keys for `[evidence]`.
+    /// Create signing keys for `[evidence]`.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Test the endpoints of notifications, and send events again.
+    /// Test notification endpoints, and replay events.
     #[command(subcommand)]
     Notify(NotifyCommand),
     #[command(flatten)]
     People(Box<approval_cli::Command>),
-    /// Start an MCP server that speaks stdio, and hold its tool calls until a person has approved
-    /// them.
+    /// Gate the tool calls of a stdio MCP server.
     Mcp(Box<mcp::McpArgs>),
-    /// Run a reverse proxy in front of an HTTP API, and hold its requests until a person has
-    /// approved them.
+    /// Gate an HTTP API with a reverse proxy.
     Proxy(Box<proxy::ProxyArgs>),
     /// Print the completion script for a shell.
     Completions(generate::Completions),
@@ -184,13 +185,13 @@ enum NotifyCommand {
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
     },
-    /// Send events again. Without --from: try at once to send the next one, also after the receiver
-    /// has refused.
+    /// Replay events to an endpoint. Without --from, retry the next event now, even if the receiver
+    /// refused it.
     #[command(after_help = "Examples:\n  approval-authority notify replay audit --from 1200")]
     Replay {
         /// The name of the endpoint.
         name: String,
-        /// The first revision to send again. A later one than the next skips events.
+        /// The first revision to send. A revision after the next undelivered one skips events.
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         from: Option<i64>,
         /// The namespace of the revision.
@@ -204,20 +205,20 @@ enum NotifyCommand {
 
 #[derive(Subcommand)]
 enum PolicyCommand {
-    /// Print what a policy means, or every mistake in it.
+    /// Validate a policy, and print a summary or all its errors.
     #[command(after_help = "\
 Examples:
   approval-authority policy check policy.toml
   approval-authority policy check --config approval-authority.toml")]
     Check {
-        /// The policy file [default: that of the configuration]
+        /// The policy file [default: policy.file from the configuration]
         #[arg(required_unless_present = "config")]
         file: Option<PathBuf>,
         /// Also check that this configuration has what the policy needs.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
-    /// Print the recorded requests that another policy would have treated differently.
+    /// List past requests that a new policy would treat differently.
     Compare(Box<compare::Compare>),
     /// Print a backend for the policy, from an OpenAPI description or the tools of an MCP server.
     Draft(draft::DraftArgs),
@@ -225,22 +226,22 @@ Examples:
 
 #[derive(Subcommand)]
 enum KeyCommand {
-    /// Write a new private key to a file, and print its public key. Give the public key to those
-    /// who check receipts.
+    /// Write a new private key to a file, and print its public key. Share the public key with
+    /// anyone who verifies receipts.
     #[command(
         after_help = "Examples:\n  approval-authority key new approvals.example.com evidence.key"
     )]
     New {
-        /// The name of the authority. It is in each signed head.
+        /// The name of the authority, which appears in every signed head.
         name: String,
-        /// The new file.
+        /// The file to create.
         file: PathBuf,
     },
 }
 
 #[derive(Subcommand)]
 enum TokenCommand {
-    /// Print a new random token, once, and its entry for tokens.toml.
+    /// Generate a token, and print it with its entry for tokens.toml.
     #[command(after_help = "\
 Examples:
   approval-authority token new workspace-server
@@ -248,7 +249,7 @@ Examples:
     New {
         /// The owner of the token. The principal is tokens:SUBJECT.
         subject: String,
-        /// A group, which policy.toml names as tokens:GROUP; can be repeated.
+        /// A group, which policy.toml refers to as tokens:GROUP; can be repeated.
         #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
     },
@@ -339,15 +340,16 @@ fn report_error(error: anyhow::Error) -> ExitCode {
 /// Parses the command line. Prints help or an error if it must, and exits.
 fn parse() -> CommandLine {
     let typed = config::command_line();
-    CommandLine::try_parse_from(&typed).unwrap_or_else(|error| {
+    let matches = help::with_groups(CommandLine::command()).try_get_matches_from(&typed);
+    matches.and_then(|matches| CommandLine::from_arg_matches(&matches)).unwrap_or_else(|error| {
         approval_cli::hook::exit_if_run_by_agent(&typed, &error);
         let is_gate = typed.get(1).is_some_and(|command| command == "require");
         let is_help_alone = typed.len() == 3 && (typed[2] == "-h" || typed[2] == "--help");
         if error.kind() == ErrorKind::DisplayHelp && is_gate && !is_help_alone {
             // `require "$WORKSPACE" ACTION && delete` must not delete a workspace whose name begins
             // with -h.
-            let why = "help was asked for beside other arguments, so nothing was required; \
-                       write -- before a WORKSPACE that can begin with -";
+            let why = "--help cannot be combined with other arguments, so nothing was requested; \
+                 write -- before a WORKSPACE that can begin with -";
             CommandLine::command().error(ErrorKind::ArgumentConflict, why).exit()
         }
         error.exit()

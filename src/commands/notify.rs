@@ -16,7 +16,7 @@ pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
     let sent = Endpoint::new(endpoint)?.test().await;
-    sent.map_err(|failure| anyhow!("{name} did not take the message: {failure}"))?;
+    sent.map_err(|failure| anyhow!("{name} did not accept the message: {failure}"))?;
     if endpoint.kind == EndpointKind::Teams {
         // A workflow responds before it posts, and can still fail.
         print_line!(
@@ -44,16 +44,19 @@ pub(super) async fn replay(
         None => None,
     };
     // The server that delivers loses its lease. It reads the cursors again when it has a new one.
-    let lease = store.take_endpoint(name, true).await?.context("the endpoint was not taken")?;
+    let lease =
+        store.take_endpoint(name, true).await?.context("cannot acquire the endpoint's lease")?;
     if let Some(cursor) = cursor
         && !store.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
     {
-        bail!("somebody else replays this endpoint; nothing was changed");
+        bail!("another replay of this endpoint is in progress; nothing was changed");
     }
     store.extend_lease(&lease, std::time::Duration::ZERO).await?;
     match from {
-        Some(revision) => print_line!("{name} gets the events of {namespace} from {revision} on"),
-        None => print_line!("{name} gets its next event now"),
+        Some(revision) => print_line!(
+            "{name} will receive the events of {namespace}, starting at revision {revision}"
+        ),
+        None => print_line!("retrying the next event for {name} now"),
     }
     Ok(())
 }
@@ -69,7 +72,9 @@ async fn before(store: &Store, namespace: &Namespace, revision: i64) -> Result<P
     let log = log.await?;
     match tag {
         Some(tag) => Ok(Position { revision: before, tag }),
-        None => bail!("--from must be from {} to {} in {namespace}", log.floor + 1, log.head + 1),
+        None => {
+            bail!("--from must be between {} and {} in {namespace}", log.floor + 1, log.head + 1)
+        }
     }
 }
 

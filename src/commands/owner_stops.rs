@@ -23,7 +23,7 @@ use crate::{
 /// Arguments of `force-resume`.
 #[derive(clap::Args)]
 pub(super) struct ForceResume {
-    /// The id of the stop: complete, or as `stops` prints it.
+    /// The stop's id, or the short id that `stops` prints.
     stop: String,
     /// The reason, for the event log.
     #[arg(long, short, value_name = "TEXT", value_parser = reason)]
@@ -35,7 +35,7 @@ pub(super) struct ForceResume {
 
 fn reason(text: &str) -> Result<Text, String> {
     let reason = Text::parse(text)?;
-    if reason.is_blank() { Err("must say why".to_owned()) } else { Ok(reason) }
+    if reason.is_blank() { Err("must not be blank".to_owned()) } else { Ok(reason) }
 }
 
 /// Lifts a stop, whoever it names.
@@ -77,10 +77,10 @@ pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> R
 /// The stops in force, one on each line, below a heading.
 pub(super) fn list(stops: &[Stop]) -> String {
     if stops.is_empty() {
-        return "No stop is in force.".to_owned();
+        return "No stops are active.".to_owned();
     }
     let lines = stops.iter().map(|stop| format!("\n  {}  {}", stop.id, describe(stop)));
-    format!("Stops in force:{}", lines.collect::<String>())
+    format!("Active stops:{}", lines.collect::<String>())
 }
 
 fn describe(stop: &Stop) -> String {
@@ -98,7 +98,7 @@ async fn owner(store: &Store) -> Result<Principal> {
             Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg)
         }
         LogPrivileges::Append | LogPrivileges::Insufficient(_) => {
-            bail!("database.url must be the schema owner's here")
+            bail!("this command needs the schema owner's login in database.url")
         }
     }
 }

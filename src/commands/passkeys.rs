@@ -31,7 +31,7 @@ use crate::{
 /// Arguments of `invite`.
 #[derive(clap::Args)]
 pub(super) struct InviteArgs {
-    /// The person. The policy must give passkeys:NAME a role.
+    /// The person to invite. The policy must give passkeys:NAME a role.
     name: String,
     /// The configuration file.
     #[arg(long, default_value = "approval-authority.toml")]
@@ -47,8 +47,8 @@ pub(super) enum PasskeysCommand {
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
     },
-    /// Remove a passkey and end its sessions, or cancel an invitation. Needs the login of the
-    /// schema's owner.
+    /// Remove a passkey and close its sessions, or cancel an invitation. Needs the schema owner's
+    /// login.
     #[command(after_help = "\
 Examples:
   approval-authority passkeys remove 6f1c0a52-93d4-4b7e-8a15-2c9e7d40b3f8
@@ -83,8 +83,8 @@ pub(super) async fn print_invitation(
     let link = passkeys::invite(owner, public_url, principal).await.map_err(as_owner)?;
     let name = principal.subject();
     print_line!("{}\n", qr_code(&link)?);
-    print_line!("Let {name} scan this code with their phone, or send them the link privately.");
-    print_line!("It works once, for 24 hours. Whoever uses it can sign in as {name}.\n");
+    print_line!("Ask {name} to scan this code with their phone, or send them the link privately.");
+    print_line!("It works once, within 24 hours. Anyone who has it can sign in as {name}.\n");
     print_line!("{link}");
     Ok(())
 }
@@ -101,7 +101,7 @@ pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
 async fn list(store: &Store) -> Result<()> {
     let records = usable(store).await?;
     if records.is_empty() {
-        print_line!("No passkeys. Invite somebody with `approval-authority invite NAME`.");
+        print_line!("No passkeys. Invite someone with `approval-authority invite NAME`.");
     }
     let width = records.iter().map(|record| record.principal.subject().chars().count()).max();
     let width = width.unwrap_or_default();
@@ -158,9 +158,8 @@ async fn open(config: &Path) -> Result<(Config, OwnerStore)> {
 
 fn as_owner(failure: StoreError) -> Error {
     match failure {
-        StoreError::Denied(_) => {
-            Error::from(failure).context("database.url must be the schema owner's here")
-        }
+        StoreError::Denied(_) => Error::from(failure)
+            .context("this command needs the schema owner's login in database.url"),
         failure => failure.into(),
     }
 }
@@ -193,7 +192,7 @@ fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
 /// Draws the light modules, which suits a dark background. A terminal is told to use one.
 fn qr_code(link: &str) -> Result<String> {
     let code = QrCode::with_error_correction_level(link, EcLevel::L)
-        .map_err(|error| anyhow!("the link does not fit a QR code: {error}"))?;
+        .map_err(|error| anyhow!("the link is too long for a QR code: {error}"))?;
     let code =
         code.render::<Dense1x2>().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build();
     if !stdout().is_terminal() {

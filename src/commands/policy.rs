@@ -28,7 +28,7 @@ const EMPTY_CELL: &str = "-";
 pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let config = config.map(RequestsConfig::load).transpose().map_err(|why| anyhow!(why))?;
     let configured = config.as_ref().and_then(|config| config.policy.file.as_deref());
-    let file = file.or(configured).context("the configuration names no policy.file")?;
+    let file = file.or(configured).context("the configuration does not set policy.file")?;
     let (text, policy) = files::read(file, |text| Ok((text.to_owned(), file::parse(text)?)))?;
     if let Some(RequestsConfig { proxy, mcp, .. }) = &config {
         let missing = config::missing_settings(proxy, mcp, policy.backends());
@@ -112,7 +112,7 @@ fn describe(policy: &Policy) -> String {
     }
     let holds = |role: Role| policy.bindings().iter().any(|binding| binding.role == role);
     let bindings = match policy.bindings() {
-        [] => "no bindings: nobody holds a role\n".to_owned(),
+        [] => "no bindings: nobody has a role\n".to_owned(),
         _ if holds(Role::Requester) && !holds(Role::Approver) => {
             format!("{bindings}\nno approver: every request waits until it expires\n")
         }
@@ -182,8 +182,8 @@ fn closed_paths(routes: &Routes) -> String {
         table.row([*gated, *wildcard, opener].map(ToString::to_string));
     }
     format!(
-        "\n{table}\nThese requests are refused, also with other segments before or among the fixed ones. Open a\n\
-         path only if the backend runs another handler for that method.\n"
+        "\n{table}\nThese requests are refused, even with extra segments before or between the \
+         literal ones. Open a\npath only if the backend has a separate handler for that method.\n"
     )
 }
 

@@ -12,7 +12,7 @@ pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
             bail!("a name must not be empty");
         }
         if let Some(bare) = name.strip_prefix("tokens:") {
-            bail!("{name:?}: leave \"tokens:\" away, as in {bare:?}");
+            bail!("{name:?}: omit \"tokens:\", as in {bare:?}");
         }
     }
     let token = tokens::new_token();
@@ -26,7 +26,10 @@ pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
         return Ok(());
     }
     print_line!("{token}\n");
-    print_line!("# It is not shown again. Its entry for tokens.toml, which holds no secret:\n");
+    print_line!(
+        "# The token is not shown again. Add this entry, which contains no secret, to \
+         tokens.toml:\n"
+    );
     print_line!("{}", entry.trim_end());
     Ok(())
 }

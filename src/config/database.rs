@@ -107,7 +107,7 @@ impl DatabaseConfig {
                 return Err("database.data_dir and a database URL are both set".to_owned());
             }
             *data_dir = std::path::absolute(dir.join(&*data_dir))
-                .map_err(|error| format!("database.data_dir is no path: {error}"))?;
+                .map_err(|error| format!("database.data_dir is not a valid path: {error}"))?;
             self.url = socket_url(data_dir, PRIVATE_SERVICE_LOGIN, PRIVATE_DATABASE);
         }
         if self.url.is_empty() {

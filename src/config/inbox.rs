@@ -71,7 +71,7 @@ impl TryFrom<String> for PublicUrl {
         let url = Url::parse(&text)
             .map_err(|_| "must be a URL, such as https://approvals.example.com")?;
         if !is_secure_url(&url) || url.host_str().is_none() {
-            return Err("must be an https URL: browsers send the session's cookie to it");
+            return Err("must be an https URL, because browsers send the session cookie to it");
         }
         if url.path() != "/"
             || url.query().is_some()
@@ -106,8 +106,9 @@ impl InboxConfig {
         let Self { listen, allow_plaintext, login, client_id, scopes, .. } = self;
         if !listen.ip().is_loopback() && !allow_plaintext {
             return Err(format!(
-                "inbox.listen = {listen} would take sessions in plaintext from the network; put a proxy that does TLS \
-                 on this machine, or set inbox.allow_plaintext = true where the network between them is private"
+                "inbox.listen = {listen} would accept session cookies in plaintext from the \
+                 network; run a TLS proxy on this machine, or set inbox.allow_plaintext = true \
+                 if the network between them is private"
             ));
         }
         if self.has_passkeys() {

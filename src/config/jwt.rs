@@ -75,7 +75,10 @@ impl TryFrom<String> for JwksSource {
         match url.scheme() {
             "https" => Ok(Self::Url(url)),
             "http" if is_loopback(&url) => Ok(Self::Url(url)),
-            _ => Err("must be an https URL: whoever can change the keys can be anybody"),
+            _ => {
+                Err("must be an https URL, because anyone who can change the keys can impersonate \
+                 any user")
+            }
         }
     }
 }
@@ -105,7 +108,8 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
         if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
             return Err(format!(
-                "auth.jwt.{name:?}: a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9, '-' and '_'"
+                "auth.jwt.{name:?}: a name must have 1 to {MAX_NAME_CHARS} characters of a-z, \
+                 0-9, '-' and '_'"
             ));
         }
         if RESERVED_NAMES.contains(&name.as_str()) {
@@ -114,7 +118,7 @@ pub(super) fn check(issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String>
         let claims = [&config.groups_claim, &config.alias_claim, &config.audience_claim];
         let claims = claims.into_iter().flatten();
         if [issuer, audience, subject_claim].into_iter().chain(claims).any(String::is_empty) {
-            return Err(format!("auth.jwt.{name}: no value may be empty"));
+            return Err(format!("auth.jwt.{name}: values must not be empty"));
         }
         if !max_lifetime.is_positive() {
             return Err(format!("auth.jwt.{name}.max_lifetime must be positive"));

@@ -170,7 +170,9 @@ fn address_or_none<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketA
     let text = String::deserialize(value)?;
     match text.as_str() {
         "" => Ok(None),
-        text => text.parse().map(Some).map_err(|_| Error::custom("admin.listen is no address")),
+        text => {
+            text.parse().map(Some).map_err(|_| Error::custom("admin.listen is not a valid address"))
+        }
     }
 }
 
@@ -329,13 +331,14 @@ impl Config {
         let ServerConfig { listen, allow_plaintext, tls, drain_grace, .. } = &self.server;
         if tls.is_none() && !listen.ip().is_loopback() && !allow_plaintext {
             return Err(format!(
-                "server.listen = {listen} would take tokens in plaintext from the network; \
-                 set server.tls, or server.allow_plaintext = true where something else does TLS"
+                "server.listen = {listen} would accept tokens in plaintext from the network; \
+                 set server.tls, or server.allow_plaintext = true if a proxy or service mesh \
+                 terminates TLS"
             ));
         }
         if self.auth.tokens.is_none() && self.auth.mtls.is_none() && self.auth.jwt.is_empty() {
             return Err(
-                "auth names no authenticator: set auth.tokens, auth.mtls or an auth.jwt.NAME"
+                "no authenticator is configured: set auth.tokens, auth.mtls or auth.jwt.NAME"
                     .to_owned(),
             );
         }
@@ -374,7 +377,8 @@ fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, 
     }
     if !key.contains("__") {
         return Err(format!(
-            "{ENV_PREFIX}{key} is no key; its table and its name are parted by \"__\""
+            "{ENV_PREFIX}{key} is not a configuration key; separate the table and the key with \
+             \"__\""
         ));
     }
     match value.to_str() {

@@ -99,7 +99,8 @@ pub(super) fn check(endpoints: &[NotifyConfig]) -> Result<(), String> {
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
         if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
             return Err(format!(
-                "notify: name = {name:?}: a name has 1 to {MAX_NAME_CHARS} characters of a-z, 0-9, '-' and '_'"
+                "notify: name = {name:?}: a name must have 1 to {MAX_NAME_CHARS} characters of \
+                 a-z, 0-9, '-' and '_'"
             ));
         }
         if !seen.insert(name) {
@@ -151,7 +152,7 @@ mod tests {
             (MAIL.replace("email", "ntfy"), "has from or to"),
             (format!("{WEBHOOK}allow_plaintext = true"), "has allow_plaintext"),
             (MAIL.replace("alice@example.com", "alice"), "invalid"),
-            (WEBHOOK.replace("audit", "Audit log"), "a name has"),
+            (WEBHOOK.replace("audit", "Audit log"), "a name must have"),
             (WEBHOOK.replace("url_file", "url"), "unknown field"),
         ] {
             let error = checked(&text).expect_err(why);

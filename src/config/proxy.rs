@@ -125,7 +125,7 @@ impl TryFrom<String> for RequestIdHeader {
 
     fn try_from(name: String) -> Result<Self, Self::Error> {
         let name = http::HeaderName::try_from(name).map(|name| Self(name.to_string()));
-        name.map_err(|_| "must be the name of a header, such as \"x-request-id\"")
+        name.map_err(|_| "must be a header name, such as \"x-request-id\"")
     }
 }
 
@@ -213,8 +213,8 @@ pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backend
     }
     if mcp.path.0.is_empty() && backends.iter().any(|one| has_tools(one) && has_routes(one)) {
         missing.push(
-            "the policy has tools beside routes, so set mcp.path to the path of the MCP server; \
-             tools for the command `mcp` can have a backend of their own instead"
+            "the policy has both tools and routes, so set mcp.path to the MCP server's path; if \
+             the tools are for the `mcp` command, give them their own backend instead"
                 .to_owned(),
         );
     }
@@ -249,8 +249,8 @@ impl RequestsConfig {
         let keys: toml::Table = document::parse(&text).unwrap_or_default();
         // These parts are all optional, so a policy would pass for an empty configuration.
         if POLICY_KEYS.iter().any(|key| keys.contains_key(*key)) {
-            let why =
-                "is a policy, but --config takes the configuration that names it in policy.file";
+            let why = "is a policy, but --config expects the configuration file, which refers to the \
+                 policy in policy.file";
             return Err(format!("{} {why}", file.display()));
         }
         let mut read: Self =

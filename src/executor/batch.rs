@@ -79,7 +79,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
                 return jobs;
             }
             Err(failure @ StoreError::Unavailable(_)) if attempts < MAX_ATTEMPTS => {
-                failure.log("trying a batch again");
+                failure.log("retrying a batch");
             }
             Err(failure) => {
                 fail(jobs, failure);

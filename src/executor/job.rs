@@ -201,7 +201,7 @@ impl Job {
             (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),
             (Task::Require(..), Answer::Command(_))
             | (Task::Command(..) | Task::Deadlines(..), Answer::Gate(_) | Answer::NeedsCounts) => {
-                self.refuse(Error::internal("a command got the answer of another"));
+                self.refuse(Error::internal("a command received another command's reply"));
             }
         }
     }

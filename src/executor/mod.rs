@@ -234,7 +234,7 @@ impl Shared {
                 return found;
             };
             // A connection may have died unnoticed; the next one may work.
-            failure.log("trying a lookup again");
+            failure.log("retrying a lookup");
             self.store.look_up(&calls).await
         };
         let traces = jobs.iter().map(|job| &job.trace);

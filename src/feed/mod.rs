@@ -233,7 +233,7 @@ impl Feed {
                         lag.observe(namespace, published, head);
                     }
                 }
-                Err(failure) => failure.log("cannot poll the logs of events"),
+                Err(failure) => failure.log("cannot poll the event logs"),
             }
             METRICS.feed_lag.set(lag.longest().as_secs_f64());
         }
@@ -254,7 +254,7 @@ async fn follow(
         {
             let Some(tail) = tail.upgrade() else { return };
             if let Err(error) = publish(store, namespace, &tail, cache).await {
-                log_retry(&error, &format!("the log cannot be read; trying again ({namespace})"));
+                log_retry(&error, &format!("cannot read the event log; retrying ({namespace})"));
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             }

@@ -45,7 +45,7 @@ impl SendError {
 impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gone => f.write_str("the receiver wants no more messages (410 Gone)"),
+            Self::Gone => f.write_str("the receiver has unsubscribed (410 Gone)"),
             Self::Refused(why) | Self::Retryable { why, .. } => f.write_str(why),
         }
     }
@@ -61,11 +61,11 @@ impl ReceiverUrl {
     /// Reads a URL: `https`, or `http` on this machine.
     pub(super) fn parse(text: &str) -> Result<Self> {
         // The errors do not repeat the URL.
-        let url = Url::parse(text).context("holds no URL")?;
+        let url = Url::parse(text).context("does not contain a URL")?;
         if !is_secure_url(&url) {
-            bail!("must hold an https URL: anybody on the way could read the messages");
+            bail!("must contain an https URL, or the messages could be read in transit");
         }
-        Ok(Self { client: http_client::new(&url).context("no TLS")?, url })
+        Ok(Self { client: http_client::new(&url).context("cannot set up TLS")?, url })
     }
 
     /// Begins a request with a JSON body.
@@ -91,7 +91,7 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
     let response = response.map_err(|error| SendError::retryable(describe(error.without_url())))?;
     let status = response.status();
     // The body is left out: it can repeat the URL.
-    let why = format!("the receiver answered {status}");
+    let why = format!("the receiver returned {status}");
     match status {
         _ if status.is_success() => return Ok(()),
         StatusCode::GONE => return Err(SendError::Gone),

@@ -160,7 +160,11 @@ impl EndpointWorker {
             };
             channel.send(&message.without_user_text()).await?;
             let endpoint = &self.endpoint.name;
-            tracing::warn!(why, endpoint, "a message was refused, and sent without its words");
+            tracing::warn!(
+                why,
+                endpoint,
+                "a message was rejected, so it was resent without user-supplied text"
+            );
             Ok(())
         };
         self.attempt(backoff, sending).await

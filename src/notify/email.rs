@@ -51,16 +51,16 @@ impl Mailer {
         allow_plaintext: bool,
     ) -> Result<Self> {
         // The errors do not repeat the URL, which has a password in it.
-        let Ok(parsed) = Url::parse(url) else { bail!("holds no URL") };
+        let Ok(parsed) = Url::parse(url) else { bail!("does not contain a URL") };
         let has_tls = parsed.scheme() == "smtps" || parsed.query() == Some("tls=required");
         if !has_tls && !is_loopback(&parsed) && !allow_plaintext {
             bail!(
-                "must hold a URL with TLS, smtps://HOST or smtp://HOST?tls=required; \
-                 or set allow_plaintext = true where the network is private"
+                "must contain a URL with TLS, smtps://HOST or smtp://HOST?tls=required; or set \
+                 allow_plaintext = true if the network is private"
             );
         }
         let Ok(server) = AsyncSmtpTransport::<Tokio1Executor>::from_url(url) else {
-            bail!("must hold a URL such as smtps://USER:PASSWORD@HOST");
+            bail!("must contain a URL such as smtps://USER:PASSWORD@HOST");
         };
         // Strict servers refuse the short name of a machine.
         let name = ClientId::Domain(from.email.domain().to_owned());
@@ -82,7 +82,7 @@ impl Mailer {
             match self.deliver(&envelope.map_err(SendError::retryable)?, &mail).await {
                 Ok(()) => result = Ok(()),
                 Err(Some(error)) if error.is_permanent() => {
-                    tracing::warn!(to = %to.email, %error, "the mail server refuses a recipient");
+                    tracing::warn!(to = %to.email, %error, "the mail server rejected a recipient");
                 }
                 // All get it again: twice is better than never.
                 Err(error) => return Err(failure(error)),
@@ -134,7 +134,7 @@ impl Mailer {
 
 fn failure(error: Option<smtp::Error>) -> SendError {
     match error {
-        None => SendError::retryable("the mail server does not answer"),
+        None => SendError::retryable("the mail server did not respond"),
         Some(error) if error.is_permanent() => SendError::Refused(error.to_string()),
         Some(error) => SendError::retryable(error),
     }
@@ -165,6 +165,6 @@ mod tests {
         let mailer = Mailer::new(&url, person.clone(), vec![person], false).expect("a mailer");
         let mailer = Mailer { timeout: Duration::from_millis(50), ..mailer };
         let failure = mailer.send(&Message::test("mail")).await.expect_err("no answer");
-        assert_eq!(failure.to_string(), "the mail server does not answer");
+        assert_eq!(failure.to_string(), "the mail server did not respond");
     }
 }

@@ -210,8 +210,8 @@ impl Message {
         let fixed_subject = match (waiting, notices.len()) {
             (0, 1) => "1 approval has changed".to_owned(),
             (0, all) => format!("{all} approvals have changed"),
-            (1, _) => "1 request waits for a decision".to_owned(),
-            (waiting, _) => format!("{waiting} requests wait for a decision"),
+            (1, _) => "1 request is waiting for a decision".to_owned(),
+            (waiting, _) => format!("{waiting} requests are waiting for a decision"),
         };
         let subject = match &notices[..] {
             [one] => one.heading.clone(),
@@ -280,7 +280,7 @@ impl Message {
         let stop = convert::stop_event(0, event).stop.unwrap_or_default();
         let what = display::stopped(&stop.workspace_id, &stop.requester);
         let (word, fixed_subject) = match event.resumes {
-            true => ("Goes on", "Operations go on"),
+            true => ("Resumed", "Operations resumed"),
             false => ("Stopped", "Operations are stopped"),
         };
         let organisation = match *namespace == Namespace::default_namespace() {

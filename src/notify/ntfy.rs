@@ -35,10 +35,10 @@ impl Topic {
     /// JSON, no text gets into a header.
     pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
-        let (server, name) = path.rsplit_once('/').context("must hold the URL of a topic")?;
+        let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         if name.is_empty() || name.len() > 64 || !name.chars().all(allowed) {
-            bail!("must hold a URL that ends with a topic, as in https://ntfy.sh/TOPIC");
+            bail!("must contain a URL that ends with a topic, as in https://ntfy.sh/TOPIC");
         }
         address.url.set_path(&format!("{server}/"));
         Ok(Self { server: address, name: name.to_owned() })

@@ -54,7 +54,8 @@ impl Webhook {
 
 /// Reads a key. The errors do not repeat it.
 fn key(line: &str) -> Result<hmac::Key> {
-    let encoded = line.strip_prefix(KEY_PREFIX).context("must hold keys that begin with whsec_")?;
+    let encoded =
+        line.strip_prefix(KEY_PREFIX).context("must contain keys that begin with whsec_")?;
     let Ok(bytes) = STANDARD.decode(encoded) else { bail!("has a key that is not base64") };
     if !KEY_BYTES.contains(&bytes.len()) {
         bail!("has a key of {} bytes; it must have 24 to 64", bytes.len());

@@ -98,7 +98,7 @@ impl EndpointWorker {
             done = deliver => done,
             never = self.announce_passkeys(), if self.has_passkeys => match never {},
             () = self.renew_lease(&lease) => {
-                tracing::info!(endpoint = endpoint.name, "another server notifies this endpoint");
+                tracing::info!(endpoint = endpoint.name, "another server is delivering to this endpoint");
                 return Ok(());
             }
         };
@@ -157,7 +157,8 @@ impl EndpointWorker {
         let beginning = Position { revision: log.floor, tag: log.floor_tag };
         tracing::warn!(
             %error, %namespace, endpoint = self.endpoint.name, after = after.revision, beginning = beginning.revision,
-            "the events after the endpoint's cursor are gone; going on from the beginning of the log"
+            "the events after the endpoint's cursor were deleted; resuming from the start of \
+             the log"
         );
         self.metrics.lost_cursors.inc();
         let page = self.store.confirmed_events_after(namespace, beginning, PAGE_SIZE).await?;

@@ -136,7 +136,7 @@ impl FieldParser {
                 Ok(proto::ApprovalState::Withdrawn) => Ok(State::Withdrawn),
                 Ok(proto::ApprovalState::Revoked) => Ok(State::Revoked),
                 Ok(proto::ApprovalState::Unspecified) | Err(_) => {
-                    Err(format!("holds {state}, which is no state"))
+                    Err(format!("contains {state}, which is not a valid state"))
                 }
             })
             .collect();
@@ -146,7 +146,7 @@ impl FieldParser {
     /// Refuses a list of enums with more than `MAX_ENUM_VALUES` values.
     pub fn check_enum_count(&mut self, field: &str, values: &[i32]) -> Option<()> {
         let is_short = values.len() <= MAX_ENUM_VALUES;
-        let why = || format!("must not hold more than {MAX_ENUM_VALUES} values");
+        let why = || format!("must not have more than {MAX_ENUM_VALUES} values");
         self.check(field, is_short.then_some(()).ok_or_else(why))
     }
 
@@ -170,7 +170,7 @@ impl FieldParser {
     ) -> Option<Vec<T>> {
         if texts.len() > limit {
             let limit = if limit == 1_000 { "1,000".to_owned() } else { limit.to_string() };
-            self.refuse(field, format!("must not hold more than {limit} names"));
+            self.refuse(field, format!("must not have more than {limit} names"));
             return None;
         }
         let (mut names, mut invalid) = (Vec::new(), 0);
@@ -205,7 +205,8 @@ impl FieldParser {
         token: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Option<Option<T>> {
-        let parse = |token: &str| parse(token).ok_or_else(|| "is no next_page_token".to_owned());
+        let parse =
+            |token: &str| parse(token).ok_or_else(|| "is not a valid next_page_token".to_owned());
         self.optional("page_token", token, parse)
     }
 

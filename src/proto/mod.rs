@@ -162,9 +162,9 @@ mod tests {
         assert_eq!(to_json(&empty, method.input()).expect("JSON"), r#"{"context":{}}"#);
         for (json, why) in [
             ("{", "not valid JSON"),
-            (r#"{"workspaceId":"w","workspaceId":"v"}"#, "twice"),
+            (r#"{"workspaceId":"w","workspaceId":"v"}"#, "duplicate field"),
             (r#"{"workspaceId":"w","workspace_id":"v"}"#, "twice"),
-            (r#"{"context":{"a":{"b":1,"b":2}}}"#, "twice"),
+            (r#"{"context":{"a":{"b":1,"b":2}}}"#, "duplicate field"),
             (r#"{"context":"Cg=="}"#, "must be an object"),
             (r#"{"context":{"a":725653563933458433}}"#, "725653563933458433"),
             (r#"{"workspace":"w"}"#, "workspace"),

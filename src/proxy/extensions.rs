@@ -107,7 +107,8 @@ impl Extensions {
             }
             (WAIT, text) => {
                 let wait = Duration::try_from(duration::parse(text)?).ok();
-                self.wait = wait.filter(|wait| *wait <= MAX_WAIT).ok_or("must be 0s to 60s")?;
+                self.wait =
+                    wait.filter(|wait| *wait <= MAX_WAIT).ok_or("must be between 0s and 60s")?;
             }
             _ => return Err("is not a known key".to_owned()),
         }

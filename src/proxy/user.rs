@@ -25,26 +25,26 @@ pub(super) fn user(
         UserSource::Unset => return Err(NO_USER_SOURCE.to_owned()),
         UserSource::Nobody => return Ok(None),
         UserSource::Certificate => {
-            let peer = attributes.source.as_ref().ok_or("the proxy names no sender")?;
+            let peer = attributes.source.as_ref().ok_or("the proxy did not identify the sender")?;
             peer.principal.clone()
         }
         UserSource::Jwt(claim) => match <[String; 1]>::try_from(claims(claim, attributes)?) {
             Ok([name]) => name,
             Err(names) if names.is_empty() => {
-                return Err(format!("the JWT has no text as its claim {claim}"));
+                return Err(format!("the JWT's claim {claim} is missing or not a string"));
             }
             Err(_) => return Err(format!("two JWTs differ in their claim {claim}")),
         },
         UserSource::Header(name) => {
             if let Some((twin, _)) = request.headers.iter().find(|(one, _)| is_cgi_alias(one, name))
             {
-                return Err(format!("some backends take the header {twin} for {name}"));
+                return Err(format!("some backends treat the header {twin} as {name}"));
             }
             let value = request.header(name);
             value.ok_or_else(|| format!("the header {name} is missing"))?.to_owned()
         }
     };
-    OnBehalfOf::parse(name).map(Some).map_err(|why| format!("the name of the user {why}"))
+    OnBehalfOf::parse(name).map(Some).map_err(|why| format!("the user's name {why}"))
 }
 
 /// All names in a request that needs no user. They can be empty.
@@ -67,7 +67,7 @@ pub(super) fn names(
 fn claims(claim: &str, attributes: &AttributeContext) -> Result<Vec<String>, String> {
     let metadata = attributes.metadata_context.as_ref();
     let payloads = metadata.and_then(|metadata| metadata.filter_metadata.get(JWT_FILTER));
-    let payloads = payloads.ok_or("the proxy sent no claims of a JWT")?;
+    let payloads = payloads.ok_or("the proxy sent no JWT claims")?;
     let payloads = Struct::decode(payloads.as_encoded())
         .map_err(|_| "the proxy sent claims that cannot be decoded")?;
     let mut names = Vec::new();

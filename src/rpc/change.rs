@@ -150,7 +150,7 @@ fn parse_with_reason(
     let mut fields = FieldParser::default();
     let namespace = fields.namespace(namespace);
     let id = fields.approval_id(id);
-    let reason = fields.required_text("reason", reason, "must say why");
+    let reason = fields.required_text("reason", reason, "must not be blank");
     match (namespace, id, reason) {
         (Some(namespace), Some(id), Some(reason)) => Ok((namespace, id, reason)),
         _ => Err(fields.into_error()),

@@ -20,7 +20,7 @@ impl ApprovalService {
         let decision = fields.decision(request.decision);
         let reason = match decision {
             Some(Decision::Deny) => {
-                fields.required_text("reason", &request.reason, "must say why, to deny")
+                fields.required_text("reason", &request.reason, "is required to deny")
             }
             Some(Decision::Approve) | None => fields.check("reason", Text::parse(&request.reason)),
         };

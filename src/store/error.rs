@@ -16,7 +16,7 @@ pub static WRITE_OUTAGE: Outage =
     Outage::with_recovery_time(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
 
 /// Begins the reason of a failure if the database refuses the user or the password.
-const LOGIN_REFUSED: &str = "the login is refused";
+const LOGIN_REFUSED: &str = "the login was refused";
 
 #[derive(Debug)]
 pub enum StoreError {
@@ -94,7 +94,7 @@ impl std::fmt::Display for StoreError {
             Self::Unavailable(why) => write!(f, "database unavailable: {why}"),
             Self::Full(why) => write!(f, "database full: {why}"),
             Self::Busy(why) => write!(f, "database busy: {why}"),
-            Self::Internal(why) => write!(f, "database fault: {why}"),
+            Self::Internal(why) => write!(f, "database error: {why}"),
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NoLog => f.write_str("the namespace has no log"),

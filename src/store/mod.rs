@@ -224,15 +224,15 @@ impl Store {
             let read = Box::new(move || read(pool.status()) as f64);
             prometheus::register(Box::new(PullingGauge::new(name, help, read)?))
         };
-        let limit = "Connections that the pool may hold";
+        let limit = "Maximum size of the database connection pool";
         gauge("approval_authority_database_pool_limit", limit, |pool| pool.max_size)?;
-        let connections = "Connections that the pool holds";
+        let connections = "Open connections in the pool";
         gauge("approval_authority_database_pool_connections", connections, |pool| pool.size)?;
-        let in_use = "Connections that are lent out";
+        let in_use = "Connections in use";
         gauge("approval_authority_database_pool_in_use", in_use, |pool| {
             pool.size.saturating_sub(pool.available)
         })?;
-        let waiting = "Transactions and reads that wait for one";
+        let waiting = "Transactions and reads waiting for a connection";
         gauge("approval_authority_database_pool_waiting", waiting, |pool| pool.waiting)
     }
 

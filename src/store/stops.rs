@@ -250,7 +250,7 @@ impl Store {
     async fn lock_for_stop<'a>(&'a self, namespace: &'a Namespace) -> Result<LockedLog<'a>, Error> {
         self.lock_log(namespace).await.map_err(|failure| match failure {
             StoreError::Busy(why) => {
-                tracing::warn!(%namespace, %why, "another session holds the lock of the log");
+                tracing::warn!(%namespace, %why, "another session holds the event log's lock");
                 Error::LogLocked
             }
             failure => failure.into(),

@@ -78,13 +78,13 @@ impl Metrics {
 
     fn register() -> prometheus::Result<Self> {
         let version = labels! { "version" => env!("CARGO_PKG_VERSION") };
-        let build = "Always 1; the labels say what is running";
+        let build = "Always 1; the label is the running version";
         register_int_gauge!(opts!("approval_authority_build_info", build, version))?.set(1);
 
         let call = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let [refused_by_principal_limit, refused_by_server_limit] = counters(
             "approval_authority_refused_calls_total",
-            "Calls and streams that were refused because a limit was reached, by whose",
+            "Calls and streams refused because a limit was reached, by limit",
             "limit",
             ["principal", "server"],
         )?;
@@ -97,7 +97,7 @@ impl Metrics {
             gate_denied,
         ] = counters(
             "approval_authority_gate_outcomes_total",
-            "Answers of the gate, by what it said",
+            "Gate responses, by outcome",
             "outcome",
             ["not_required", "exempt", "approved", "repeated", "pending", "denied"],
         )?;
@@ -110,12 +110,12 @@ impl Metrics {
             )?;
         let events = register_int_counter_vec!(
             "approval_authority_events_total",
-            "What was written to the logs, by type",
+            "Events written to the logs, by type",
             &["type"]
         )?;
         let decision = register_histogram_vec!(
             "approval_authority_decision_seconds",
-            "From the request to the verdict that settled it",
+            "Time from a request to its final verdict",
             &["decision"],
             DECISION_SECONDS_BUCKETS.to_vec()
         )?;
@@ -126,7 +126,7 @@ impl Metrics {
         )?;
         let failing = register_int_gauge_vec!(
             "approval_authority_failing",
-            "Above 0 while something outside the server fails",
+            "Above 0 while a dependency is failing",
             &["part"]
         )?;
         failing.with_label_values(&["the database"]).set(0);
@@ -134,25 +134,25 @@ impl Metrics {
             failing,
             lost_histories: register_int_counter!(
                 "approval_authority_lost_histories_total",
-                "How often a log lacked events that this server had seen"
+                "Times that a log was missing events that this server had seen"
             )?,
             ready: register_int_gauge!(
                 "approval_authority_ready",
-                "1 from when the schema has been seen until the server drains"
+                "1 after the schema check has passed, until the server starts draining"
             )?,
             expires: register_int_gauge_vec!(
                 "approval_authority_expires_timestamp_seconds",
-                "When the server's certificate ends, and the token that ends first, as Unix time",
+                "Expiry of the server's certificate and of the next token to expire, as Unix time",
                 &["credential"]
             )?,
             calls_handled: register_int_counter_vec!(
                 "grpc_server_handled_total",
-                "Calls that were ended, by how",
+                "Completed calls, by status code",
                 &call
             )?,
             calls_seconds: register_histogram_vec!(
                 "grpc_server_handling_seconds",
-                "From the headers of a call to the end of its answer",
+                "Time from a call's headers to the end of its response",
                 &call[..3],
                 CALL_SECONDS_BUCKETS.to_vec()
             )?,
@@ -175,11 +175,11 @@ impl Metrics {
             unknown_commit_unresolved,
             connections_failed: register_int_counter!(
                 "approval_authority_database_connections_failed_total",
-                "Connections to the database that could not be made"
+                "Failed attempts to connect to the database"
             )?,
             feed_lag: register_gauge!(
                 "approval_authority_feed_lag_seconds",
-                "For how long the log that is furthest behind has had events that are not passed on"
+                "How long the most delayed log has had undelivered events"
             )?,
             waiting_checks: register_int_gauge!(
                 "approval_authority_waiting_checks",
@@ -190,11 +190,11 @@ impl Metrics {
             pending_last_run: last_run.with_label_values(&["pending"]),
             pending_approvals: register_int_gauge!(
                 "approval_authority_pending_approvals",
-                "Pending approvals; at most about a thousand are counted"
+                "Pending approvals, counted up to about 1000"
             )?,
             pending_oldest: register_gauge!(
                 "approval_authority_pending_oldest_seconds",
-                "For how long the oldest pending approval has waited; 0 if there is none"
+                "Age of the oldest pending approval; 0 if there is none"
             )?,
             notify_attempts: register_int_counter_vec!(
                 "approval_authority_notify_attempts_total",
@@ -203,17 +203,18 @@ impl Metrics {
             )?,
             notify_waiting_since: register_int_gauge_vec!(
                 "approval_authority_notify_waiting_since_timestamp_seconds",
-                "When the oldest event happened that the endpoint has not got yet, as Unix time; 0 if there is none",
+                "Time of the endpoint's oldest undelivered event, as Unix time; 0 if there is \
+                 none",
                 &["endpoint"]
             )?,
             notify_lost_cursors: register_int_counter_vec!(
                 "approval_authority_notify_lost_cursors_total",
-                "How often the events after the endpoint's cursor were gone from a log",
+                "Times that the events after the endpoint's cursor had been deleted",
                 &["endpoint"]
             )?,
             unsigned: register_gauge_vec!(
                 "approval_authority_evidence_unsigned_seconds",
-                "For how long some log has had events that are not below a signed head",
+                "How long a log has had events that no signed head covers",
                 &[]
             )?,
         })

@@ -63,6 +63,13 @@ impl Outage {
         self.log(true, &why);
     }
 
+    /// Like [`Self::refuses`], for a problem that a complete sentence describes better.
+    pub fn report(&self, message: impl Display) {
+        if self.line_due(true, Instant::now()).is_some() {
+            tracing::error!("{message}");
+        }
+    }
+
     /// It works.
     pub fn works(&self) {
         if !self.fails.load(Ordering::Acquire) {
@@ -74,7 +81,7 @@ impl Outage {
             self.fails.store(false, Ordering::Release);
             failing(&self.name).dec();
             let seconds = over.last.duration_since(over.since).as_secs();
-            tracing::info!(seconds, "{} works again", self.name);
+            tracing::info!(seconds, "{} has recovered", self.name);
         }
     }
 
@@ -82,9 +89,9 @@ impl Outage {
         let Some(age) = self.line_due(is_error, Instant::now()) else { return };
         let (name, seconds) = (&self.name, age.as_secs());
         match (is_error, age < REMINDER_INTERVAL) {
-            (false, true) => tracing::warn!(%why, "{name} fails"),
-            (true, true) => tracing::error!(%why, "{name} fails"),
-            (_, false) => tracing::error!(%why, seconds, "{name} still fails"),
+            (false, true) => tracing::warn!(%why, "{name} is failing"),
+            (true, true) => tracing::error!(%why, "{name} is failing"),
+            (_, false) => tracing::error!(%why, seconds, "{name} is still failing"),
         }
     }
 
@@ -127,8 +134,8 @@ pub fn report_lost_events(namespace: &Namespace, revision: i64) {
     METRICS.lost_histories.inc();
     tracing::error!(
         %namespace, revision,
-        "events that this server has seen are gone; if the database was restored, stop all servers \
-         and run `migrate --new-history`"
+        "events that this server has seen are missing; if the database was restored, stop all \
+         servers and run `migrate --new-history`"
     );
 }
 

@@ -139,7 +139,10 @@ fn log_refused(head: &http::request::Parts, error: &Error) {
         let peer = head.extensions.get::<Peer>();
         let why = match peer.is_some_and(|peer| peer.certificate.is_some()) {
             _ if has_token => "its token is unknown or no longer valid",
-            true => "its certificate has no name, or several, of the kind in auth.mtls.subject",
+            true => {
+                "its certificate does not have exactly one name of the type set in \
+                 auth.mtls.subject"
+            }
             false => "it has no token",
         };
         tracing::info!(call = head.uri.path(), why, "refused a call without a valid credential");
@@ -241,7 +244,7 @@ fn map_transport_error(response: http::Response<Body>) -> http::Response<Body> {
     match Status::from_header_map(response.headers()) {
         Some(status) if status.details().is_empty() => match status.code() {
             Code::Internal | Code::OutOfRange => {
-                let why = "cannot be decoded, or is over the limit of a message";
+                let why = "cannot be decoded, or exceeds the message size limit";
                 to_status(Error::invalid("request", why)).into_http()
             }
             _ => response,

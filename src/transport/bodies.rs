@@ -50,7 +50,7 @@ pub(crate) async fn receive(body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, E
     match timeout(RECEIVE_TIMEOUT, collect(body, slot)).await {
         Ok(bytes) => bytes,
         Err(_) => {
-            let why = format!("did not arrive in full within {} s", RECEIVE_TIMEOUT.as_secs());
+            let why = format!("was not received completely within {} s", RECEIVE_TIMEOUT.as_secs());
             Err(Error::invalid("request", why))
         }
     }
@@ -60,7 +60,7 @@ async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
     let mut bytes = Vec::new();
     let mut reserved = slot.reserve(0)?;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Error::invalid("request", "did not arrive in full"))?;
+        let frame = frame.map_err(|_| Error::invalid("request", "was not received completely"))?;
         let Ok(data) = frame.into_data() else { continue };
         if bytes.len() + data.len() > MAX_REQUEST_BYTES + PREFIX_BYTES {
             let why = format!("is longer than {MAX_REQUEST_BYTES} bytes");

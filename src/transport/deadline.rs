@@ -90,7 +90,7 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
 /// The message of a panic. The process's hook has printed its position.
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no words")
+    text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// Work that runs in the caller's task, and moves to its own task when the caller is dropped.
@@ -219,7 +219,7 @@ mod tests {
         let message = |panic: Box<dyn Any + Send>| panic_message(&*panic).to_owned();
         assert_eq!(message(Box::new("a fault")), "a fault");
         assert_eq!(message(Box::new(format!("fault {}", 1))), "fault 1");
-        assert_eq!(message(Box::new(1)), "no words");
+        assert_eq!(message(Box::new(1)), "no message");
     }
 
     #[test]

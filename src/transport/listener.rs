@@ -77,7 +77,7 @@ impl Listener {
                     // The client has closed this connection already.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
-                        tracing::warn!(%error, "cannot accept connections; making room");
+                        tracing::warn!(%error, "cannot accept connections; closing an idle one");
                         self.connections.make_room();
                         sleep(ACCEPT_RETRY_DELAY).await;
                     }
@@ -107,11 +107,11 @@ impl Listener {
                 Some(Ok(Ok(connection))) => Some(connection),
                 // Failed handshakes are common and not an error of the server.
                 Some(Ok(Err(why))) => {
-                    tracing::debug!(%why, "a connection did not come about");
+                    tracing::debug!(%why, "a connection handshake failed");
                     None
                 }
                 Some(Err(_)) => {
-                    tracing::debug!("a connection did not come about in time");
+                    tracing::debug!("a connection handshake timed out");
                     None
                 }
                 None => None,

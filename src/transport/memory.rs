@@ -104,7 +104,7 @@ impl MemoryBudget {
         tracing::info!(
             principal = name,
             held,
-            "closed a connection: others need the memory of its requests and unread responses"
+            "closed a connection to free the memory of its requests and unread responses"
         );
         connection.close();
         self.remove(&principal, &connection, held);

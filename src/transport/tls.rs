@@ -27,7 +27,7 @@ pub fn server(
     client_authorities: Option<&[u8]>,
 ) -> Result<ServerConfig, String> {
     let chain = certificates(chain).map_err(|why| format!("cert {why}"))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "key holds no private key")?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "key contains no private key")?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
@@ -44,7 +44,7 @@ pub fn server(
     };
     let mut config = config
         .with_single_cert(chain, key)
-        .map_err(|error| format!("cert and key do not fit together: {error}"))?;
+        .map_err(|error| format!("cert and key do not match: {error}"))?;
     config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     // A resumed session would keep a client certificate that was verified long ago, perhaps by an
     // authority that is no longer trusted.

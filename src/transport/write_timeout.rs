@@ -63,7 +63,7 @@ impl UnreadTracker {
             if oldest.get().0 > Instant::now() {
                 return Some(oldest.get().0);
             }
-            tracing::info!("closed a connection on which a response was not read");
+            tracing::info!("closed a connection whose client did not read a response");
             oldest.remove().1.close();
         }
         None

@@ -21,10 +21,10 @@ use super::{
 
 #[derive(Args)]
 #[command(after_help = "\
-On a terminal, the command shows the whole request and asks you. Scripts pass the --request-hash that `show` prints. \
-If the approval is for something else by now, it is not approved.
+In a terminal, the command shows the full request and asks you to confirm. Scripts pass the \
+--request-hash that `show` prints. Nothing is approved if the hash does not match.
 
-With several approvals, each is reported. The exit code is that of the first that failed.
+With several requests, each result is printed, and the first failure sets the exit code.
 
 Examples:
   approval-authority approve payments-staging
@@ -33,7 +33,7 @@ Examples:
 pub struct Approve {
     #[command(flatten)]
     target: DecisionTargets,
-    /// The reason, for the record.
+    /// A reason to record with your approval.
     #[arg(long, short, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
@@ -42,10 +42,10 @@ pub struct Approve {
 
 #[derive(Args)]
 #[command(after_help = "\
-On a terminal, the command shows the whole request and asks you. Scripts pass the --request-hash that `show` prints. \
-If the approval is for something else by now, it is not denied.
+In a terminal, the command shows the full request and asks you to confirm. Scripts pass the \
+--request-hash that `show` prints. Nothing is denied if the hash does not match.
 
-With several approvals, each is reported. The exit code is that of the first that failed.
+With several requests, each result is printed, and the first failure sets the exit code.
 
 Examples:
   approval-authority deny payments-staging
@@ -54,7 +54,7 @@ Examples:
 pub struct Deny {
     #[command(flatten)]
     target: DecisionTargets,
-    /// The reason, for the requester. Without it, you are asked
+    /// The reason, shown to the requester. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -64,11 +64,10 @@ pub struct Deny {
 /// The approvals to decide.
 #[derive(Args)]
 struct DecisionTargets {
-    /// The approvals: the id of each, its beginning or end, or its workspace if nothing else is
-    /// pending there
+    /// An id, a short id, or a workspace with one pending request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
-    /// The hash that you have seen, once for each approval.
+    /// The hash that `show` printed; repeat it for each request.
     #[arg(long = "request-hash", value_name = "HASH", value_parser = RequestHash::parse)]
     hashes: Vec<RequestHash>,
 }
@@ -100,14 +99,15 @@ async fn decide(
 ) -> Result<(), CommandFailure> {
     let DecisionTargets { approvals, hashes } = target;
     if hashes.is_empty() && !ask::is_interactive() {
-        let why = "there is no terminal to ask you on: look at it with `show`, and repeat its \
-                   hash with --request-hash";
+        let why = "there is no terminal to confirm in: review the request with `show`, then pass its \
+             hash with --request-hash";
         return Err(CommandFailure::new(Exit::Usage, why));
     }
     if !hashes.is_empty() && hashes.len() != approvals.len() {
         let (approvals, hashes) = (approvals.len(), hashes.len());
         let why = format!(
-            "{hashes} --request-hash for {approvals} approvals: give one for each, in turn"
+            "got {hashes} --request-hash for {approvals} approvals: pass one for each, in the \
+             same order"
         );
         return Err(CommandFailure::new(Exit::Usage, why));
     }
@@ -126,14 +126,14 @@ async fn decide(
             Some(hash) => hash.to_string(),
             None => verdict.confirm(&found).await?,
         };
-        let reason = verdict.reason.or_ask("Reason, for the requester: ")?;
+        let reason = verdict.reason.or_ask("Reason (shown to the requester): ")?;
         let approval = verdict.send(&found, hash, reason).await?;
         let state = approval.state();
         let text = verdict_message(decision, &approval, approval.version == found.version);
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
         if is_void(decision, state) {
             let state = state_name(state);
-            return Err(CommandFailure::new(Exit::StateChanged, format!("it is {state} since")));
+            return Err(CommandFailure::new(Exit::StateChanged, format!("it is now {state}")));
         }
         Ok(())
     })
@@ -150,7 +150,7 @@ impl Verdict {
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {
             let state = state_name(approval.state());
-            return Err(CommandFailure::new(Exit::StateChanged, format!("it is {state} already")));
+            return Err(CommandFailure::new(Exit::StateChanged, format!("it is already {state}")));
         }
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
@@ -204,8 +204,8 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
 fn verdict_message(decision: Decision, approval: &Approval, is_repeated: bool) -> String {
     let Line { word, note, .. } = display::state(approval, Timestamp::now());
     let word = match (decision, approval.state()) {
-        (Decision::Approve, ApprovalState::Pending) if is_repeated => "approved by you before",
-        (Decision::Deny, ApprovalState::Denied) if is_repeated => "denied by you before",
+        (Decision::Approve, ApprovalState::Pending) if is_repeated => "already approved by you",
+        (Decision::Deny, ApprovalState::Denied) if is_repeated => "already denied by you",
         (_, ApprovalState::Pending) => "recorded",
         _ => word,
     };

@@ -34,7 +34,7 @@ impl Reason {
     /// The reason of the command line. Without one, there must be a terminal to ask on.
     pub(super) fn new(given: Option<String>) -> Result<Self, CommandFailure> {
         if given.is_none() && !is_interactive() {
-            let why = "a reason is needed, and there is no terminal to ask you on: add --reason";
+            let why = "a reason is required, and there is no terminal to prompt in: add --reason";
             return Err(CommandFailure::new(Exit::Usage, why));
         }
         Ok(Self(given))

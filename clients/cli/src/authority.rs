@@ -29,8 +29,7 @@ use super::{
 
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-const AGENT_NEEDS_TOKEN: &str =
-    "--token-file is required: the agent needs a requester's token of its own";
+const AGENT_NEEDS_TOKEN: &str = "--token-file is required: the agent needs its own requester token";
 
 /// The options of all commands that call the authority.
 #[derive(Args)]
@@ -54,7 +53,7 @@ pub struct ConnectionArgs {
         default_value = "127.0.0.1:50051"
     )]
     server: String,
-    /// The organisation, if the authority serves several
+    /// The namespace, if the authority serves several organisations
     #[arg(
         long,
         value_name = "NAME",
@@ -63,17 +62,17 @@ pub struct ConnectionArgs {
         hide_default_value = true
     )]
     namespace: String,
-    /// A file with your token. Or set APPROVAL_AUTHORITY_TOKEN to the token itself [default: that
-    /// of `login`]
+    /// A file that contains your token. Or set APPROVAL_AUTHORITY_TOKEN to the token itself
+    /// [default: the token from `login`]
     #[arg(long, value_name = "FILE", env = "APPROVAL_AUTHORITY_TOKEN_FILE")]
     token_file: Option<PathBuf>,
-    /// The certificate authorities for the server's certificate, in PEM [default: the system's]
+    /// The CA certificates that verify the server, in PEM [default: the system's]
     #[arg(long, value_name = "FILE", env = "APPROVAL_AUTHORITY_CA")]
     ca: Option<PathBuf>,
     /// A client certificate in PEM, instead of a token.
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// The key of the client certificate, in PEM.
+    /// The client certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
     /// Allow an http:// URL to another machine, for a service mesh that encrypts the connection.
@@ -152,16 +151,16 @@ impl ConnectionArgs {
         if let Some(authorities) = self.ca {
             gate = gate.authorities(read(&authorities)?);
         }
-        let token = match (&self.cert, self.token_file, environment::token()) {
-            // A token from the environment may belong to another deployment.
-            (Some(_), _, _) => None,
-            (None, Some(file), _) => Some(open(file).await?),
-            (None, None, Some(token)) => Some(
-                Token::fixed(&token)
-                    .ok_or_else(|| credential("APPROVAL_AUTHORITY_TOKEN holds no token"))?,
-            ),
-            (None, None, None) => Some(open(stored::token_file()?).await?),
-        };
+        let token =
+            match (&self.cert, self.token_file, environment::token()) {
+                // A token from the environment may belong to another deployment.
+                (Some(_), _, _) => None,
+                (None, Some(file), _) => Some(open(file).await?),
+                (None, None, Some(token)) => Some(Token::fixed(&token).ok_or_else(|| {
+                    credential("APPROVAL_AUTHORITY_TOKEN does not contain a token")
+                })?),
+                (None, None, None) => Some(open(stored::token_file()?).await?),
+            };
         if let Some(token) = token {
             gate = gate.token(token);
         }
@@ -215,8 +214,7 @@ fn read(file: &Path) -> Result<Vec<u8>, CommandFailure> {
 
 /// Returns the approval of a response, which must have one.
 pub(super) fn expect_approval(approval: Option<Approval>) -> Result<Approval, CommandFailure> {
-    approval
-        .ok_or_else(|| CommandFailure::new(Exit::Failure, "the answer came without its approval"))
+    approval.ok_or_else(|| CommandFailure::new(Exit::Failure, "the response has no approval"))
 }
 
 impl Authority {

@@ -19,27 +19,26 @@ use super::{
 pub enum ChangeCommand {
     /// Revoke an approval that has not been used.
     Revoke(Revoke),
-    /// Withdraw your own request, or give back an approval that you have not used.
+    /// Withdraw your own request or unused approval.
     Withdraw(Withdraw),
-    /// Lift a denial, so that the same can be requested again.
+    /// Lift a denial, so the operation can be requested again.
     LiftDenial(LiftDenial),
-    /// Record the result of an operation, if it is unknown so far.
+    /// Record the result of an operation, if it is still unknown.
     ReportResult(ReportResult),
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-With several approvals, each is reported. The exit code is that of the first that failed.
+With several approvals, each result is printed, and the first failure sets the exit code.
 
 Examples:
   approval-authority revoke payments-staging
   approval-authority revoke 2233aabb --reason \"approved the wrong one\"")]
 pub struct Revoke {
-    /// The approvals: the id of each, its beginning or end, or its workspace if nothing else is
-    /// approved there
+    /// An id, a short id, or a workspace with one approved request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
-    /// The reason, for everybody who can see the approval. Without it, you are asked
+    /// The reason, shown to everyone who can see the approval. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -48,16 +47,15 @@ pub struct Revoke {
 
 #[derive(Args)]
 #[command(after_help = "\
-With several approvals, each is reported. The exit code is that of the first that failed.
+With several approvals, each result is printed, and the first failure sets the exit code.
 
 Examples:
   approval-authority withdraw 0198c0de-0000-7abc-8def-00112233aabb")]
 pub struct Withdraw {
-    /// The approvals: the id of each. With a role that can list approvals, its beginning or end is
-    /// enough, or its workspace
+    /// An id. If your role can list approvals, a short id or a workspace also works
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
-    /// The reason, for everybody who can see the approval.
+    /// The reason, shown to everyone who can see the approval.
     #[arg(long, short, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
@@ -66,16 +64,16 @@ pub struct Withdraw {
 
 #[derive(Args)]
 #[command(after_help = "\
-Nothing is approved by this, and approvals that the denial revoked stay revoked. Whoever requested it cannot do this.
+This does not approve anything, and approvals that the denial revoked stay revoked. You cannot \
+lift the denial of your own request.
 
 Examples:
   approval-authority lift-denial 2233aabb --reason \"meant another workspace\"")]
 pub struct LiftDenial {
-    /// The denied approvals: the id of each, its beginning or end, or its workspace if nothing
-    /// else is denied there
+    /// An id, a short id, or a workspace with one denied request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
-    /// The reason, for everybody who can see the approval. Without it, you are asked
+    /// The reason, shown to everyone who can see the approval. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -84,19 +82,19 @@ pub struct LiftDenial {
 
 #[derive(Args)]
 #[command(after_help = "\
-Approvers can settle a result that was reported as unknown, once. Whoever executed the operation can report any result.
+The principal that executed the operation can report any result. If it reported \"unknown\", an \
+approver can correct that once.
 
 Examples:
   approval-authority report-result 2233aabb --result failed --reason \"the workspace is still there\"")]
 pub struct ReportResult {
-    /// The used approvals: the id of each, its beginning or end, or its workspace if nothing else
-    /// was executed there
+    /// An id, a short id, or a workspace with one used approval
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
     approvals: Vec<ApprovalRef>,
     /// The result of the operation
     #[arg(long)]
     result: ReportedResult,
-    /// How you know, for everybody who can see the approval. Without it, you are asked
+    /// How you know the result, shown to everyone who can see the approval. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -221,7 +219,7 @@ impl ApprovalChange {
             (Self::Revoke, Exit::StateChanged) => ApprovalState::Revoked,
             (Self::Withdraw, Exit::StateChanged) => ApprovalState::Withdrawn,
             (Self::Withdraw, Exit::Refused) => {
-                let advice = "only whoever asked can withdraw it; whoever may decide can deny it";
+                let advice = "only the requester can withdraw it; an approver can deny it instead";
                 return Err(failure.with_advice(advice));
             }
             _ => return Err(failure),

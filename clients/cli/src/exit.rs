@@ -75,11 +75,11 @@ impl CommandFailure {
         }
         let shows = |signs: &[&str]| signs.iter().any(|sign| self.message.contains(sign));
         let advice = if server.starts_with("https:") && shows(&PLAINTEXT_SERVER_ERRORS) {
-            "; does it speak TLS?"
+            "; does the server use TLS?"
         } else if server.starts_with("http:") && shows(&TLS_SERVER_ERRORS) {
-            "; if the server speaks TLS, begin its URL with https://"
+            "; if the server uses TLS, start its URL with https://"
         } else {
-            "; is it --server that you want?"
+            "; check --server"
         };
         Self { message: format!("{}: {}{advice}", Visible(server), self.message), ..self }
     }
@@ -143,7 +143,7 @@ impl From<Status> for CommandFailure {
                 Self { is_unreachable: true, ..Self::new(Exit::TryAgain, why) }
             }
             None if status.message().ends_with("status code 431") => {
-                let why = "the token is too long: a call has at most 16 KiB of headers";
+                let why = "the token is too long: a call's headers are limited to 16 KiB";
                 Self::new(Exit::Credential, why)
             }
             None => Self::new(Exit::Failure, message),
@@ -163,7 +163,7 @@ pub(super) fn root_cause(error: &impl Error) -> Option<String> {
 /// Advice for causes that do not name the mistake.
 fn advice(cause: &str) -> &'static str {
     if cause.contains("CaUsedAsEndEntity") {
-        "; the server's certificate is one of an authority: make one with basicConstraints=CA:FALSE"
+        "; the server uses a CA certificate: create one with basicConstraints=CA:FALSE"
     } else {
         ""
     }
@@ -189,25 +189,25 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::Unspecified => (Exit::Failure, ""),
         ErrorReason::Unauthenticated => (
             Exit::Credential,
-            "yours is not known, or has expired: ask for another, or log in again",
+            "yours is unknown or has expired: log in again, or ask for a new token",
         ),
         ErrorReason::RoleMissing => {
-            (Exit::Refused, "check --namespace, or ask who keeps the policy")
+            (Exit::Refused, "check --namespace, or ask the policy's maintainer")
         }
-        ErrorReason::NotAnApprover => (Exit::Refused, "somebody else has to decide"),
-        ErrorReason::SelfApproval => (Exit::Refused, "somebody else has to decide"),
+        ErrorReason::NotAnApprover => (Exit::Refused, "someone else has to decide"),
+        ErrorReason::SelfApproval => (Exit::Refused, "someone else has to decide"),
         ErrorReason::LoginRequired => {
             (Exit::Credential, "run `approval-authority login --again`, then decide")
         }
         ErrorReason::ApprovalNotFound => {
-            (Exit::Failure, "or none that you may see: check the id and --namespace")
+            (Exit::Failure, "check the id and --namespace, and that your role can see it")
         }
         ErrorReason::HashMismatch => {
-            (Exit::StateChanged, "nothing was decided: look at it again with `show`")
+            (Exit::StateChanged, "nothing was decided: review it again with `show`")
         }
-        ErrorReason::IdempotencyKeyReused => (Exit::Usage, "make a new one for each attempt"),
-        ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "make a new one for each attempt"),
-        ErrorReason::TooManyPending => (Exit::TryAgain, "let people decide those first"),
+        ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
+        ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
+        ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
         ErrorReason::Stopped => (Exit::Refused, "see `approval-authority stops`"),
         ErrorReason::StopNotFound => (Exit::Failure, "see `approval-authority stops`"),

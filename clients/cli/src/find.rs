@@ -122,8 +122,8 @@ impl Authority {
             let listed = listed.map_err(|failure| match failure.exit {
                 Exit::Refused => CommandFailure::new(
                     Exit::Refused,
-                    "only those who may list approvals can name one by its workspace or a part of its id; \
-                     give the whole id",
+                    "a workspace or a short id needs a role that can list approvals; use the \
+                     full id",
                 ),
                 _ => failure,
             })?;
@@ -147,18 +147,18 @@ fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
     });
     let lines: String = lines.collect();
-    let message = format!("{} could be any of these; give the id:{lines}", quoted(&target.text));
+    let message = format!("{} is ambiguous; use one of these ids:{lines}", quoted(&target.text));
     CommandFailure::new(Exit::Usage, message)
 }
 
 fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
     let states: Vec<&str> = states.iter().map(|state| state_name(*state)).collect();
     let (states, text) = (states.join(" or "), quoted(&target.text));
-    let mut message = format!("no approval that you may see is {states} in workspace {text}");
+    let mut message = format!("no approval that you can see is {states} in workspace {text}");
     if !target.digits.is_empty() {
         message.push_str(&format!(
-            ", and no open one, and none of the newest {MAX_SEARCHED_APPROVALS}, has an id that begins or ends so; \
-             for an older one, give the whole id, which `list --output json` has"
+            ", and no open approval or any of the newest {MAX_SEARCHED_APPROVALS} has this \
+             short id; for an older one, use the full id from `list --output json`"
         ));
     }
     CommandFailure::new(Exit::Failure, message)

@@ -37,31 +37,32 @@ pub enum Command {
     Login(login::Login),
     /// Delete the stored login.
     Logout(login::Logout),
-    /// Show the server, who you are there, your roles, and what is pending or stopped.
+    /// Show the server, your roles, and what is pending or stopped.
     Status(status::Status),
-    /// List pending approvals: high severity first, then by the time left.
+    /// List pending requests, most urgent first. High severity comes first, then the least time
+    /// left.
     Pending(list::Pending),
     /// List approvals in any state, newest first.
     List(list::List),
-    /// Show everything about an approval.
+    /// Show the details of an approval.
     Show(show::Show),
-    /// Approve a pending approval.
+    /// Approve a pending request.
     Approve(approve::Approve),
-    /// Deny a pending approval.
+    /// Deny a pending request.
     Deny(approve::Deny),
     #[command(flatten)]
     Change(change::ChangeCommand),
-    /// Stop everything, or a part, until somebody lets it go on.
+    /// Stop operations in an emergency. They stay blocked until someone runs `resume`.
     Stop(stop::Stop),
-    /// Lift a stop.
+    /// Resume operations after a stop.
     Resume(stop::Resume),
-    /// List the stops in force.
+    /// List active stops.
     Stops(stop::Stops),
     /// Show events as they happen.
     Watch(watch::Watch),
-    /// Request permission to execute an operation now, once.
+    /// Ask for permission to execute an operation once.
     Require(require::Require),
-    /// Hold the commands and tool calls of a coding agent until a person has approved them.
+    /// Gate a coding agent's commands and tool calls.
     Hook(hook::Hook),
 }
 

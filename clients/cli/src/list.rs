@@ -28,7 +28,7 @@ pub(super) struct WorkspaceFilter {
     /// Only this workspace; can be repeated.
     #[arg(long = "workspace", value_name = "ID")]
     workspaces: Vec<String>,
-    /// Include the workspaces below it.
+    /// Include descendant workspaces.
     #[arg(long, requires = "workspaces")]
     descendants: bool,
 }
@@ -69,14 +69,14 @@ pub struct List {
     /// Only this state; can be repeated.
     #[arg(long = "state", value_enum, value_name = "STATE")]
     states: Vec<State>,
-    /// Only those with this text in the name of somebody who requested or decided them.
+    /// Only approvals whose requester or approver has this text in their name.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     person: String,
-    /// At most this many, the newest.
+    /// Show at most this many, newest first.
     #[arg(long, value_name = "NUMBER")]
     limit: Option<NonZeroUsize>,
-    /// Only those requested before the approval with this id. A search that takes longer than five
-    /// seconds ends, and prints the id to continue with.
+    /// Only approvals requested before the one with this id. A search stops after five seconds, and
+    /// prints the id to continue from.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
     #[command(flatten)]
@@ -88,6 +88,7 @@ enum State {
     Pending,
     Approved,
     Denied,
+    #[value(alias = "used")]
     Consumed,
     Expired,
     Withdrawn,
@@ -156,7 +157,7 @@ impl List {
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
         let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
         output.print(&listed, || match listed.approvals.as_slice() {
-            [] if listed.next_page_token.is_empty() => "there are no such approvals\n".to_owned(),
+            [] if listed.next_page_token.is_empty() => "no matching approvals\n".to_owned(),
             approvals => entries(approvals, past_or_pending),
         })?;
         if listed.approvals.len() < limit && !listed.next_page_token.is_empty() {

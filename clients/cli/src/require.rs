@@ -24,35 +24,37 @@ use super::{
 
 #[derive(Args)]
 #[command(after_help = "\
-The exit code is 0 only if the operation may be executed, now and once. It is 3 while people have not decided, and 5 if \
-they said no. See the man page for the others. In scripts, write -- before the workspace: its name can begin with -.
+The exit code is 0 only if the operation may be executed now, once. It is 3 while the request \
+is pending, and 5 if it was denied. The man page lists the other codes. In scripts, put -- \
+before the workspace, because its name can begin with -.
 
-With --idempotency-key it is 0 again for the same attempt, for ten minutes, if its answer was lost. Repeat only what you \
-know was not executed. As JSON, such an answer is \"replayed\". Never use a key that an agent chose, such as the id of \
-a tool call: by repeating it, the agent could run the operation again on one approval.
+If a response is lost, a retry with the same --idempotency-key exits with 0 again for ten \
+minutes, and is marked \"replayed\" in JSON. Retry only if you know that the operation was not \
+executed. Never use a key that an agent chose, such as the id of a tool call: by repeating it, \
+the agent could run the operation again on one approval.
 
 Examples:
   approval-authority require w1 delete_workspace --reason \"unused\" --wait 30s
   approval-authority require w1 secret_write --context '{\"name\":\"db\"}' --on-behalf-of sam
   approval-authority require -- \"$WORKSPACE\" delete_workspace && ./delete \"$WORKSPACE\"")]
 pub struct Require {
-    /// The workspace.
+    /// The workspace that the operation acts on.
     workspace: String,
-    /// The action.
+    /// The kind of operation, such as delete_workspace.
     action: String,
-    /// The reason, for the approver.
+    /// The reason, shown to approvers.
     #[arg(long, short, value_name = "TEXT", default_value = "", hide_default_value = true)]
     reason: String,
-    /// The operation's parameters: a JSON object, or a file that holds one.
+    /// The operation's parameters: a JSON object, or a file that contains one.
     #[arg(long, value_name = "JSON|@FILE", value_parser = context)]
     context: Option<Value>,
-    /// The person or agent for whom you ask. They cannot approve.
+    /// The person or agent that you are acting for. They cannot approve.
     #[arg(long, value_name = "NAME")]
     on_behalf_of: Option<String>,
     /// How long to wait for a decision, such as 30s; at most 60s.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_minute, default_value = "0s", hide_default_value = true)]
     wait: Duration,
-    /// The idempotency key, to repeat a call whose answer was lost [default: a new one]
+    /// The idempotency key, to retry a call whose response was lost [default: a new key]
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
     #[command(flatten)]
@@ -64,7 +66,7 @@ fn context(text: &str) -> Result<Value, String> {
     let text = text.strip_prefix('@').map_or_else(|| Ok(text.to_owned()), read)?;
     json::parse(text.as_bytes()).map_err(|error| match error.classify() {
         Category::Data => error.to_string(),
-        _ => format!("is no JSON: {error}"),
+        _ => format!("is not valid JSON: {error}"),
     })
 }
 
@@ -87,7 +89,7 @@ impl Require {
         // A key that this command has made itself has executed nothing yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let repeat = format!("repeat it with --idempotency-key {key}");
+        let repeat = format!("retry with --idempotency-key {key}");
         let response = authority.gate.request(&validated, &key).await.map_err(|error| {
             let failure = CommandFailure::from(error).at(&authority.server);
             match failure.exit {
@@ -104,7 +106,7 @@ impl Require {
             &response.obstacle,
         );
         output.print::<RequireApprovalResponse>(&response, || text).map_err(|error| {
-            let why = format!("there is an answer, and it could not be printed: {error}");
+            let why = format!("cannot print the response: {error}");
             CommandFailure::new(Exit::Failure, why).with_advice(&repeat)
         })?;
         exit.map_or(Ok(()), |exit| Err(CommandFailure::already_reported(exit)))

@@ -17,8 +17,7 @@ Examples:
   approval-authority show 2233aabb
   approval-authority show 0198c0de-0000-7abc-8def-00112233aabb --output json")]
 pub struct Show {
-    /// The approval: its id, the beginning or end of it, or its workspace if nothing else is open
-    /// there
+    /// An id, a short id, or a workspace with one open request
     #[arg(value_parser = ApprovalRef::parse)]
     approval: ApprovalRef,
     /// Also print the unchanged lines of diffs

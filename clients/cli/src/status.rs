@@ -18,7 +18,8 @@ use super::{
 
 #[derive(Args)]
 #[command(after_help = "\
-The exit code is 0 if the server answers and you have a role in the namespace, even if something is stopped.
+The exit code is 0 if the server responds and you have a role in the namespace, even if \
+something is stopped.
 
 Examples:
   approval-authority status
@@ -49,7 +50,9 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
     let server = Visible(server);
     match failure.exit {
         _ if failure.is_unreachable() => failure,
-        Exit::Credential => failure.about(&format!("{server} answers, but refuses {credential}")),
+        Exit::Credential => {
+            failure.about(&format!("{server} is reachable, but rejects {credential}"))
+        }
         Exit::Refused => CommandFailure::new(
             Exit::Refused,
             format!(
@@ -57,7 +60,7 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
                  to add a binding for the principal that the server logs with \"no role for the call\""
             ),
         ),
-        _ => failure.about(&format!("{server} answers")),
+        _ => failure.about(&format!("{server} is reachable")),
     }
 }
 
@@ -117,7 +120,7 @@ fn stopped(stop: &Stop) -> String {
     let (by, since) = (quoted(&stop.stopped_by), times::moment(stop.stop_time));
     let reason = after(": ", &Sentence(&stop.reason).to_string());
     let resume = format!("approval-authority resume {}", Visible(short(&stop.id)));
-    format!("{what}, by {by}, {since}{reason}\nan approver can lift it with `{resume}`")
+    format!("{what}, by {by}, {since}{reason}\nan approver can resume with `{resume}`")
 }
 
 fn list(names: &[String]) -> String {

@@ -21,19 +21,20 @@ const STOP_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(after_help = "\
-From then on, nothing of this is allowed, not even what needs no approval. All open requests and approvals for it end.
+This blocks all matching operations, including those that need no approval. Their pending \
+requests and unused approvals expire.
 
 Examples:
-  approval-authority stop --reason \"an agent runs wild\"
+  approval-authority stop --reason \"runaway agent\"
   approval-authority stop --workspace payments --requester agent-7 --reason \"asks every second\"")]
 pub struct Stop {
-    /// Only this workspace and those below it. Without it, the whole organisation
+    /// Stop only this workspace and its descendants [default: the whole namespace]
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     workspace: String,
-    /// Only this requester: a principal, an address or a name. Without it, everybody
+    /// Stop only this requester: a principal, an email address or a name [default: everyone]
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     requester: String,
-    /// The reason, for everybody who is stopped. Without it, you are asked
+    /// The reason, shown to everyone who is stopped. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -42,16 +43,16 @@ pub struct Stop {
 
 #[derive(Args)]
 #[command(after_help = "\
-Requests and approvals that have ended stay ended.
+Requests and approvals that expired because of the stop are not restored.
 
 Examples:
   approval-authority resume --reason \"the agent is off\"
   approval-authority resume 2233aabb --reason \"the agent is off\"")]
 pub struct Resume {
-    /// The stop: its id, or the beginning or end of it. Not needed if there is only one
+    /// The stop's id or short id. Optional if only one stop is active
     #[arg(value_name = "STOP", default_value = "", hide_default_value = true)]
     stop: String,
-    /// The reason. Without it, you are asked
+    /// The reason, for the event log. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
     #[command(flatten)]
@@ -97,12 +98,12 @@ impl Resume {
         let request = ResumeRequest {
             namespace: authority.namespace.clone(),
             stop_id: stop.id,
-            reason: reason.or_ask(&format!("Reason to allow {what} again: "))?,
+            reason: reason.or_ask(&format!("Reason to resume {what}: "))?,
         };
         let resumed =
             authority.call(request, async |mut approvals, request| approvals.resume(request).await);
         let resumed = resumed.await?;
-        Ok(output.print(&resumed, || format!("goes on: {what}\n"))?)
+        Ok(output.print(&resumed, || format!("resumed: {what}\n"))?)
     }
 }
 
@@ -148,7 +149,7 @@ impl Authority {
                         && started.elapsed() < STOP_RETRY_TIMEOUT =>
                 {
                     let why = failure.message().trim_end_matches("; try again");
-                    print_stderr(&format!("{why}; trying again"));
+                    print_stderr(&format!("{why}; retrying"));
                 }
                 stopped => return stopped,
             }
@@ -166,9 +167,9 @@ impl Authority {
         found.retain(|stop| stop.id.starts_with(id) || stop.id.ends_with(id));
         match found.len() {
             1 => Ok(found.remove(0)),
-            0 => Err(CommandFailure::new(Exit::Failure, "no such stop is in force")),
+            0 => Err(CommandFailure::new(Exit::Failure, "no such stop is active")),
             _ => {
-                let why = format!("several stops are in force, so name one:\n{}", table(&found));
+                let why = format!("several stops are active; specify one:\n{}", table(&found));
                 Err(CommandFailure::new(Exit::Usage, why))
             }
         }

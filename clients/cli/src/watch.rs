@@ -30,19 +30,19 @@ use super::{
 
 #[derive(Args)]
 #[command(after_help = "\
-It continues until you stop it. When the connection is lost, it connects again and continues where it was. If that \
-happens before all pending approvals have come, it prints them again. As JSON, each message is a line; --after takes \
-its \"cursor\".
+Runs until you interrupt it. If the connection is lost, it reconnects and resumes where it left \
+off. If that happens while it lists the pending approvals, it lists them again. With --output \
+json, each message is one line, whose \"cursor\" you can pass to --after.
 
 Examples:
   approval-authority watch
   approval-authority watch --workspace acme --descendants --from now
   approval-authority watch --from oldest --output json | jq -c .event")]
 pub struct Watch {
-    /// Where to begin.
+    /// Where to start.
     #[arg(long, value_enum, default_value_t, conflicts_with = "after")]
     from: StartFrom,
-    /// Continue after the message with this cursor.
+    /// Resume after the message with this cursor.
     #[arg(long, value_name = "CURSOR", value_parser = NonEmptyStringValueParser::new())]
     after: Option<String>,
     #[command(flatten)]
@@ -56,9 +56,9 @@ enum StartFrom {
     /// The pending approvals, then new events.
     #[default]
     Pending,
-    /// New events.
+    /// Only new events.
     Now,
-    /// All events, from the oldest that is stored.
+    /// All retained events, oldest first.
     Oldest,
 }
 
@@ -85,7 +85,7 @@ impl Watch {
             match subscription.next_or_interruption().await? {
                 Ok((message, cursor)) => {
                     if is_interrupted {
-                        print_stderr(if was_connected { "connected again" } else { "connected" });
+                        print_stderr(if was_connected { "reconnected" } else { "connected" });
                     }
                     (was_connected, is_interrupted) = (true, false);
                     print(output, message, cursor)?;
@@ -97,7 +97,7 @@ impl Watch {
                         return Err(failure);
                     }
                     if !is_interrupted {
-                        print_stderr(&format!("{}; trying again", failure.message()));
+                        print_stderr(&format!("{}; retrying", failure.message()));
                     }
                     is_interrupted = true;
                 }

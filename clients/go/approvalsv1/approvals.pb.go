@@ -8,21 +8,21 @@
 // every destructive operation.
 //
 // A backend calls RequireApproval before it executes a gated operation. The
-// authority either consumes a matching approval and lets the caller proceed,
-// or records one pending approval for humans to decide and says so.
+// authority either consumes a matching approval and lets the caller proceed, or
+// records a pending approval for people to decide.
 //
-// An operation is a workspace_id, an action, a context (by its request_hash)
-// and a requester (the calling principal and on_behalf_of). An approval for one
-// operation never authorises another.
+// An operation is what a backend wants to do. It consists of a workspace_id (the
+// project, environment or repository that it acts on), an action, a context (its
+// parameters, identified by request_hash) and a requester (the calling principal
+// and on_behalf_of). An approval for one operation never authorises another.
 //
-// A namespace is an organisation whose approvals, workspaces and log are its
-// own: nothing in one is seen, matched, counted or ordered with anything in
-// another. Its name is 1 to 63 characters of a-z, 0-9 and '-'. A deployment for
-// one organisation never names it.
+// A namespace is a tenant with its own approvals, workspaces and event log,
+// isolated from all others. Its name is 1 to 63 characters of a-z, 0-9 and '-'.
+// A single-tenant deployment can leave it empty.
 //
-// Clients repeat the namespace of a request in the metadata
-// "x-approval-namespace", so that a proxy can route the call. The metadata is
-// optional. If it names another namespace, the call is refused.
+// Clients may repeat a request's namespace in the "x-approval-namespace"
+// metadata, so that a proxy can route the call. If the two differ, the call is
+// refused.
 //
 // Fail closed: a caller may execute only on OUTCOME_APPROVED or
 // OUTCOME_NOT_REQUIRED. Any other outcome, any value it does not know, and any
@@ -54,13 +54,13 @@ type BudgetLimit int32
 const (
 	// Never sent.
 	BudgetLimit_BUDGET_LIMIT_UNSPECIFIED BudgetLimit = 0
-	// The sum of a member of the context.
+	// The sum of a context field.
 	BudgetLimit_BUDGET_LIMIT_SUM BudgetLimit = 1
 	// The number of calls.
 	BudgetLimit_BUDGET_LIMIT_CALLS BudgetLimit = 2
-	// After a restored backup, a budget counts as used up for one window.
+	// After a restore from backup, a budget counts as used up for one window.
 	BudgetLimit_BUDGET_LIMIT_RESTORE BudgetLimit = 3
-	// The operation was denied, revoked or ended by a stop, so only a person can
+	// The operation was denied, revoked or stopped earlier, so only a person can
 	// allow it. For this limit and the next two, the numbers are "0".
 	BudgetLimit_BUDGET_LIMIT_BLOCKED BudgetLimit = 4
 	// The principal has another over-budget request for the operation.
@@ -118,7 +118,7 @@ func (BudgetLimit) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{0}
 }
 
-// Where an approval stands. PENDING and APPROVED are open; all others final.
+// The state of an approval. PENDING and APPROVED are open; the others are final.
 type ApprovalState int32
 
 const (
@@ -128,15 +128,15 @@ const (
 	ApprovalState_APPROVAL_STATE_PENDING ApprovalState = 1
 	// Approved and not yet consumed.
 	ApprovalState_APPROVAL_STATE_APPROVED ApprovalState = 2
-	// Refused by an approver.
+	// Denied by an approver.
 	ApprovalState_APPROVAL_STATE_DENIED ApprovalState = 3
-	// Used, once, by the operation it was given for.
+	// Used, once, by the operation that it was approved for.
 	ApprovalState_APPROVAL_STATE_CONSUMED ApprovalState = 4
-	// Lapsed, undecided or unused.
+	// Expired before it was decided or used.
 	ApprovalState_APPROVAL_STATE_EXPIRED ApprovalState = 5
-	// Taken back by its requester, undecided or unused.
+	// Withdrawn by its requester before it was decided or used.
 	ApprovalState_APPROVAL_STATE_WITHDRAWN ApprovalState = 6
-	// Taken back by an approver before it was used.
+	// Revoked by an approver before it was used.
 	ApprovalState_APPROVAL_STATE_REVOKED ApprovalState = 7
 )
 
@@ -244,7 +244,7 @@ func (Decision) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{2}
 }
 
-// The gate's answer. Execute on NOT_REQUIRED and APPROVED only.
+// The gate's outcome. Execute only on NOT_REQUIRED and APPROVED.
 type Outcome int32
 
 const (
@@ -257,8 +257,9 @@ const (
 	Outcome_OUTCOME_APPROVED Outcome = 2
 	// Waiting for a human. Try again later with the same arguments.
 	Outcome_OUTCOME_PENDING Outcome = 3
-	// A human refused the same workspace, action and context, whoever asked, and
-	// the cooldown has not passed. Or approval_id names a denied approval.
+	// An approver denied the same workspace, action and context, for any
+	// requester, and the cooldown is still active. Or approval_id refers to a
+	// denied approval.
 	Outcome_OUTCOME_DENIED Outcome = 4
 )
 
@@ -313,11 +314,11 @@ type Result int32
 const (
 	// Not reported.
 	Result_RESULT_UNSPECIFIED Result = 0
-	// It ran to its end.
+	// It succeeded.
 	Result_RESULT_SUCCEEDED Result = 1
 	// It failed.
 	Result_RESULT_FAILED Result = 2
-	// The caller cannot tell.
+	// The caller does not know whether it took effect.
 	Result_RESULT_UNKNOWN Result = 3
 )
 
@@ -368,12 +369,12 @@ func (Result) EnumDescriptor() ([]byte, []int) {
 type Start int32
 
 const (
-	// With what happens from now on.
+	// Only new events.
 	Start_START_UNSPECIFIED Start = 0
-	// With the oldest event that is retained.
+	// The oldest retained event.
 	Start_START_OLDEST Start = 1
-	// With every pending approval that matches, then a bookmark with
-	// pending_complete, then what happens after it.
+	// Every matching pending approval, then a bookmark with pending_complete, then
+	// new events.
 	Start_START_PENDING Start = 2
 )
 
@@ -418,7 +419,7 @@ func (Start) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{5}
 }
 
-// What happened.
+// The type of an ApprovalEvent.
 type EventType int32
 
 const (
@@ -426,28 +427,28 @@ const (
 	EventType_EVENT_TYPE_UNSPECIFIED EventType = 0
 	// A pending approval was created.
 	EventType_EVENT_TYPE_REQUESTED EventType = 1
-	// A pending approval was brought before an ancestor workspace. Without one,
-	// the same people are told again.
+	// A pending approval was escalated to an ancestor workspace. Without an
+	// ancestor, the same approvers are notified again.
 	EventType_EVENT_TYPE_ESCALATED EventType = 2
-	// A verdict was recorded that did not settle the approval.
+	// A verdict was recorded, but more approvals are needed.
 	EventType_EVENT_TYPE_REVIEWED EventType = 3
-	// Enough approvers approved.
+	// The quorum was reached.
 	EventType_EVENT_TYPE_APPROVED EventType = 4
 	// An approver denied.
 	EventType_EVENT_TYPE_DENIED EventType = 5
 	// The approval was used.
 	EventType_EVENT_TYPE_CONSUMED EventType = 6
-	// It lapsed, undecided or unused.
+	// It expired before it was decided or used.
 	EventType_EVENT_TYPE_EXPIRED EventType = 7
-	// Its requester took it back.
+	// Its requester withdrew it.
 	EventType_EVENT_TYPE_WITHDRAWN EventType = 8
-	// An approver took it back.
+	// An approver revoked it.
 	EventType_EVENT_TYPE_REVOKED EventType = 9
-	// The consumer reported what became of the operation.
+	// The operation's result was reported.
 	EventType_EVENT_TYPE_RESULT_REPORTED EventType = 10
 	// The requester gave another reason for a pending request.
 	EventType_EVENT_TYPE_REASON_ADDED EventType = 11
-	// An approver ended the cooldown of a denial.
+	// An approver lifted a denial, which cancels its cooldown.
 	EventType_EVENT_TYPE_DENIAL_LIFTED EventType = 12
 	// Another operation of its series ran. The request stays pending, but it is
 	// stale and has lost its verdicts.
@@ -578,9 +579,9 @@ func (UnlistedActions) EnumDescriptor() ([]byte, []int) {
 type Confirmation int32
 
 const (
-	// Nothing more.
+	// No extra step.
 	Confirmation_CONFIRMATION_UNSPECIFIED Confirmation = 0
-	// Have logged in within the last five minutes.
+	// The approver must have logged in within the last five minutes.
 	Confirmation_CONFIRMATION_LOGIN Confirmation = 1
 )
 
@@ -623,8 +624,8 @@ func (Confirmation) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{8}
 }
 
-// Why a call failed, as in google.rpc.ErrorInfo.reason, there without the
-// prefix ERROR_REASON_.
+// Why a call failed. google.rpc.ErrorInfo.reason has the name without the prefix
+// ERROR_REASON_.
 type ErrorReason int32
 
 const (
@@ -634,9 +635,9 @@ const (
 	ErrorReason_ERROR_REASON_FIELD_INVALID ErrorReason = 1
 	// No credential, or one that is unknown, expired or not yet valid.
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 2
-	// No role of the caller allows the call here.
+	// None of the caller's roles allows the call here.
 	ErrorReason_ERROR_REASON_ROLE_MISSING ErrorReason = 3
-	// The caller holds no approver role for this workspace and action.
+	// The caller has no approver role for this workspace and action.
 	ErrorReason_ERROR_REASON_NOT_AN_APPROVER ErrorReason = 4
 	// The caller cannot approve: the same person requested it, or on_behalf_of
 	// mentions that person.
@@ -645,34 +646,34 @@ const (
 	ErrorReason_ERROR_REASON_APPROVAL_NOT_FOUND ErrorReason = 6
 	// The approval is not pending; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_PENDING ErrorReason = 7
-	// The approval is not approved and unused; metadata "state".
+	// Only an approved, unused request can be used or revoked; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_APPROVED ErrorReason = 8
 	// The approval was not denied; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_DENIED ErrorReason = 27
 	// The approval was not consumed; metadata "state".
 	ErrorReason_ERROR_REASON_NOT_CONSUMED ErrorReason = 9
-	// Another result is on record; metadata "result".
+	// A different result is already recorded; metadata "result".
 	ErrorReason_ERROR_REASON_RESULT_RECORDED ErrorReason = 10
-	// The approval's request_hash is another.
+	// The request_hash does not match the approval.
 	ErrorReason_ERROR_REASON_HASH_MISMATCH ErrorReason = 11
-	// The idempotency key was used for another operation, or under another approval.
+	// The idempotency key was used for another operation or approval.
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED ErrorReason = 12
-	// The attempt of the idempotency key is over.
+	// The idempotency key's attempt has finished or timed out.
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_SPENT ErrorReason = 25
-	// The workspace has as many pending approvals as the policy allows; metadata
+	// The workspace has reached the policy's limit of pending approvals; metadata
 	// "limit".
 	ErrorReason_ERROR_REASON_TOO_MANY_PENDING ErrorReason = 13
 	// The policy refuses actions that it does not list.
 	ErrorReason_ERROR_REASON_ACTION_UNKNOWN ErrorReason = 14
-	// An approver has stopped this; the message says who, and why.
+	// A stop blocks the operation; the message says who stopped it, and why.
 	ErrorReason_ERROR_REASON_STOPPED ErrorReason = 28
-	// No such stop is in force.
+	// No such stop is active.
 	ErrorReason_ERROR_REASON_STOP_NOT_FOUND ErrorReason = 29
-	// The cursor is not one that this service made for this namespace.
+	// The cursor was not issued by this service for this namespace.
 	ErrorReason_ERROR_REASON_CURSOR_INVALID ErrorReason = 15
-	// The log no longer reaches back to the cursor.
+	// Retention has deleted events after the cursor.
 	ErrorReason_ERROR_REASON_CURSOR_EXPIRED ErrorReason = 16
-	// The cursor is of another log, or ahead of this one.
+	// The cursor belongs to another log, or is ahead of this one.
 	ErrorReason_ERROR_REASON_HISTORY_CHANGED ErrorReason = 17
 	// No such workspace.
 	ErrorReason_ERROR_REASON_WORKSPACE_NOT_FOUND ErrorReason = 18
@@ -683,13 +684,13 @@ const (
 	// The database cannot be reached. Nothing was decided, unless the message
 	// says that the outcome is unknown.
 	ErrorReason_ERROR_REASON_STORE_UNAVAILABLE ErrorReason = 21
-	// The server has too much to do; retry after RetryInfo.
+	// The server is overloaded; retry after the delay in RetryInfo.
 	ErrorReason_ERROR_REASON_OVERLOADED ErrorReason = 22
 	// The server is shutting down; retry elsewhere.
 	ErrorReason_ERROR_REASON_DRAINING ErrorReason = 23
 	// The stream was read too slowly; resume from the last cursor.
 	ErrorReason_ERROR_REASON_SUBSCRIBER_TOO_SLOW ErrorReason = 24
-	// The action needs a login of the last five minutes for each decision, and
+	// Deciding on this action requires a login within the last five minutes, and
 	// the caller's credential does not show one.
 	ErrorReason_ERROR_REASON_LOGIN_REQUIRED ErrorReason = 26
 )
@@ -789,16 +790,16 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{9}
 }
 
-// One request for human approval, from its creation to its end.
+// One request for human approval, from its creation to its final state.
 type Approval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// UUIDv7, assigned by the authority.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The namespace it lies in.
+	// The namespace that it belongs to.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// The workspace the operation acts in. At most 512 bytes.
 	WorkspaceId string `protobuf:"bytes,3,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
-	// The gated operation, for example "delete_workspace".
+	// The kind of operation, for example "delete_workspace".
 	Action string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
 	// The requester's reason, as shown to approvers.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -807,20 +808,21 @@ type Approval struct {
 	// Lower-case hex of
 	// SHA-256(workspace_id || 0x00 || action || 0x00 || RFC 8785 form of context).
 	RequestHash string `protobuf:"bytes,7,opt,name=request_hash,json=requestHash,proto3" json:"request_hash,omitempty"`
-	// Where the approval stands now.
+	// The current state.
 	State ApprovalState `protobuf:"varint,8,opt,name=state,proto3,enum=approvals.v1.ApprovalState" json:"state,omitempty"`
 	// The principal that called RequireApproval.
 	RequestedBy string `protobuf:"bytes,9,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
-	// The person or agent in whose name the backend asked; empty if none.
+	// The person or agent that the backend acted for; empty if none.
 	OnBehalfOf string `protobuf:"bytes,10,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
-	// Distinct approvers needed; at least 1. Fixed when requested.
+	// The quorum: how many distinct approvers are needed; at least 1. Fixed when
+	// requested.
 	ApprovalsRequired int32 `protobuf:"varint,11,opt,name=approvals_required,json=approvalsRequired,proto3" json:"approvals_required,omitempty"`
 	// The verdicts so far, oldest first.
 	Verdicts []*Verdict `protobuf:"bytes,12,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	// When it was requested.
 	CreateTime *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
-	// While pending: when the request lapses. Once approved: when the unused
-	// approval lapses.
+	// While pending: when the request expires. Once approved: when the unused
+	// approval expires.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	// When it was approved or denied; unset before.
 	DecideTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=decide_time,json=decideTime,proto3" json:"decide_time,omitempty"`
@@ -833,43 +835,43 @@ type Approval struct {
 	// SHA-256 (hex) of the policy under which it was requested.
 	PolicyDigest string `protobuf:"bytes,19,opt,name=policy_digest,json=policyDigest,proto3" json:"policy_digest,omitempty"`
 	// Denials of the same workspace and action in the 24 hours before it was
-	// requested: a hint that somebody is asking again in other words.
+	// requested: a hint that someone is rephrasing a denied request.
 	RecentDenials int32 `protobuf:"varint,20,opt,name=recent_denials,json=recentDenials,proto3" json:"recent_denials,omitempty"`
-	// Counts the approval's events: the nth leaves it at version n.
+	// The number of events of this approval. Each event increments it.
 	Version int32 `protobuf:"varint,21,opt,name=version,proto3" json:"version,omitempty"`
-	// Whether the person in on_behalf_of may approve, as the policy said when it
-	// was requested. The person behind requested_by never may.
+	// Whether the person in on_behalf_of may approve, according to the policy at
+	// the time of the request. The person behind requested_by never may.
 	SelfApproval bool `protobuf:"varint,22,opt,name=self_approval,json=selfApproval,proto3" json:"self_approval,omitempty"`
-	// The operation in the policy's words: "Delete workspace w1". On
-	// one line, with control characters escaped.
+	// The operation's title from the policy, such as "Delete workspace w1". One
+	// line, with control characters escaped.
 	Title string `protobuf:"bytes,23,opt,name=title,proto3" json:"title,omitempty"`
 	// When it reached a final state; unset before.
 	CloseTime *timestamppb.Timestamp `protobuf:"bytes,24,opt,name=close_time,json=closeTime,proto3" json:"close_time,omitempty"`
-	// The principal that denied, consumed, withdrew or revoked it. Empty if the
-	// authority closed it, as when it expires, and while it is open.
+	// The principal that denied, consumed, withdrew or revoked it. Empty while it
+	// is open, and if the authority closed it, for example on expiry.
 	ClosedBy string `protobuf:"bytes,25,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
 	// That principal's reason, if it gave one.
 	CloseReason string `protobuf:"bytes,26,opt,name=close_reason,json=closeReason,proto3" json:"close_reason,omitempty"`
 	// Up to four other reasons that the requester gave for the same request.
 	FurtherReasons []string `protobuf:"bytes,27,rep,name=further_reasons,json=furtherReasons,proto3" json:"further_reasons,omitempty"`
-	// Once denied: until then, the same is refused without asking anybody.
+	// Once denied: until this time, the same operation is denied automatically.
 	CooldownEndTime *timestamppb.Timestamp `protobuf:"bytes,28,opt,name=cooldown_end_time,json=cooldownEndTime,proto3" json:"cooldown_end_time,omitempty"`
-	// Groups, of each of which at least one person must approve. One person counts
-	// for one group.
+	// Groups that must each provide at least one approver. A person counts for
+	// only one group.
 	ApproversFrom []string `protobuf:"bytes,29,rep,name=approvers_from,json=approversFrom,proto3" json:"approvers_from,omitempty"`
-	// The condition of the policy, in CEL, that set approvals_required and
-	// approvers_from. Empty: they are the action's own, which are the strictest.
+	// The policy's CEL condition that set approvals_required and approvers_from.
+	// Empty if the action's own values apply, which are the strictest.
 	Condition string `protobuf:"bytes,30,opt,name=condition,proto3" json:"condition,omitempty"`
-	// Whether the policy in force gives it a high severity. Show these first.
+	// Whether the current policy gives it high severity. Show these first.
 	HighSeverity bool `protobuf:"varint,31,opt,name=high_severity,json=highSeverity,proto3" json:"high_severity,omitempty"`
-	// Since when it is stale: a different operation of its series ran after this
+	// When it became stale: a different operation of its series ran after this
 	// operation was first requested. Unset if it is not stale. It never clears.
 	// Show it first, because approving this may undo what ran.
 	ReplaceTime *timestamppb.Timestamp `protobuf:"bytes,40,opt,name=replace_time,json=replaceTime,proto3" json:"replace_time,omitempty"`
 	// In a series: the fields of the context that its operations have in common,
 	// as in ActionPolicy.replaces.
 	Replaces []string `protobuf:"bytes,41,rep,name=replaces,proto3" json:"replaces,omitempty"`
-	// Why no budget has allowed the operation; unset if it has no budget.
+	// Why its budget did not allow the operation; unset if it has no budget.
 	BudgetExcess *BudgetExcess `protobuf:"bytes,42,opt,name=budget_excess,json=budgetExcess,proto3" json:"budget_excess,omitempty"`
 	// In a series: when the operation was first requested, if this request
 	// continues an earlier one. Otherwise unset.
@@ -1274,7 +1276,7 @@ func (x *Run) GetSameOperation() bool {
 	return false
 }
 
-// Why an operation did not fit its budget. Numbers are exact decimals: "19.99".
+// Why an operation is over budget. Numbers are exact decimals: "19.99".
 type BudgetExcess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the budget.
@@ -1283,11 +1285,12 @@ type BudgetExcess struct {
 	Limit BudgetLimit `protobuf:"varint,2,opt,name=limit,proto3,enum=approvals.v1.BudgetLimit" json:"limit,omitempty"`
 	// The total before this operation.
 	Used string `protobuf:"bytes,3,opt,name=used,proto3" json:"used,omitempty"`
-	// The largest total.
+	// The budget's limit.
 	UpTo string `protobuf:"bytes,4,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
-	// The share of this operation.
+	// The amount of this operation.
 	Amount string `protobuf:"bytes,5,opt,name=amount,proto3" json:"amount,omitempty"`
-	// The oldest use that counted, or the restore; unset if nothing was used.
+	// The time of the oldest use that counted, or of the restore; unset if nothing
+	// was used.
 	SinceTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since_time,json=sinceTime,proto3" json:"since_time,omitempty"`
 	// For BUDGET_LIMIT_SUM: the numbers for people, as money if the action declares
 	// it: "14.99 EUR requested, 2.00 of 50.00 left". Otherwise empty.
@@ -1386,7 +1389,7 @@ type Verdict struct {
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// When it was recorded.
 	Time *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
-	// The approver's groups, of those in approvers_from.
+	// The groups in approvers_from that the approver belongs to.
 	Groups        []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1466,26 +1469,26 @@ type RequireApprovalRequest struct {
 	WorkspaceId string `protobuf:"bytes,2,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
 	// Required. 1 to 64 characters of a-z, 0-9, '_', '.' and '-'.
 	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	// Why the operation is wanted, for the approver to read. At most 2,000
-	// characters. The policy can require it for an action (require_reason).
+	// The reason for the operation, shown to approvers. At most 2,000 characters.
+	// The policy can require it for an action (require_reason).
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operation's parameters. Unset means empty. At most 64 KiB in RFC 8785
 	// form and 32 levels deep; numbers must be finite, and integers within
 	// +/-(2^53 - 1): send larger ones as strings.
 	Context *structpb.Struct `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
-	// Identifies one attempt to execute the operation, among those of the calling
-	// principal; at most 128 bytes. Make a new one for each attempt, never from
-	// the operation itself.
+	// Identifies one attempt to execute the operation, and is scoped to the
+	// calling principal; at most 128 bytes. Generate a new key for each attempt,
+	// and never derive it from the operation.
 	IdempotencyKey string `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	// How long to wait for a decision before answering PENDING; at most 60 s.
+	// How long to wait for a decision before returning PENDING; at most 60 s.
 	// Unset means no wait.
 	Wait *durationpb.Duration `protobuf:"bytes,7,opt,name=wait,proto3" json:"wait,omitempty"`
-	// The person or agent in whose name the caller asks; at most 256 bytes.
-	// Nobody whom it mentions may approve, unless the policy allows it for the
-	// action (self_approval).
+	// The person or agent that the caller acts for; at most 256 bytes. Nobody
+	// mentioned here may approve, unless the policy allows it for the action
+	// (self_approval).
 	OnBehalfOf string `protobuf:"bytes,8,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
-	// Consume only this approval, and never ask approvers again. If it has ended,
-	// the call fails: the operation may have been executed already.
+	// Consume only this approval, and never create a new request. If it is closed,
+	// the call fails, because the operation may have been executed already.
 	ApprovalId    string `protobuf:"bytes,9,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1593,11 +1596,11 @@ type RequestApprovalRequest struct {
 	WorkspaceId string `protobuf:"bytes,2,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
 	// Required.
 	Action string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	// Why the operation is wanted.
+	// The reason for the operation, shown to approvers.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The operation's parameters.
 	Context *structpb.Struct `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
-	// The person or agent in whose name the caller asks.
+	// The person or agent that the caller acts for.
 	OnBehalfOf    string `protobuf:"bytes,6,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1675,13 +1678,14 @@ func (x *RequestApprovalRequest) GetOnBehalfOf() string {
 	return ""
 }
 
-// The approval that approvers decide about.
+// The result of RequestApproval.
 type RequestApprovalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As it stands now: PENDING, APPROVED or DENIED. Unset if the operation needs
-	// no approval now. Then nothing was recorded, and no budget was used.
+	// The approval: PENDING, APPROVED or DENIED. Unset if the operation currently
+	// needs no approval, in which case nothing was recorded and no budget was
+	// used.
 	Approval *Approval `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
-	// When PENDING: why nobody can complete it, as in RequireApprovalResponse.
+	// When PENDING: why it cannot be approved, as in RequireApprovalResponse.
 	Obstacle string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// When PENDING: its page in the inbox, as in RequireApprovalResponse.
 	Url           string `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
@@ -1740,7 +1744,7 @@ func (x *RequestApprovalResponse) GetUrl() string {
 	return ""
 }
 
-// The gate's answer.
+// The result of RequireApproval.
 type RequireApprovalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the caller may execute the operation.
@@ -1749,16 +1753,16 @@ type RequireApprovalResponse struct {
 	Approval *Approval `protobuf:"bytes,2,opt,name=approval,proto3" json:"approval,omitempty"`
 	// When DENIED: how long until the operation may be requested again.
 	RetryAfter *durationpb.Duration `protobuf:"bytes,3,opt,name=retry_after,json=retryAfter,proto3" json:"retry_after,omitempty"`
-	// When APPROVED, or NOT_REQUIRED within a budget: this repeats an answer given
-	// before to the same idempotency_key. The caller decides whether the operation
-	// already ran.
+	// When APPROVED, or NOT_REQUIRED within a budget: this repeats an earlier
+	// response for the same idempotency_key. The caller must determine whether the
+	// operation already ran.
 	Replayed bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
-	// When PENDING: why nobody can complete the approval, if the authority knows.
+	// When PENDING: why the quorum cannot be reached, if the authority knows.
 	// For example, two must approve, and one of the two approvers is the
 	// requester. The request then waits until it expires or the policy changes.
 	Obstacle string `protobuf:"bytes,5,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
-	// When PENDING: the approval's page in the inbox, for people. Empty if the
-	// authority has no inbox. The link gives no rights.
+	// When PENDING: the approval's page in the inbox. Empty if the authority has
+	// no inbox. The link grants no access.
 	Url           string `protobuf:"bytes,6,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1845,7 +1849,7 @@ type DecideRequest struct {
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
 	// Required. The verdict.
 	Decision Decision `protobuf:"varint,3,opt,name=decision,proto3,enum=approvals.v1.Decision" json:"decision,omitempty"`
-	// Why; at most 2,000 characters. Required to deny.
+	// The reason; at most 2,000 characters. Required to deny.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The request_hash that the approver was shown. If set it must match.
 	RequestHash string `protobuf:"bytes,5,opt,name=request_hash,json=requestHash,proto3" json:"request_hash,omitempty"`
@@ -1933,7 +1937,7 @@ func (x *DecideRequest) GetLastRunId() string {
 // The approval after the verdict.
 type DecideResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PENDING still, if more approvers are needed.
+	// Still PENDING if more approvers are needed.
 	Approval      *Approval `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1981,7 +1985,7 @@ type WatchApprovalsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The namespace. Empty means "default".
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// Send what follows the response that carried this cursor. Empty: see start.
+	// Resume after the response with this cursor. If empty, start applies.
 	AfterCursor string `protobuf:"bytes,2,opt,name=after_cursor,json=afterCursor,proto3" json:"after_cursor,omitempty"`
 	// Where to start without a cursor. Must be unset with one.
 	Start Start `protobuf:"varint,3,opt,name=start,proto3,enum=approvals.v1.Start" json:"start,omitempty"`
@@ -2082,7 +2086,7 @@ type WatchApprovalsResponse struct {
 	//	*WatchApprovalsResponse_StopEvent
 	//	*WatchApprovalsResponse_AllowedEvent
 	Message isWatchApprovalsResponse_Message `protobuf_oneof:"message"`
-	// Opaque. Pass it as after_cursor to go on after this message. Empty with
+	// Opaque. Pass it as after_cursor to resume after this message. Empty with
 	// pending_approval.
 	Cursor        string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2192,17 +2196,17 @@ type isWatchApprovalsResponse_Message interface {
 }
 
 type WatchApprovalsResponse_Event struct {
-	// Something happened.
+	// An approval changed.
 	Event *ApprovalEvent `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
 }
 
 type WatchApprovalsResponse_Bookmark struct {
-	// Nothing more up to here; sent at least every 15 s on a quiet stream.
+	// The current position; sent at least every 15 s on an idle stream.
 	Bookmark *Bookmark `protobuf:"bytes,2,opt,name=bookmark,proto3,oneof"`
 }
 
 type WatchApprovalsResponse_PendingApproval struct {
-	// A pending approval, in answer to START_PENDING.
+	// A pending approval, sent for START_PENDING.
 	PendingApproval *Approval `protobuf:"bytes,3,opt,name=pending_approval,json=pendingApproval,proto3,oneof"`
 }
 
@@ -2212,8 +2216,7 @@ type WatchApprovalsResponse_WorkspaceEvent struct {
 }
 
 type WatchApprovalsResponse_StopEvent struct {
-	// Somebody has stopped operations, or lets them go on. Not sent if
-	// event_types is set.
+	// Operations were stopped or resumed. Not sent if event_types is set.
 	StopEvent *StopEvent `protobuf:"bytes,6,opt,name=stop_event,json=stopEvent,proto3,oneof"`
 }
 
@@ -2234,17 +2237,17 @@ func (*WatchApprovalsResponse_StopEvent) isWatchApprovalsResponse_Message() {}
 
 func (*WatchApprovalsResponse_AllowedEvent) isWatchApprovalsResponse_Message() {}
 
-// Something that happened to an approval.
+// A change to an approval.
 type ApprovalEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position in the namespace's log: 1, 2, 3 and so on, in commit order.
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// What happened.
+	// The type of the change.
 	Type EventType `protobuf:"varint,2,opt,name=type,proto3,enum=approvals.v1.EventType" json:"type,omitempty"`
-	// The workspace the event is addressed to: the approval's own, or for
-	// ESCALATED the ancestor it went up to, if there is one.
+	// The workspace that the event is addressed to: the approval's own, or for
+	// ESCALATED the ancestor that it was escalated to, if there is one.
 	WorkspaceId string `protobuf:"bytes,3,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
-	// The approval, in the state this event left it in.
+	// The approval as of this event.
 	Approval *Approval `protobuf:"bytes,4,opt,name=approval,proto3" json:"approval,omitempty"`
 	// The principal that caused it; empty when the authority did (expiry, timed
 	// escalation).
@@ -2344,7 +2347,7 @@ type WorkspaceEvent struct {
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The workspace.
 	WorkspaceId string `protobuf:"bytes,2,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
-	// Its new parent. Empty: it is a root now, or deleted.
+	// Its new parent. Empty if it is now a root, or was deleted.
 	ParentId string `protobuf:"bytes,3,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
 	// Whether it was deleted. Its children are roots now.
 	Deleted bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -2428,14 +2431,14 @@ func (x *WorkspaceEvent) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// Somebody has stopped operations, or lets them go on.
+// Operations were stopped or resumed.
 type StopEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Position in the log, as in ApprovalEvent.
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Whether operations go on.
+	// True if operations were resumed, false if they were stopped.
 	Resumed bool `protobuf:"varint,2,opt,name=resumed,proto3" json:"resumed,omitempty"`
-	// The stop. Its reason is that of this event.
+	// The stop. Its reason field is the reason for this event.
 	Stop *Stop `protobuf:"bytes,3,opt,name=stop,proto3" json:"stop,omitempty"`
 	// The principal that did it.
 	Actor string `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`
@@ -2527,7 +2530,8 @@ type AllowedEvent struct {
 	OnBehalfOf string `protobuf:"bytes,6,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
 	// The name of the budget.
 	Budget string `protobuf:"bytes,7,opt,name=budget,proto3" json:"budget,omitempty"`
-	// Its share of the sum, as an exact decimal; "0" if only calls count.
+	// The amount counted against the budget, as an exact decimal; "0" if the
+	// budget only counts calls.
 	Amount string `protobuf:"bytes,8,opt,name=amount,proto3" json:"amount,omitempty"`
 	// When it was committed, by the database's clock.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`
@@ -2628,12 +2632,12 @@ func (x *AllowedEvent) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// A position in the log: everything up to it that matches has been sent.
+// A position in the log. All matching events up to it have been sent.
 type Bookmark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The position.
 	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Ends the pending approvals asked for with START_PENDING.
+	// Marks the end of the pending approvals sent for START_PENDING.
 	PendingComplete bool `protobuf:"varint,2,opt,name=pending_complete,json=pendingComplete,proto3" json:"pending_complete,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2738,10 +2742,10 @@ func (x *GetApprovalRequest) GetApprovalId() string {
 	return ""
 }
 
-// The approval asked for.
+// The result of GetApproval.
 type GetApprovalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As it stands now.
+	// The approval in its current state.
 	Approval      *Approval `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2799,10 +2803,10 @@ type ListApprovalsRequest struct {
 	Actions []string `protobuf:"bytes,5,rep,name=actions,proto3" json:"actions,omitempty"`
 	// At most this many; 0 means 50, more than 500 means 500.
 	PageSize int32 `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the page before; the filters must be the same.
+	// The previous page's next_page_token. The filters must be the same.
 	PageToken string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Only approvals with this text in the name of somebody who requested or
-	// decided it, in any case. Empty: all.
+	// Only approvals whose requester or approver has this string in their name,
+	// ignoring case. Empty: all.
 	Person        string `protobuf:"bytes,8,opt,name=person,proto3" json:"person,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2966,7 +2970,7 @@ type WithdrawApprovalRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Required.
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
-	// Why; at most 2,000 characters.
+	// The reason; at most 2,000 characters.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3076,7 +3080,7 @@ type RevokeApprovalRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Required.
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
-	// Why; at most 2,000 characters. Required.
+	// Required. The reason; at most 2,000 characters.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3186,7 +3190,7 @@ type LiftDenialRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Required.
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
-	// Why; at most 2,000 characters. Required.
+	// Required. The reason; at most 2,000 characters.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3243,7 +3247,7 @@ func (x *LiftDenialRequest) GetReason() string {
 	return ""
 }
 
-// The approval after its cooldown was ended.
+// The approval after its denial was lifted.
 type LiftDenialResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its state stays DENIED.
@@ -3298,7 +3302,7 @@ type ReportResultRequest struct {
 	ApprovalId string `protobuf:"bytes,2,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
 	// Required.
 	Result Result `protobuf:"varint,3,opt,name=result,proto3,enum=approvals.v1.Result" json:"result,omitempty"`
-	// What happened; at most 2,000 characters.
+	// Details of the result; at most 2,000 characters.
 	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3365,7 +3369,7 @@ func (x *ReportResultRequest) GetDetail() string {
 // The approval with its result.
 type ReportResultResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As it stands now.
+	// The approval in its current state.
 	Approval      *Approval `protobuf:"bytes,1,opt,name=approval,proto3" json:"approval,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3408,23 +3412,23 @@ func (x *ReportResultResponse) GetApproval() *Approval {
 	return nil
 }
 
-// A stop. While it is in force, nothing that it concerns is allowed.
+// An emergency stop. While it is active, all matching operations are refused.
 type Stop struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// UUID, assigned by the authority.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The namespace.
 	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// The workspace, with all below it. Empty: the whole organisation.
+	// The workspace and its descendants. Empty: the whole namespace.
 	WorkspaceId string `protobuf:"bytes,3,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
-	// A principal, an address or a name, as in StopRequest. Empty: everybody.
+	// A principal, an email address or a name, as in StopRequest. Empty: everyone.
 	Requester string `protobuf:"bytes,4,opt,name=requester,proto3" json:"requester,omitempty"`
-	// Why. Empty if the stop is for one requester in the whole organisation, and
-	// the caller does not see all of it.
+	// The reason. Empty if the stop is for one requester in the whole namespace,
+	// and the caller cannot see the whole namespace.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The principal that has stopped it.
+	// The principal that created the stop.
 	StoppedBy string `protobuf:"bytes,6,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
-	// When.
+	// When the stop began.
 	StopTime      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=stop_time,json=stopTime,proto3" json:"stop_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3514,10 +3518,10 @@ type StopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The namespace. Empty means "default".
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	// The workspace, with all below it. Empty: the whole organisation.
+	// The workspace and its descendants. Empty: the whole namespace.
 	WorkspaceId string `protobuf:"bytes,2,opt,name=workspace_id,json=workspaceId,proto3" json:"workspace_id,omitempty"`
-	// Whom to stop. Empty: everybody. If the policy lists somebody of this name,
-	// it means all their names.
+	// The requester to stop. Empty: everyone. If the policy lists a person with
+	// this name, the stop covers all their names.
 	//
 	// tokens:agent-7: this principal.
 	// sam@corp.example: this address, as a principal, as the name that an issuer
@@ -3528,7 +3532,7 @@ type StopRequest struct {
 	//
 	//	but not sam.jones.
 	Requester string `protobuf:"bytes,3,opt,name=requester,proto3" json:"requester,omitempty"`
-	// Why; at most 2,000 characters. Required.
+	// Required. The reason; at most 2,000 characters.
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3592,17 +3596,16 @@ func (x *StopRequest) GetReason() string {
 	return ""
 }
 
-// The stop, which is in force. Somebody who repeats a stop gets the first one.
+// The active stop. Repeating a stop returns the existing one.
 type StopResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As stored.
 	Stop *Stop `protobuf:"bytes,1,opt,name=stop,proto3" json:"stop,omitempty"`
-	// How many pending requests and unused approvals it ends, counted after it
-	// came into force. 1000 stands for more, too. Unset: they could not be
-	// counted in time.
+	// How many pending requests and unused approvals it expires, counted after it
+	// took effect. Capped at 1000. Unset if counting timed out.
 	EndedCount *uint32 `protobuf:"varint,2,opt,name=ended_count,json=endedCount,proto3,oneof" json:"ended_count,omitempty"`
-	// Why it may not reach whom you mean, such as "nobody of this name has asked
-	// for an approval". Empty: nothing seems wrong.
+	// Why the stop may miss its target, such as "nobody with this name has
+	// requested an approval". Empty if there is no warning.
 	Warning       string `protobuf:"bytes,3,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3666,7 +3669,7 @@ type ResumeRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Required. The id of the stop.
 	StopId string `protobuf:"bytes,2,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
-	// Why; at most 2,000 characters. Required.
+	// Required. The reason; at most 2,000 characters.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3723,7 +3726,7 @@ func (x *ResumeRequest) GetReason() string {
 	return ""
 }
 
-// Empty today.
+// The result of Resume.
 type ResumeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3806,7 +3809,7 @@ func (x *ListStopsRequest) GetNamespace() string {
 	return ""
 }
 
-// The stops in force.
+// The active stops.
 type ListStopsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first.
@@ -3898,31 +3901,32 @@ func (x *GetStatusRequest) GetNamespace() string {
 	return ""
 }
 
-// The server that answers, and the caller as this server sees it.
+// The responding server, and the caller as that server sees it.
 type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The server's version, such as "0.1.0".
 	Version string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// The address of the inbox page; empty if there is none.
+	// The URL of the inbox page; empty if there is none.
 	InboxUrl string `protobuf:"bytes,2,opt,name=inbox_url,json=inboxUrl,proto3" json:"inbox_url,omitempty"`
 	// The authenticated caller.
 	Principal string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The name that the caller's issuer vouches for; empty if none.
 	Alias string `protobuf:"bytes,4,opt,name=alias,proto3" json:"alias,omitempty"`
-	// The groups that the credential names.
+	// The groups in the caller's credential.
 	Groups []string `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	// When the credential expires; unset if never.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
 	// The caller's roles in the namespace. If it has none, nothing is pending or
-	// stopped for it, and a warning names the namespaces in which it has one.
+	// stopped for it, and a warning lists the namespaces in which it has a role.
 	Roles []*RoleBinding `protobuf:"bytes,7,rep,name=roles,proto3" json:"roles,omitempty"`
 	// The pending approvals that the caller may see. A requester sees its own.
 	PendingCount int32 `protobuf:"varint,8,opt,name=pending_count,json=pendingCount,proto3" json:"pending_count,omitempty"`
-	// Oldest first: the stops of ListStops, and for a requester those that refuse
-	// its calls. Stops of a name in on_behalf_of are not known to apply to it.
+	// Active stops, oldest first: those of ListStops, and for a requester those
+	// that block its calls. Stops that match only on_behalf_of are not included
+	// for a requester.
 	Stops []*Stop `protobuf:"bytes,9,rep,name=stops,proto3" json:"stops,omitempty"`
-	// Problems with the caller's credential or roles, each with its remedy. For
-	// people; the wording can change.
+	// Human-readable problems with the caller's credential or roles, each with its
+	// remedy. The wording can change.
 	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4033,9 +4037,9 @@ type RoleBinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in the policy: "requester", "approver", "viewer" or "admin".
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
-	// The workspaces, each with all below it; "*" stands for all.
+	// The workspaces, each with its descendants; "*" means all.
 	WorkspaceIds []string `protobuf:"bytes,2,rep,name=workspace_ids,json=workspaceIds,proto3" json:"workspace_ids,omitempty"`
-	// For an approver, the actions; "*" stands for all. Otherwise empty.
+	// For an approver, the actions; "*" means all. Otherwise empty.
 	Actions       []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4129,10 +4133,10 @@ func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{39}
 }
 
-// The policy in force on the replica that answers.
+// The current policy of the responding replica.
 type GetPolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// SHA-256 (hex) of the policy; equal on all replicas that agree.
+	// SHA-256 (hex) of the policy. Compare it to check that replicas agree.
 	Digest string `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The gated actions, by name.
 	Actions []*ActionPolicy `protobuf:"bytes,2,rep,name=actions,proto3" json:"actions,omitempty"`
@@ -4198,7 +4202,7 @@ type ActionPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The action.
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
-	// A description of the action, for people.
+	// A human-readable description of the action.
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	// Distinct approvers needed.
 	ApprovalsRequired int32 `protobuf:"varint,3,opt,name=approvals_required,json=approvalsRequired,proto3" json:"approvals_required,omitempty"`
@@ -4206,33 +4210,33 @@ type ActionPolicy struct {
 	PendingTtl *durationpb.Duration `protobuf:"bytes,4,opt,name=pending_ttl,json=pendingTtl,proto3" json:"pending_ttl,omitempty"`
 	// How long an approval may wait to be consumed.
 	ApprovedTtl *durationpb.Duration `protobuf:"bytes,5,opt,name=approved_ttl,json=approvedTtl,proto3" json:"approved_ttl,omitempty"`
-	// How long after a denial the same operation is refused without asking.
+	// How long after a denial the same operation is denied automatically.
 	DenyCooldown *durationpb.Duration `protobuf:"bytes,6,opt,name=deny_cooldown,json=denyCooldown,proto3" json:"deny_cooldown,omitempty"`
-	// When a request still pending is brought before the next ancestor, counted
-	// from its creation; the parent is told at once. Without an ancestor, the same
-	// people are told again.
+	// When a pending request escalates to the next ancestor, measured from its
+	// creation. The parent is notified immediately. Without an ancestor, the same
+	// approvers are notified again.
 	EscalateAfter []*durationpb.Duration `protobuf:"bytes,7,rep,name=escalate_after,json=escalateAfter,proto3" json:"escalate_after,omitempty"`
-	// Pending approvals allowed at once per workspace.
+	// The maximum number of pending approvals per workspace.
 	MaxPending int32 `protobuf:"varint,8,opt,name=max_pending,json=maxPending,proto3" json:"max_pending,omitempty"`
-	// Members that a request's context must have. Null and empty text count as
-	// missing.
+	// Fields that a request's context must have. Null and the empty string count
+	// as missing.
 	RequiredContext []string `protobuf:"bytes,9,rep,name=required_context,json=requiredContext,proto3" json:"required_context,omitempty"`
-	// Whether on_behalf_of must mention a person whom the policy lists.
+	// Whether on_behalf_of must mention a person listed in the policy.
 	RequireKnownPerson bool `protobuf:"varint,10,opt,name=require_known_person,json=requireKnownPerson,proto3" json:"require_known_person,omitempty"`
 	// Whether the person in on_behalf_of may approve.
 	SelfApproval bool `protobuf:"varint,11,opt,name=self_approval,json=selfApproval,proto3" json:"self_approval,omitempty"`
-	// Names the action, as in Approval.title. "{workspace}" stands for the
-	// workspace_id, and the name of another member for its value.
+	// The template for Approval.title. "{workspace}" is replaced with the
+	// workspace_id, and any other placeholder with the context field of that name.
 	Title string `protobuf:"bytes,12,opt,name=title,proto3" json:"title,omitempty"`
 	// An extra step that approvers take for each decision.
 	Confirm Confirmation `protobuf:"varint,13,opt,name=confirm,proto3,enum=approvals.v1.Confirmation" json:"confirm,omitempty"`
 	// Whether a request must have a reason.
 	RequireReason bool `protobuf:"varint,14,opt,name=require_reason,json=requireReason,proto3" json:"require_reason,omitempty"`
-	// Groups, of each of which at least one person must approve.
+	// Groups that must each provide at least one approver.
 	ApproversFrom []string `protobuf:"bytes,15,rep,name=approvers_from,json=approversFrom,proto3" json:"approvers_from,omitempty"`
-	// Cases with milder terms. The first whose condition is true counts.
+	// Cases that relax the action's rule. The first matching case applies.
 	Cases []*ActionCase `protobuf:"bytes,16,rep,name=cases,proto3" json:"cases,omitempty"`
-	// The members that a request's context must have, with their kinds: "number",
+	// The fields that a request's context must have, with their types: "number",
 	// "text" or "boolean".
 	Members map[string]string `protobuf:"bytes,17,rep,name=members,proto3" json:"members,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Operations with the same workspace and the same values of these fields form
@@ -4493,18 +4497,18 @@ func (x *MoneyField) GetDecimals() map[string]uint32 {
 	return nil
 }
 
-// A case in which an action has milder terms.
+// A case that relaxes an action's rule.
 type ActionCase struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The condition, in CEL.
 	When string `protobuf:"bytes,1,opt,name=when,proto3" json:"when,omitempty"`
-	// Whether no approval is needed. Then the next two are unset.
+	// Whether no approval is needed. If so, the next two fields are unset.
 	Allow bool `protobuf:"varint,2,opt,name=allow,proto3" json:"allow,omitempty"`
 	// Distinct approvers needed.
 	ApprovalsRequired int32 `protobuf:"varint,3,opt,name=approvals_required,json=approvalsRequired,proto3" json:"approvals_required,omitempty"`
-	// Groups, of each of which at least one person must approve.
+	// Groups that must each provide at least one approver.
 	ApproversFrom []string `protobuf:"bytes,4,rep,name=approvers_from,json=approversFrom,proto3" json:"approvers_from,omitempty"`
-	// With allow: the name of the budget up to which it allows. Empty: no limit.
+	// With allow: the name of the budget that limits the case. Empty: no limit.
 	Budget        string `protobuf:"bytes,40,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4575,16 +4579,17 @@ func (x *ActionCase) GetBudget() string {
 	return ""
 }
 
-// A node of the tree.
+// What an operation acts on, such as a project, an environment or a repository.
+// Workspaces form a tree.
 type Workspace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The namespace it lies in. Empty means "default".
+	// The namespace that it belongs to. Empty means "default".
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// 1 to 512 bytes, no control characters.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Empty for a root.
 	ParentId string `protobuf:"bytes,3,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
-	// For people; at most 200 characters.
+	// A human-readable name; at most 200 characters.
 	DisplayName   string `protobuf:"bytes,4,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4747,7 +4752,7 @@ type ListWorkspacesRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// At most this many; 0 means 50, more than 500 means 500.
 	PageSize int32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the page before.
+	// The previous page's next_page_token.
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4914,7 +4919,7 @@ func (x *DeleteWorkspaceRequest) GetWorkspaceId() string {
 	return ""
 }
 
-// Empty today.
+// The result of DeleteWorkspace.
 type DeleteWorkspaceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

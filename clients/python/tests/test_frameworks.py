@@ -128,7 +128,7 @@ def test_approvers_see_what_the_model_chose(run):
         pytest.fail("the approval would be for any password")
 
     secret = tools.gated(gate, operation)(log_in)("an approval is consumed", Login(password="one"))
-    assert "login is a Login, which JSON does not hold in full" in secret and len(asked) == 1
+    assert "login is a Login, which JSON cannot represent completely" in secret and len(asked) == 1
 
 
 def test_what_a_framework_passes_itself_is_no_parameter(run):
@@ -232,7 +232,7 @@ def test_a_tool_to_gate_must_exist(run):
 
     prefixed = toolset().prefixed("files")
     for missing in (toolset().renamed({"delete": "delete_files"}), toolset(rename), prefixed):
-        with pytest.raises(pydantic_ai.UserError, match="no tool to gate is called delete_files"):
+        with pytest.raises(pydantic_ai.UserError, match="cannot gate unknown tools: delete_files"):
             run_with("delete_files", missing)
     run_with("files_delete_files", prefixed)
     run_with("delete_files", toolset(lambda *_: None))
@@ -250,7 +250,7 @@ def test_a_tool_of_the_agent_framework_must_exist_too(run):
 
     model = models.agent_framework(lambda _: {"c": ("delete_files", {})})
     gates = [Gated(AsyncGate(run["endpoints"]["server"]), {"delete_file": allowed})]
-    with pytest.raises(framework.MiddlewareFailure, match="no tool to gate is called delete_file"):
+    with pytest.raises(framework.MiddlewareFailure, match="cannot gate unknown tools: delete_file"):
         asyncio.run(framework.Agent(model, tools=[delete_files], middleware=gates).run("go"))
 
 
@@ -326,7 +326,7 @@ def test_the_client_of_an_mcp_server_reads_why_a_typed_tool_is_held(run):
             return await client.session.call_tool("delete_files", arguments, **more)
 
     held = asyncio.run(call("the approval is pending"))
-    assert held.is_error and "People have been asked" in held.content[0].text and done == []
+    assert held.is_error and "Approvers have been asked" in held.content[0].text and done == []
     for action in ("decline", "cancel"):
         answers = {"approval-a1": ElicitResult(action=action)}
         declined = asyncio.run(call("an approval is consumed", input_responses=answers))

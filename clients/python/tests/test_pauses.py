@@ -68,7 +68,7 @@ def test_the_example_survives_a_restart(run, approver, forks, tmp_path):
 
     with start("Delete the workspace w3") as lines:
         waits = next(lines)
-    assert "waits for an approver" in waits and waits.endswith(approver.approvals("w3")[0].id)
+    assert "is waiting for an approver" in waits and waits.endswith(approver.approvals("w3")[0].id)
     approver.decide("w3")
     with start() as lines:
         assert list(lines) == ["deleted w3", "Done.", "ended 0"]

@@ -21,11 +21,11 @@ pub enum Answer {
 pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Result<Answer, Fault> {
     let untrue = |why: &str| Fault::Untrue(why.to_owned());
     let outcome = Outcome::try_from(answer.outcome)
-        .map_err(|_| Fault::Untrue(format!("outcome {} is not known", answer.outcome)))?;
+        .map_err(|_| Fault::Untrue(format!("unknown outcome {}", answer.outcome)))?;
     let Some(approval) = answer.approval.map(Box::new) else {
         return match outcome {
             Outcome::NotRequired => Ok(Answer::Through(None)),
-            _ => Err(untrue("it comes without its approval")),
+            _ => Err(untrue("it has no approval")),
         };
     };
     if !matches_operation(&approval, validated) {
@@ -34,7 +34,7 @@ pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Resu
     let named = &validated.message.approval_id;
     match outcome {
         Outcome::Approved if !named.is_empty() && *named != approval.id => {
-            Err(untrue("its approval is not the one that was named"))
+            Err(untrue("its approval is not the requested one"))
         }
         Outcome::Approved if approval.state() != ApprovalState::Consumed => {
             Err(untrue("its approval was not consumed"))
@@ -42,7 +42,7 @@ pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Resu
         // Everybody who requests the same operation sees its denial. Only the requester sees a
         // permission.
         Outcome::Approved if approval.on_behalf_of != validated.message.on_behalf_of => {
-            Err(untrue("its approval was requested in another's name"))
+            Err(untrue("its approval was requested on behalf of someone else"))
         }
         Outcome::Approved => Ok(Answer::Through(Some(approval))),
         Outcome::Pending => Ok(Answer::Pending(approval)),
@@ -50,7 +50,7 @@ pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Resu
             let retry_after = answer.retry_after.and_then(|after| Duration::try_from(after).ok());
             Ok(Answer::Denied(Denied { approval, retry_after: retry_after.unwrap_or_default() }))
         }
-        Outcome::NotRequired => Err(untrue("it needs no approval and comes with one")),
+        Outcome::NotRequired => Err(untrue("it includes an approval, although none is required")),
         Outcome::Unspecified => Err(untrue("it has no outcome")),
     }
 }

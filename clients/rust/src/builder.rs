@@ -116,11 +116,11 @@ impl Builder {
     /// Fails if a setting is invalid or the file holds no token.
     pub async fn connect(self) -> Result<Gate, Misconfigured> {
         if self.deadline > MAX_DEADLINE {
-            return Err(Misconfigured("deadline: must be an hour at most".into()));
+            return Err(Misconfigured("deadline: must be at most an hour".into()));
         }
         if self.wait >= self.deadline || self.wait > MAX_WAIT {
             return Err(Misconfigured(
-                "wait: must be less than the deadline, and 60 s at most".into(),
+                "wait: must be less than the deadline, and at most 60 s".into(),
             ));
         }
         let endpoints: Result<Vec<_>, _> =
@@ -135,7 +135,7 @@ impl Builder {
 
     fn build_endpoint(&self, url: &str) -> Result<Endpoint, Misconfigured> {
         let misconfigured = |why: &str| Misconfigured(format!("{url}: {why}"));
-        let invalid = |_| misconfigured("is no URL of a server");
+        let invalid = |_| misconfigured("is not a server URL");
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
             .origin(uri.clone())
@@ -149,11 +149,11 @@ impl Builder {
             (Some("https"), Some(_)) => {}
             (Some("http"), Some(host)) if self.allow_plaintext || is_this_machine(host) => {
                 let tls = self.authorities.is_some() || self.identity.is_some();
-                return if tls { Err(misconfigured("is no https")) } else { Ok(endpoint) };
+                return if tls { Err(misconfigured("is not an https URL")) } else { Ok(endpoint) };
             }
             (Some("http"), Some(_)) => {
                 return Err(misconfigured(
-                    "leads off this machine without TLS; make it https, or allow_plaintext",
+                    "is a remote address without TLS; use https, or set allow_plaintext",
                 ));
             }
             _ => return Err(misconfigured("must be https://HOST:PORT, or http on this machine")),

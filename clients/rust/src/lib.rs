@@ -85,7 +85,7 @@ pub enum Outcome {
 
 /// Why an operation must not be executed.
 #[derive(Debug)]
-#[must_use = "tell whoever asked why it is held"]
+#[must_use = "tell the requester why the operation is held"]
 pub enum Held {
     /// The approval is pending. Ask for the same operation again later.
     Pending(Box<Approval>),
@@ -108,16 +108,16 @@ pub struct Denied {
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The operation is invalid. The text names every mistake.
-    #[error("the operation cannot be asked for: {0}")]
+    #[error("invalid operation: {0}")]
     Invalid(String),
     /// The authority refused the call and would refuse it again.
-    #[error("the authority refuses the call: {}", .0.message())]
+    #[error("the authority refused the call: {}", .0.message())]
     Refused(Status),
     /// No server answered in time.
     #[error("the authority cannot be reached: {}", .0.message())]
     Unreachable(Status),
     /// The answer contradicts the request or violates the API.
-    #[error("the authority's answer cannot be relied upon: {0}")]
+    #[error("the authority's response is invalid: {0}")]
     Untrue(String),
 }
 
@@ -128,7 +128,7 @@ pub struct Misconfigured(String);
 
 /// Permission to execute one operation, once.
 #[derive(Debug)]
-#[must_use = "execute the operation, and report what became of it"]
+#[must_use = "execute the operation, and report its result"]
 pub struct Permit {
     servers: Arc<Servers>,
     operation: Operation,

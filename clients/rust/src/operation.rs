@@ -73,8 +73,8 @@ impl Operation {
     pub fn context(mut self, parameters: impl Serialize) -> Self {
         self.context = match serde_json::to_value(parameters) {
             Ok(Value::Object(members)) => Context::new(members),
-            Ok(_) => Err("is no JSON object".to_owned()),
-            Err(error) => Err(format!("cannot be expressed as JSON: {error}")),
+            Ok(_) => Err("is not a JSON object".to_owned()),
+            Err(error) => Err(format!("cannot be serialized as JSON: {error}")),
         };
         self
     }

@@ -50,17 +50,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
     /// The cursor belongs to another namespace.
-    #[error("the cursor is not one of this namespace's")]
+    #[error("the cursor does not belong to this namespace")]
     CursorInvalid,
     /// The events after the cursor have been deleted. Start again with [`Start::Pending`].
-    #[error("the log no longer reaches back to the cursor; begin again with what is pending")]
+    #[error("the cursor has expired; restart from the pending approvals")]
     CursorExpired,
     /// The log was replaced, for example after a database was restored. Start again with
     /// [`Start::Pending`].
-    #[error("the log is another one now; begin again with what is pending")]
+    #[error("the log's history has changed; restart from the pending approvals")]
     HistoryChanged,
     /// The authority refuses this request permanently.
-    #[error("this cannot be followed: {}", .0.message())]
+    #[error("cannot subscribe: {}", .0.message())]
     Invalid(Status),
 }
 
@@ -216,7 +216,7 @@ async fn open(
 }
 
 fn idle_timeout_error() -> Status {
-    Status::deadline_exceeded("nothing comes")
+    Status::deadline_exceeded("the stream timed out")
 }
 
 /// Whether an error ends the subscription. A missing credential or role does not: people renew them

@@ -69,7 +69,7 @@ impl fmt::Debug for Token {
 async fn read(path: &PathBuf) -> Result<Credential, String> {
     let text = tokio::fs::read_to_string(path).await;
     let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
-    credential(&text).ok_or_else(|| format!("{} holds no token", path.display()))
+    credential(&text).ok_or_else(|| format!("{} does not contain a token", path.display()))
 }
 
 fn credential(text: &str) -> Option<Credential> {

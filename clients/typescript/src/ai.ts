@@ -25,7 +25,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
   for (const [name, named] of Object.entries(operations)) {
     const tool: Tool | undefined = tools[name];
     const execute = tool?.execute;
-    if (!execute) throw new TypeError(`${name} is no tool that this app executes`);
+    if (!execute) throw new TypeError(`${name} is not a tool that this app executes`);
     const operation = (input: unknown): Operation => {
       const call = named(input);
       return { ...call, context: call.context ?? (input as object) };

@@ -10,7 +10,7 @@ export function read({ request, hash }: Asked, answer: RequireApprovalResponse):
   const { outcome, approval } = answer;
   if (!approval) {
     if (outcome === Outcome.NOT_REQUIRED) return undefined;
-    throw untrue("it comes without its approval");
+    throw untrue("it has no approval");
   }
   checkOperation({ request, hash }, approval);
   switch (outcome) {
@@ -19,13 +19,13 @@ export function read({ request, hash }: Asked, answer: RequireApprovalResponse):
     case Outcome.DENIED:
       throw new Denied(approval, answer.retryAfter ? durationMs(answer.retryAfter) / 1000 : 0);
     case Outcome.APPROVED:
-      if (request.approvalId !== "" && request.approvalId !== approval.id) throw untrue("its approval is not the one that was named");
+      if (request.approvalId !== "" && request.approvalId !== approval.id) throw untrue("its approval is not the requested one");
       if (approval.state !== ApprovalState.CONSUMED) throw untrue("its approval was not consumed");
       // Everybody who requests the same operation sees its denial. Only the requester sees a permission.
-      if (approval.onBehalfOf !== request.onBehalfOf) throw untrue("its approval was requested in another's name");
+      if (approval.onBehalfOf !== request.onBehalfOf) throw untrue("its approval was requested on behalf of someone else");
       return approval;
     default:
-      throw untrue(`outcome ${outcome} is not known, or needs no approval and comes with one`);
+      throw untrue(`outcome ${outcome} is unknown, or includes an approval although none is required`);
   }
 }
 
@@ -41,5 +41,5 @@ export function checkOperation({ request, hash }: Asked, approval: Approval): vo
 }
 
 function untrue(why: string): Unavailable {
-  return new Unavailable("untrue", `the authority's answer cannot be relied upon: ${why}`);
+  return new Unavailable("untrue", `the authority's response is invalid: ${why}`);
 }

@@ -9,7 +9,7 @@ const DEEPEST = 32;
 export function canonical(context: object): string {
   if (!isPlain(context)) throw new TypeError("must be a plain object");
   const text = write(context, 1);
-  if (Buffer.byteLength(text) > LONGEST) throw new TypeError("takes more than 64 KiB in canonical form");
+  if (Buffer.byteLength(text) > LONGEST) throw new TypeError("is larger than 64 KiB in canonical form");
   return text;
 }
 
@@ -23,7 +23,7 @@ function write(value: unknown, level: number): string {
   if (typeof value === "number") return writeNumber(value);
   if (typeof value === "string") return writeText(value);
   const isList = Array.isArray(value);
-  if (!isList && !isPlain(value)) throw new TypeError(`holds ${kind(value)}, which is not JSON`);
+  if (!isList && !isPlain(value)) throw new TypeError(`contains ${kind(value)}, which is not JSON`);
   if (level > DEEPEST) throw new TypeError(`is more than ${DEEPEST} levels deep`);
   // Array.from also visits the holes of a list.
   if (isList) return `[${Array.from(value, (item) => write(item, level + 1)).join()}]`;
@@ -42,14 +42,14 @@ function kind(value: unknown): string {
 }
 
 function writeText(text: string): string {
-  if (!text.isWellFormed()) throw new TypeError("holds half a surrogate pair");
+  if (!text.isWellFormed()) throw new TypeError("contains an unpaired surrogate");
   return JSON.stringify(text);
 }
 
 function writeNumber(number: number): string {
   // NaN is not within the limits either.
   if (!(Math.abs(number) <= Number.MAX_SAFE_INTEGER)) {
-    throw new TypeError(`holds ${number}; numbers must be within +/-(2^53 - 1), so send it as a string`);
+    throw new TypeError(`contains ${number}; numbers must be within +/-(2^53 - 1), so send it as a string`);
   }
   return JSON.stringify(number);
 }

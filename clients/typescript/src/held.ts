@@ -77,11 +77,11 @@ export class Closed extends Unavailable {
 export function told(held: Held): string {
   const state = held instanceof Closed ? held.state : "";
   if (state === "CONSUMED") {
-    return "This call was allowed before, and was not executed again. Check whether it took effect then.";
+    return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect.";
   }
   if (state === "EXPIRED") {
-    return "Not executed: its approval has expired. Call this again, and people will be asked again.";
+    return "Not executed: its approval has expired. Call this again to request a new one.";
   }
-  const advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
+  const advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

@@ -27,7 +27,7 @@ export function permitted(request: object, response: ServerResponse, permit: Per
 
 /** An error for a framework. After anything else, such as `undefined`, it would go on to the handler. */
 export function errorOf(error: unknown): Error {
-  return error instanceof Error ? error : new Error("the operation cannot be named", { cause: error });
+  return error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
 }
 
 function became(status: number): "succeeded" | "failed" | "unknown" {

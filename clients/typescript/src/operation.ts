@@ -35,7 +35,7 @@ export interface Asked {
 export function ask(operation: Operation): Asked {
   const { workspaceId, action, onBehalfOf, context = {}, reason = "", namespace = "default" } = operation;
   if (onBehalfOf !== NOBODY && (typeof onBehalfOf !== "string" || onBehalfOf === "")) {
-    throw new Unavailable("invalid", "onBehalfOf is empty: name the user, or say NOBODY");
+    throw new Unavailable("invalid", "onBehalfOf is empty: set it to the user, or to NOBODY");
   }
   try {
     // A copy of what was checked: the caller's object may change, or compute its members.

@@ -50,12 +50,12 @@ export class Servers {
 
   constructor(urls: string | readonly string[], tokenFile: string | undefined, settings: Settings) {
     const { tls, allowPlaintext = false, deadline = 10, wait = 0 } = settings;
-    if (!(deadline > 0 && deadline <= 3600)) throw new TypeError("deadline: must be an hour at most");
+    if (!(deadline > 0 && deadline <= 3600)) throw new TypeError("deadline: must be at most an hour");
     if (!(wait >= 0 && wait < deadline && wait <= 60)) {
-      throw new TypeError("wait: must be less than the deadline, and 60 s at most");
+      throw new TypeError("wait: must be less than the deadline, and at most 60 s");
     }
     this.#urls = [urls].flat().map((url) => checked(url, tls !== undefined, allowPlaintext));
-    if (this.#urls.length === 0) throw new TypeError("name at least one server");
+    if (this.#urls.length === 0) throw new TypeError("at least one server is required");
     this.#tls = tls ?? {};
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
@@ -127,7 +127,7 @@ export class Servers {
         const fault = error.code === Code.InvalidArgument ? "invalid" : "refused";
         // Errors about an approval tell its state.
         const Kind = state ? Closed : Unavailable;
-        throw new Kind(fault, `the authority refuses the call: ${error.rawMessage}`, reason, { cause: error }, state);
+        throw new Kind(fault, `the authority refused the call: ${error.rawMessage}`, reason, { cause: error }, state);
       }
       server = (server + 1) % this.#urls.length;
       // Another server may be able to answer.
@@ -182,7 +182,7 @@ function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): 
   const socket = isSecure
     ? connectSecure({ servername: isIP(host) ? "" : host, ...tls, host, port: Number(port || 443), ALPNProtocols: ["h2"] })
     : connectPlain({ host, port: Number(port || 80) });
-  const late = setTimeout(() => socket.destroy(new Error("cannot connect in time")), CONNECT);
+  const late = setTimeout(() => socket.destroy(new Error("the connection timed out")), CONNECT);
   socket.once(isSecure ? "secureConnect" : "connect", () => clearTimeout(late));
   socket.once("close", () => clearTimeout(late));
   return socket;
@@ -203,7 +203,7 @@ async function within<Answer>(milliseconds: number, answer: Promise<Answer>): Pr
 
 function readToken(file: string): string {
   const token = readFileSync(file, "utf8").trim();
-  if (!/^[!-~]+$/.test(token)) throw new TypeError(`${file} holds no token`);
+  if (!/^[!-~]+$/.test(token)) throw new TypeError(`${file} does not contain a token`);
   return token;
 }
 
@@ -213,11 +213,11 @@ function checked(text: string, tls: boolean, allowPlaintext: boolean): string {
   if (!url || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
     throw new TypeError(`${text}: must be https://HOST:PORT, or http on this machine`);
   }
-  if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is no https`);
+  if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is not an https URL`);
   const { hostname } = url;
   const isHere = hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
   if (url.protocol === "http:" && !isHere && !allowPlaintext) {
-    throw new TypeError(`${text}: leads off this machine without TLS; make it https, or allowPlaintext`);
+    throw new TypeError(`${text}: is a remote address without TLS; use https, or set allowPlaintext`);
   }
   // Many systems try ::1 first for localhost, where another user of the machine could listen.
   if (hostname === "localhost") url.hostname = "127.0.0.1";

@@ -80,7 +80,7 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
 
 test("a tool to gate must exist", () => {
   const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });
-  assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is no tool/);
+  assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is not a tool/);
 });
 
 test.after(() => {

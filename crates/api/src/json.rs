@@ -85,7 +85,7 @@ struct UniqueKeys {
 impl UniqueKeys {
     fn descend<E: Error>(self) -> Result<Self, E> {
         let levels = self.levels.checked_sub(1);
-        levels.map(|levels| Self { levels }).ok_or_else(|| E::custom("has too many levels"))
+        levels.map(|levels| Self { levels }).ok_or_else(|| E::custom("is nested too deeply"))
     }
 }
 
@@ -140,7 +140,7 @@ impl<'de> Visitor<'de> for UniqueKeys {
         while let Some(name) = given.next_key::<String>()? {
             check_name(&name).map_err(A::Error::custom)?;
             if !names.insert(name) {
-                return Err(A::Error::custom("a member stands twice"));
+                return Err(A::Error::custom("duplicate field"));
             }
             given.next_value_seed(member)?;
         }

@@ -244,7 +244,7 @@ fn check_printable(text: &str, max_len: usize) -> Result<(), String> {
 /// Names of people hold no invisible characters, except those that belong to some languages.
 fn check_visible(text: &str) -> Result<(), String> {
     if text.trim() != text {
-        return Err("must not begin or end with white space".to_owned());
+        return Err("must not begin or end with whitespace".to_owned());
     }
     if text.chars().any(|c| is_invisible(c) && !is_ordinary(c)) {
         return Err("must not contain invisible characters".to_owned());

@@ -57,23 +57,23 @@ errors! {
     #[error("a valid credential is required")]
     Unauthenticated => Unauthenticated, "UNAUTHENTICATED";
     /// No role of the caller allows the call here.
-    #[error("no role of yours allows this call here")]
+    #[error("none of your roles allows this call here")]
     RoleMissing => PermissionDenied, "ROLE_MISSING";
     /// The caller holds no approver role for this workspace and action.
-    #[error("you hold no approver role for this workspace and action")]
+    #[error("you have no approver role for this workspace and action")]
     NotAnApprover => PermissionDenied, "NOT_AN_APPROVER";
     /// The caller cannot approve: it is the requester.
-    #[error("nobody approves what they asked for")]
+    #[error("you cannot approve your own request")]
     SelfApproval => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot approve: another principal requested it, and shares a name with the
     /// caller.
-    #[error("by name, the requester could be you; if you are two people, list both in the policy")]
+    #[error("the requester's name matches yours; if you are different people, list both in the policy")]
     SamePerson => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot approve: `on_behalf_of` mentions it.
-    #[error("on_behalf_of could mean you; if it means somebody else, list both in the policy")]
+    #[error("on_behalf_of could refer to you; if it is someone else, list both in the policy")]
     RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
     /// The action needs a login of the last minutes for each decision.
-    #[error("each decision on this action needs a login of the last five minutes")]
+    #[error("deciding on this action requires a login within the last five minutes")]
     LoginRequired => PermissionDenied, "LOGIN_REQUIRED";
     /// No such approval, or the caller may not see it.
     #[error("no such approval")]
@@ -82,7 +82,7 @@ errors! {
     #[error("the approval is not pending; it is {}", .0.as_str())]
     NotPending(State) => FailedPrecondition, "NOT_PENDING";
     /// There is no unused approval to revoke.
-    #[error("the approval is not approved and unused; it is {}", .0.as_str())]
+    #[error("only an approved, unused request can be used or revoked; it is {}", .0.as_str())]
     NotApproved(State) => FailedPrecondition, "NOT_APPROVED";
     /// There is no denial to lift.
     #[error("the approval was not denied; it is {}", .0.as_str())]
@@ -91,10 +91,10 @@ errors! {
     #[error("the approval was not consumed; it is {}", .0.as_str())]
     NotConsumed(State) => FailedPrecondition, "NOT_CONSUMED";
     /// Another result is on record.
-    #[error("another result is on record: {}", .0.as_str())]
+    #[error("a different result is already recorded: {}", .0.as_str())]
     ResultRecorded(OperationResult) => FailedPrecondition, "RESULT_RECORDED";
     /// The approver was shown another request than this one.
-    #[error("request_hash is not that of this approval")]
+    #[error("request_hash does not match this approval")]
     HashMismatch => Aborted, "HASH_MISMATCH";
     /// The request is stale, and the approver has not seen the run that matters.
     #[error("another operation of this series ran; review the request again with its last run")]
@@ -116,39 +116,40 @@ errors! {
         reason: Text,
     } => FailedPrecondition, "STOPPED";
     /// The caller is stopped itself.
-    #[error("nobody lifts a stop of themselves")]
+    #[error("you cannot resume a stop that applies to you")]
     OwnStop => PermissionDenied, "SELF_APPROVAL";
     /// No such stop, or it is not in force any more.
-    #[error("no such stop is in force")]
+    #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
     /// A change of the stops still waits for the log. The server keeps trying for a while.
     #[error(
-        "this waits for the organisation's log, which another server may have locked; look at the stops, or repeat it"
+        "still waiting for the namespace's event log, which another server may have locked; \
+         list the stops to check, or retry"
     )]
     LogLocked => Unavailable, "STORE_UNAVAILABLE";
     /// The idempotency key was used for another operation, or under another approval.
     #[error("the idempotency key was used for another operation or approval")]
     IdempotencyKeyReused => Aborted, "IDEMPOTENCY_KEY_REUSED";
     /// The attempt of the idempotency key is over.
-    #[error("the attempt of this idempotency key is over")]
+    #[error("the idempotency key is spent: its attempt has finished or timed out")]
     IdempotencyKeySpent => Aborted, "IDEMPOTENCY_KEY_SPENT";
     /// The workspace has too many pending approvals.
-    #[error("the workspace has {limit} pending approvals, as many as the policy allows")]
+    #[error("the workspace has reached the policy's limit of {limit} pending approvals")]
     TooManyPending {
         /// The policy's limit.
         limit: u32,
     } => ResourceExhausted, "TOO_MANY_PENDING";
     /// The policy refuses actions that it does not list.
-    #[error("the policy does not know this action and refuses it")]
+    #[error("the policy does not list this action, and refuses unlisted actions")]
     ActionUnknown => FailedPrecondition, "ACTION_UNKNOWN";
     /// The cursor is damaged, or of another namespace.
-    #[error("after_cursor is not a cursor of this namespace")]
+    #[error("after_cursor is not a valid cursor for this namespace")]
     CursorInvalid => InvalidArgument, "CURSOR_INVALID";
     /// The log no longer reaches back to the cursor.
-    #[error("the log no longer reaches back to after_cursor; start again with START_PENDING")]
+    #[error("after_cursor has expired; start again with START_PENDING")]
     CursorExpired => OutOfRange, "CURSOR_EXPIRED";
     /// The cursor is of another log, or ahead of this one.
-    #[error("after_cursor is of another history; start again with START_PENDING")]
+    #[error("after_cursor belongs to a different history of the log; start again with START_PENDING")]
     HistoryChanged => FailedPrecondition, "HISTORY_CHANGED";
     /// No such workspace.
     #[error("no such workspace")]
@@ -163,22 +164,22 @@ errors! {
     #[error("the database cannot be reached; nothing was decided")]
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
-    #[error("the database has no space left; nothing was decided")]
+    #[error("the database is out of disk space; nothing was decided")]
     StoreFull => Unavailable, "STORE_UNAVAILABLE";
     /// The database did not confirm a COMMIT, and its outcome could not be found.
     #[error("the database did not confirm the change; the outcome is unknown")]
     OutcomeUnknown => Unavailable, "STORE_UNAVAILABLE";
     /// Policy and tokens were read again after the caller's rights were checked. Nothing was done.
-    #[error("the policy was read again meanwhile and nothing was done; try again")]
+    #[error("the policy was reloaded during the call and nothing was changed; try again")]
     RightsChanged => Unavailable, "STORE_UNAVAILABLE";
     /// The server has too much to do.
-    #[error("the server has too much to do; try again later, or another server")]
+    #[error("the server is overloaded; try again later, or use another server")]
     Overloaded => Unavailable, "OVERLOADED";
     /// One principal, or one connection without a credential, has too many calls in progress.
-    #[error("too many calls or streams of yours are in progress; let some end first")]
+    #[error("you have too many calls or streams in progress; wait for some to finish")]
     TooManyCalls => ResourceExhausted, "OVERLOADED";
     /// The server is shutting down.
-    #[error("the server is shutting down; try another")]
+    #[error("the server is shutting down; try another server")]
     Draining => Unavailable, "DRAINING";
     /// The stream was read too slowly.
     #[error("the stream was read too slowly; resume from the last cursor")]

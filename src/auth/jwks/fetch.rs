@@ -60,8 +60,8 @@ type Done = oneshot::Sender<()>;
 impl RemoteKeys {
     /// Starts to fetch the keys of an issuer. There are none until the first fetch succeeds.
     pub fn start(issuer: &str, url: Url, policy: RefreshPolicy) -> Result<Self> {
-        let client =
-            http_client::new(&url).with_context(|| format!("auth.jwt.{issuer}: no TLS"))?;
+        let client = http_client::new(&url)
+            .with_context(|| format!("auth.jwt.{issuer}: cannot set up TLS"))?;
         let (publish, keys) = watch::channel(Arc::default());
         let (unknown_keys, requests) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
@@ -152,7 +152,7 @@ impl Refresher {
         let next = match self.fetch().await {
             Ok((keys, lifetime)) => {
                 if keys.is_empty() {
-                    self.outage.refuses("the issuer has no key that can be used");
+                    self.outage.refuses("the issuer has no usable key");
                 } else {
                     self.outage.works();
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
@@ -167,8 +167,8 @@ impl Refresher {
             }
             Err(error) => {
                 match publish.borrow().is_empty() {
-                    true => self.outage.refuses(format!("{error:#}; nobody can use its tokens")),
-                    false => self.outage.fails(format!("{error:#}; the known keys stay")),
+                    true => self.outage.refuses(format!("{error:#}; its tokens are rejected")),
+                    false => self.outage.fails(format!("{error:#}; keeping the cached keys")),
                 }
                 self.policy.retry_delay
             }
@@ -181,19 +181,19 @@ impl Refresher {
         let get = self.client.get(self.url.clone()).header(header::ACCEPT, "application/json");
         let mut response = get.send().await?;
         if response.status() != StatusCode::OK {
-            bail!("{} answered {}", self.url, response.status());
+            bail!("{} returned {}", self.url, response.status());
         }
         let lifetime = lifetime(response.headers());
         let mut json = Vec::new();
         while let Some(chunk) = response.chunk().await? {
             json.extend_from_slice(&chunk);
             if json.len() > MAX_JWKS_BYTES {
-                bail!("{} answered with more than {MAX_JWKS_BYTES} bytes", self.url);
+                bail!("{} returned more than {MAX_JWKS_BYTES} bytes", self.url);
             }
         }
         match KeySet::parse(&json) {
             Ok(keys) => Ok((keys, lifetime)),
-            Err(why) => bail!("what {} answered {why}", self.url),
+            Err(why) => bail!("the response from {} {why}", self.url),
         }
     }
 }

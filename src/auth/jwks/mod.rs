@@ -35,20 +35,20 @@ pub type Thumbprint = Arc<str>;
 impl VerifyingKey {
     /// Reads a JWK. The error says why the key is not used.
     fn read(jwk: Value) -> Result<Self, String> {
-        let jwk = Jwk::deserialize(jwk).map_err(|_| "is of no kind that is known")?;
+        let jwk = Jwk::deserialize(jwk).map_err(|_| "has an unknown key type")?;
         let common = &jwk.common;
         if !matches!(common.public_key_use, None | Some(PublicKeyUse::Signature)) {
-            return Err("is not for signatures".to_owned());
+            return Err("is not a signature key".to_owned());
         }
         let verifies = |operations: &Vec<_>| operations.contains(&KeyOperations::Verify);
         if !common.key_operations.as_ref().is_none_or(verifies) {
-            return Err("is not for verifying".to_owned());
+            return Err("does not allow verification".to_owned());
         }
         let (algorithm, stated) = match &jwk.algorithm {
             AlgorithmParameters::RSA(rsa) => {
                 let bits = bits(&rsa.n);
                 if bits < MIN_RSA_BITS {
-                    return Err(format!("has {bits} bits, of {MIN_RSA_BITS} at least"));
+                    return Err(format!("has {bits} bits, but needs at least {MIN_RSA_BITS}"));
                 }
                 (Algorithm::RS256, KeyAlgorithm::RS256)
             }
@@ -58,10 +58,10 @@ impl VerifyingKey {
             AlgorithmParameters::OctetKeyPair(pair) if pair.curve == EllipticCurve::Ed25519 => {
                 (Algorithm::EdDSA, KeyAlgorithm::EdDSA)
             }
-            _ => return Err("is for none of RS256, ES256 and EdDSA".to_owned()),
+            _ => return Err("does not support RS256, ES256 or EdDSA".to_owned()),
         };
         if common.key_algorithm.is_some_and(|alg| alg != stated) {
-            return Err("is for another algorithm than RS256, ES256 or EdDSA".to_owned());
+            return Err("is for an algorithm other than RS256, ES256 or EdDSA".to_owned());
         }
         let key = DecodingKey::from_jwk(&jwk).map_err(|error| error.to_string())?;
         let thumbprint = jwk.thumbprint(ThumbprintHash::SHA256).into();
@@ -113,12 +113,12 @@ impl KeySet {
             keys: Vec<Value>,
         }
         let document: Document =
-            serde_json::from_slice(json).map_err(|error| format!("is no JWK set: {error}"))?;
+            serde_json::from_slice(json).map_err(|error| format!("is not a JWK set: {error}"))?;
         let mut keys = Vec::new();
         for (at, jwk) in document.keys.into_iter().enumerate() {
             match VerifyingKey::read(jwk) {
                 Ok(key) => keys.push(key),
-                Err(why) => tracing::info!("key {} of a JWK set is not used: it {why}", at + 1),
+                Err(why) => tracing::info!("ignoring key {} of a JWK set: it {why}", at + 1),
             }
         }
         Ok(Self(keys))

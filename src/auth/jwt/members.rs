@@ -14,11 +14,9 @@ impl JsonObject {
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
         match json::parse(json) {
             Ok(Value::Object(members)) => Ok(Self(members)),
-            Ok(_) => Err("no object".to_owned()),
-            Err(error) if error.classify() == Category::Data => {
-                Err("a member stands twice".to_owned())
-            }
-            Err(_) => Err("no JSON".to_owned()),
+            Ok(_) => Err("not an object".to_owned()),
+            Err(error) if error.classify() == Category::Data => Err("duplicate field".to_owned()),
+            Err(_) => Err("not JSON".to_owned()),
         }
     }
 
@@ -39,7 +37,7 @@ impl JsonObject {
             Value::Array(list) => list.iter().map(Value::as_str).collect(),
             _ => None,
         };
-        texts.map(Some).ok_or_else(|| wrong_type(name, "a list of texts"))
+        texts.map(Some).ok_or_else(|| wrong_type(name, "a list of strings"))
     }
 
     /// A time in seconds since 1970, moved by a duration.
@@ -59,7 +57,7 @@ impl JsonObject {
     pub(super) fn groups(&self, claim: &str) -> Result<Vec<&str>, String> {
         match self.texts(claim) {
             Ok(Some(groups)) if groups.is_empty() => {
-                Err(format!("the claim {claim:?} is empty: check the provider's filter for groups"))
+                Err(format!("the claim {claim:?} is empty: check the provider's group filter"))
             }
             Ok(Some(groups)) => Ok(groups),
             Ok(None) => Err(self.missing_groups(claim)),
@@ -67,10 +65,13 @@ impl JsonObject {
             Err(_) => {
                 let form = match self.0.get(claim) {
                     Some(Value::Object(_)) => "an object",
-                    Some(Value::Array(_)) => "a list of other things",
-                    _ => "no text",
+                    Some(Value::Array(_)) => "a list of other types",
+                    _ => "not a string",
                 };
-                Err(format!("the claim {claim:?} is {form}: let the provider send a list of texts"))
+                Err(format!(
+                    "the claim {claim:?} is {form}: configure the provider to send a list of \
+                     strings"
+                ))
             }
         }
     }
@@ -82,20 +83,21 @@ impl JsonObject {
         if self.0.get("_claim_names").is_some_and(is_elsewhere) || self.0.contains_key("hasgroups")
         {
             return format!(
-                "the provider has left out the claim {claim:?}, because there are too many groups: \
-                 let it send only those that are assigned to this application"
+                "the provider omitted the claim {claim:?}, because there are too many groups: \
+                 configure it to send only the groups assigned to this application"
             );
         }
         // Keycloak has roles in `realm_access`.
         let name = claim.rsplit('.').next().unwrap_or(claim);
         if let Some((parent, _)) = self.0.iter().find(|(_, value)| contains_field(value, name)) {
             return format!(
-                "the claim {name:?} is nested in {parent:?}: let the provider send it at the top level"
+                "the claim {name:?} is nested in {parent:?}: configure the provider to send it \
+                 at the top level"
             );
         }
         format!(
-            "the claim {claim:?} is missing: let the provider add it to the token, and ask for its \
-             scope in inbox.scopes"
+            "the claim {claim:?} is missing: configure the provider to add it to the token, and \
+             request its scope in inbox.scopes"
         )
     }
 

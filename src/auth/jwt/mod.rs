@@ -37,7 +37,7 @@ const MAX_LOGGED_CHARS: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// It was not decoded.
-    #[error("it has {0} bytes, more than are looked at")]
+    #[error("it is too long ({0} bytes)")]
     TooLong(usize),
     /// Wrong parts, base64url or JSON, or a field of a wrong type.
     #[error("it is malformed: {0}")]
@@ -49,22 +49,22 @@ pub enum TokenError {
     #[error("no issuer {0:?} is configured")]
     UnknownIssuer(String),
     /// The issuer's keys were not fetched yet, or it has none.
-    #[error("no key of the issuer is known")]
+    #[error("the issuer has no known keys")]
     NoKeys,
     /// The issuer has no key with this id.
     #[error("the issuer has no key {0:?}")]
     UnknownKey(String),
     /// The token names no key, and the issuer has several.
-    #[error("it names none of the issuer's keys")]
+    #[error("it does not identify one of the issuer's keys")]
     NoKeyNamed,
     /// No key can have the header's algorithm.
-    #[error("its algorithm {0:?} is none of RS256, ES256 and EdDSA")]
+    #[error("its algorithm {0:?} is not RS256, ES256 or EdDSA")]
     UnknownAlgorithm(String),
     /// The header's algorithm differs from the key's.
-    #[error("its algorithm {0:?} is not that of the key")]
+    #[error("its algorithm {0:?} does not match the key")]
     Algorithm(String),
     /// No candidate key verifies it.
-    #[error("the signature is wrong")]
+    #[error("the signature is invalid")]
     Signature,
     /// The token is for another service.
     #[error("it is for another audience")]
@@ -82,7 +82,7 @@ pub enum TokenError {
     #[error("it is not valid yet")]
     NotYetValid,
     /// An ID token belongs to another login.
-    #[error("its nonce is not that of this login")]
+    #[error("its nonce does not match this login")]
     Nonce,
     /// This claim is not a valid name of a principal.
     #[error("its {0} {1}")]
@@ -117,7 +117,7 @@ impl<'t> Unverified<'t> {
             Some((signed, header, claims, signature))
         });
         let Some((signed, header, claims, signature)) = parts else {
-            return Err(TokenError::Malformed("it has no three parts".to_owned()));
+            return Err(TokenError::Malformed("it does not have three parts".to_owned()));
         };
         let header = decode(header, "header")?;
         if header.get("crit").is_some() {
@@ -235,7 +235,7 @@ impl Issuer {
         if !is_theirs || self.subject_claim != "sub" {
             return Err(TokenError::Subject(
                 "sub".to_owned(),
-                "is not that of the userinfo".into(),
+                "does not match the userinfo".into(),
             ));
         }
         if identity.no_groups.is_some()
@@ -272,7 +272,7 @@ fn has_audience(
     match claims.get(claim).ok_or_else(|| missing(claim))? {
         audience @ Value::String(_) => Ok(accepted(audience)),
         Value::Array(audiences) => Ok(audiences.iter().any(accepted)),
-        _ => Err(TokenError::Malformed(format!("{claim} is neither text nor a list"))),
+        _ => Err(TokenError::Malformed(format!("{claim} is neither a string nor a list"))),
     }
 }
 

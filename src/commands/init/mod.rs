@@ -40,14 +40,14 @@ pub(super) const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|
 /// Arguments of `init`.
 #[derive(clap::Args)]
 pub(super) struct InitArgs {
-    /// The public address of this server, such as https://approvals.example.com
+    /// The public URL of this server, such as https://approvals.example.com
     #[arg(value_parser = passkey_url)]
     url: PublicUrl,
-    /// A person who may approve; can be repeated.
+    /// A person who can approve; can be repeated.
     #[arg(long = "approver", value_name = "NAME", required = true, value_parser = Approver::parse)]
     approvers: Vec<Approver>,
-    /// Notify phones through a random topic on this ntfy server. It sees the commands that agents
-    /// want to run.
+    /// Notify phones through a random topic on this ntfy server. That server sees the commands that
+    /// agents want to run.
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
     /// Use this PostgreSQL database instead of a private one. The login must own the database and
@@ -122,7 +122,8 @@ fn refuse_existing(files: &[NewFile]) -> Result<()> {
     let existing: Vec<&str> = names.filter(|name| fs::symlink_metadata(name).is_ok()).collect();
     if !existing.is_empty() {
         bail!(
-            "init overwrites nothing, and this directory already has {}; run it in an empty directory",
+            "this directory already has {}, and init never overwrites files; run it in an empty \
+             directory",
             existing.join(", ")
         );
     }
@@ -188,8 +189,8 @@ Connect the coding agent on {name}'s laptop:
         );
     }
     print_line!(
-        "\nWhoever can read this directory can approve. No agent may run as {user} here, or have an SSH \
-         key that logs in as {user}."
+        "\nAnyone who can read this directory can approve. No agent may run as {user} here, or \
+         have an SSH key that logs in as {user}."
     );
 }
 

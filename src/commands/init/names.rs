@@ -28,7 +28,8 @@ impl Approver {
             || !name.chars().all(is_allowed)
         {
             return Err(format!(
-                "a name starts with a-z and has at most {MAX_NAME_CHARS} characters of a-z, 0-9, '.', '_' and '-'"
+                "a name must start with a-z and have at most {MAX_NAME_CHARS} characters of \
+                 a-z, 0-9, '.', '_' and '-'"
             ));
         }
         if name.ends_with(AGENT_SUFFIX) || [BACKEND, VIEWER].contains(&name) {
@@ -59,7 +60,7 @@ pub(in crate::commands) fn passkey_url(text: &str) -> Result<PublicUrl, String> 
     let url = PublicUrl::try_from(text.to_owned()).map_err(|why| format!("it {why}"))?;
     let host = url.passkey_host().map_err(|why| format!("it {why}"))?;
     if !host.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) {
-        return Err("a host name has only letters, digits, '.' and '-'".to_owned());
+        return Err("a host name can only contain letters, digits, '.' and '-'".to_owned());
     }
     Ok(url)
 }
@@ -71,7 +72,7 @@ pub(super) fn random_topic(server: &str) -> Result<Url, &'static str> {
         return Err("must be an https URL, or an http URL on this machine");
     }
     if url.path() != "/" || url.query().is_some() || url.fragment().is_some() {
-        return Err("must name only the server, because init chooses a random topic");
+        return Err("must not include a topic, because init chooses a random one");
     }
     url.set_path(&format!("approvals-{}", uuid::Uuid::new_v4().simple()));
     Ok(url)
@@ -101,7 +102,7 @@ mod tests {
             ("ftp://localhost", "only over https"),
             ("approvals.example.com", "must be a URL"),
             ("https://example.com/approvals", "without a path"),
-            ("https://a{b}.example.com", "only letters"),
+            ("https://a{b}.example.com", "only contain letters"),
         ] {
             let error = passkey_url(url).expect_err(url);
             assert!(error.contains(reason), "{url}: {error}");

@@ -75,7 +75,7 @@ events = "400d"    # a yearly audit can still read the whole year
 [evidence]
 key_file = "{EVIDENCE_KEY_FILE}"
 
-# For Envoy, nginx or Caddy in front of one agent. The commands `proxy` and `mcp` name their user.
+# For Envoy, nginx or Caddy in front of one agent. The commands `proxy` and `mcp` identify their user themselves.
 [proxy]
 on_behalf_of = "nobody"
 hiding_key_file = "{HIDING_KEY_FILE}"
@@ -107,7 +107,7 @@ pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
     let principals = approvers.iter().map(|name| format!("passkeys:{name}"));
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let mut policy = format!(
-        r#"# What needs an approval, and who may ask, approve and read. docs/policy.md explains every key.
+        r#"# What needs an approval, and who can request, approve and view. docs/policy.md explains every key.
 # After a change, run `approval-authority policy check policy.toml` and send the server a SIGHUP.
 
 # An action that is not listed here needs one approval, too.
@@ -133,7 +133,7 @@ principals = {principals}
 workspaces = ["*"]
 actions = ["*"]
 
-# Your own backend may ask for anything.
+# Your own backend can request any action.
 [[bindings]]
 role = "requester"
 principals = ["tokens:{BACKEND}"]
@@ -154,8 +154,8 @@ workspaces = ["*"]
 name = "{name}"
 principals = ["passkeys:{name}"]
 
-# The agent may only ask, and only in its own workspace. It must not be one of the person's principals,
-# because nobody may approve a request of their own principal.
+# The agent can only make requests, and only in its own workspace. It must not be one of the person's principals,
+# because nobody can approve their own requests.
 [[bindings]]
 role = "requester"
 principals = ["tokens:{agent}"]

@@ -44,8 +44,9 @@ impl Backlog {
         if line.len() >= MAX_BODY_BYTES {
             return Err(format!("the message must be shorter than {} KiB", MAX_BODY_BYTES / 1024));
         }
-        reserve(&self.checked, line.len().max(MIN_CHECKED_BYTES))
-            .ok_or_else(|| "too many calls are waiting; try again when they have ended".to_owned())
+        reserve(&self.checked, line.len().max(MIN_CHECKED_BYTES)).ok_or_else(|| {
+            "too many calls are waiting; try again when some have finished".to_owned()
+        })
     }
 
     /// For a line that goes straight to the server. `None` if too much is still unread.

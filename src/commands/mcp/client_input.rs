@@ -71,7 +71,7 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
         Err(why) => envelope.refuse(session, to_server, &format!("the line {why}")),
         // Its response would be taken for the result of the open call.
         Ok(_) if !envelope.is_response && session.is_open(&envelope.id) => {
-            let why = "the id belongs to a tool call that is still open";
+            let why = "the id is already used by an open tool call";
             Envelope::default().refuse(session, to_server, why);
         }
         Ok(StdioMessage::ToolCall { id, name, arguments }) => {
@@ -139,7 +139,7 @@ impl Envelope {
 
     /// Sends an error to the side that waits for a response with this id.
     fn refuse(self, session: &Session, to_server: &ToServer, why: &str) {
-        log(format_args!("refused a message of the client: {}", Sentence(why)));
+        log(format_args!("refused a message from the client: {}", Sentence(why)));
         let error =
             json!({ "code": INVALID_REQUEST, "message": format!("approval-authority: {why}") });
         let response = json!({ "jsonrpc": "2.0", "id": self.id, "error": error });

@@ -56,13 +56,14 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Put it before the server's command in the settings of an MCP client. The policy's [[tools]] say which calls need an \
-approval. Give it the token of a requester; it never uses that of `login`. It exits with the server's exit code.
+Put this command in front of the server's command in your MCP client's settings. The policy's \
+[[tools]] define which calls need approval. Give it a requester's token; it never uses the \
+token from `login`. It exits with the server's exit code.
 
 Examples:
   approval-authority mcp --token-file agent.token -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
 pub(super) struct McpArgs {
-    /// The person for whom the client acts [default: the system's user]
+    /// The person that the client acts for [default: the system user]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| OnBehalfOf::parse(name))]
     user: Option<OnBehalfOf>,
     /// The policy's backend whose tools apply [default: the top-level tools]
@@ -124,7 +125,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
 
 fn default_user() -> Result<OnBehalfOf> {
     OnBehalfOf::parse(system_user()?)
-        .map_err(|why| anyhow!("the system's user name {why}; set --user"))
+        .map_err(|why| anyhow!("the system user's name {why}; set --user"))
 }
 
 /// Starts an MCP server with piped stdin and stdout, and without our credential.

@@ -248,8 +248,9 @@ impl Session {
                     let next = self.unless_abandoned(call, next).await.ok_or(message)?;
                     turn = Some(next.map_err(|_| {
                         format!(
-                            "Approval {approval} was given, but another approved call is still \
-                             running. Nothing was executed. Call again with the same arguments."
+                            "Approval {approval} was granted, but another approved call is \
+                             still running. Nothing was executed. Call again with the same \
+                             arguments."
                         )
                     })?);
                     // Never abandoned halfway, so that each consumed approval gets a result.
@@ -296,7 +297,7 @@ impl Session {
             sleep(CANCEL_GRACE).await;
         };
         let unanswered = match is_forwarded {
-            false => (proto::Result::Failed, "the call was cancelled before the server got it"),
+            false => (proto::Result::Failed, "the call was cancelled before it reached the server"),
             true => tokio::select! {
                 biased;
                 Ok(result) = result => return (result, ""),

@@ -124,7 +124,7 @@ fn check_content(path: &Path) -> Result<()> {
     let is_empty = fs::read_dir(path)?.flatten().all(|entry| entry.file_name() == "lost+found");
     let own_files = ["setup.lock", "data.new", "data/PG_VERSION"];
     if !is_empty && !own_files.iter().any(|file| path.join(file).exists()) {
-        bail!("{} has other files; PostgreSQL needs a directory of its own", path.display());
+        bail!("{} contains other files; PostgreSQL needs its own directory", path.display());
     }
     Ok(())
 }

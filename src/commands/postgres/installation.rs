@@ -18,8 +18,8 @@ impl Installation {
     /// Finds PostgreSQL: in `PG_BIN`, from `pg_config`, in the usual directories, or on the PATH.
     pub fn find(pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
         Self::all(pg_bin, path)?.into_iter().next().context(
-            "no PostgreSQL server was found; install one (apt-get install postgresql) or set PG_BIN \
-             to the directory that holds initdb and postgres",
+            "no PostgreSQL server was found; install one (apt-get install postgresql) or set \
+             PG_BIN to the directory that contains initdb and postgres",
         )
     }
 
@@ -35,9 +35,9 @@ impl Installation {
         match Self::all(pg_bin, path)?.into_iter().find(matches) {
             Some(installation) => Ok(installation),
             None => bail!(
-                "{} holds data of PostgreSQL {wanted}, but {} is version {}; install version {wanted}, \
-                 or set PG_BIN to its directory. To upgrade, back up with the old version and restore \
-                 with the new one",
+                "{} contains data from PostgreSQL {wanted}, but {} is version {}; install \
+                 version {wanted}, or set PG_BIN to its directory. To upgrade, back up with the \
+                 old version and restore with the new one",
                 dir.display(),
                 preferred.bin.display(),
                 preferred.major_version()?,
@@ -54,7 +54,7 @@ impl Installation {
     fn all(pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Vec<Self>> {
         if let Some(bin) = pg_bin {
             if !has_binaries(&bin) {
-                bail!("PG_BIN is {}, and there is no initdb and postgres there", bin.display());
+                bail!("PG_BIN is {}, which does not contain initdb and postgres", bin.display());
             }
             return Ok(vec![Self { bin: std::path::absolute(bin)? }]);
         }
@@ -78,7 +78,9 @@ impl Installation {
         let output = output.with_context(|| format!("cannot run {}", postgres.display()))?;
         let text = String::from_utf8_lossy(&output.stdout);
         let version = text.split(|c: char| !c.is_ascii_digit()).find(|digits| !digits.is_empty());
-        version.map(str::to_owned).with_context(|| format!("{} has no version", postgres.display()))
+        version
+            .map(str::to_owned)
+            .with_context(|| format!("cannot determine the version of {}", postgres.display()))
     }
 }
 

@@ -142,7 +142,7 @@ impl Gateway {
             Err(fault) => {
                 self.authority_outage.refuses(Sentence(&fault.to_string()));
                 Err(Rejection::unavailable(
-                    "the approval authority refuses the check; see the proxy's log",
+                    "the approval authority refused the check; see the proxy's log",
                 ))
             }
         }

@@ -39,8 +39,9 @@ const MAX_CONNECTIONS: usize = 4096;
 #[derive(clap::Args)]
 #[command(group = ArgGroup::new("sender").required(true).multiple(true))]
 #[command(after_help = "\
-The policy's routes say which requests need an approval. Give it the token of a requester; it never uses that of \
-`login`. It does not authenticate clients. Close every other way to the backend.
+The policy's routes define which requests need approval. Give the proxy a requester's token; it \
+never uses the token from `login`. It does not authenticate clients. Make sure that they cannot \
+reach the backend directly.
 
 Examples:
   approval-authority proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 --token-file backend.token")]
@@ -51,7 +52,7 @@ pub(super) struct ProxyArgs {
     /// The backend's URL, without a path.
     #[arg(long, value_name = "URL", value_parser = Origin::parse)]
     to: Origin,
-    /// The certificate authorities for an https:// backend, in PEM [default: the system's]
+    /// The CA certificates that verify an https:// backend, in PEM [default: the system's]
     #[arg(long, value_name = "FILE")]
     to_ca: Option<PathBuf>,
     /// The address to listen on; port 0 for any free port.
@@ -68,7 +69,7 @@ pub(super) struct ProxyArgs {
     /// changes.
     #[arg(long, value_name = "FILE", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
-    /// The key of that certificate, in PEM.
+    /// That certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
     #[command(flatten)]

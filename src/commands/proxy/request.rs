@@ -53,20 +53,23 @@ impl User {
         if let Some(own) = self.header()
             && let Some(alias) = headers.keys().find(|key| is_cgi_alias(key.as_str(), own.as_str()))
         {
-            return Err(format!("some backends take the header {alias} for {own}"));
+            return Err(format!("some backends treat the header {alias} as {own}"));
         }
         match self {
             Self::Fixed(name, None) => Ok(name.clone()),
             Self::Fixed(name, Some(header)) => {
                 let value = HeaderValue::from_str(name.as_str());
-                headers.insert(header, value.map_err(|_| "the user's name fits in no header")?);
+                headers.insert(
+                    header,
+                    value.map_err(|_| "the user's name is not a valid header value")?,
+                );
                 Ok(name.clone())
             }
             Self::Header(header) => {
                 let name =
                     only(headers, header).and_then(|name| str::from_utf8(name.as_bytes()).ok());
                 let name = name.ok_or_else(|| format!("the header {header} must name one user"))?;
-                OnBehalfOf::parse(name).map_err(|why| format!("the name of the user {why}"))
+                OnBehalfOf::parse(name).map_err(|why| format!("the user's name {why}"))
             }
         }
     }

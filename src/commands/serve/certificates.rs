@@ -98,7 +98,7 @@ impl PemFiles {
         let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.not_after());
         let end = end.ok_or("cert cannot be read")?;
         if end < before && end <= Timestamp::now() {
-            return Err(format!("cert has expired at {end}"));
+            return Err(format!("cert expired at {end}"));
         }
         Ok((config, end))
     }

@@ -226,7 +226,8 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
         LoginMethod::Passkeys(Box::new(Passkeys::new(&inbox.public_url)?))
     } else {
         // The configuration was checked: the issuer exists.
-        let issuer = config.auth.jwt.get(&inbox.login).context("inbox.login is no issuer")?;
+        let issuer =
+            config.auth.jwt.get(&inbox.login).context("inbox.login is not a configured issuer")?;
         let provider = OidcProvider::new(inbox, issuer.issuer.clone()).context("inbox.login")?;
         LoginMethod::OidcProvider(Box::new(provider))
     };
@@ -250,7 +251,8 @@ fn limits(config: &Config) -> Result<Limits> {
         ping_interval: KEEPALIVE_INTERVAL,
     };
     tracing::info!(
-        "accepts {connections} connections, {} calls, and {} MiB of requests and unread responses",
+        "accepting up to {connections} connections, {} calls, and {} MiB of requests and unread \
+         responses",
         limits.calls,
         limits.memory / (1024 * 1024)
     );
@@ -261,7 +263,8 @@ fn limits(config: &Config) -> Result<Limits> {
 /// limit as far as it can.
 pub(super) fn open_files(others: usize) -> Result<usize> {
     let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, limit, limit).context("cannot open more files")?;
+    setrlimit(Resource::RLIMIT_NOFILE, limit, limit)
+        .context("cannot raise the limit of open files")?;
     let others = RESERVED_FILE_DESCRIPTORS + others;
     Ok(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(others).max(1))
 }
@@ -289,8 +292,9 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
                 store.schema_status().await
             }
             Err(StoreError::Denied(why)) => bail!(
-                "the schema lacks migrations up to V{needed}, and the role of database.url may not apply them: {why}; \
-                 run `approval-authority migrate` as the owner of the schema"
+                "the schema is missing migrations up to V{needed}, and the role of database.url \
+                 may not apply them: {why}; run `approval-authority migrate` as the owner of \
+                 the schema"
             ),
             Err(failure) => Err(failure),
         },
@@ -299,7 +303,10 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
     match status {
         Ok(SchemaStatus::Compatible) => check_login(store).await,
         Ok(SchemaStatus::TooOld(needed)) => {
-            bail!("the schema lacks migrations up to V{needed}: run `approval-authority migrate`")
+            bail!(
+                "the schema is missing migrations up to V{needed}: run `approval-authority \
+                 migrate`"
+            )
         }
         Ok(SchemaStatus::NeedsNewerServer(version)) => {
             bail!("the schema needs a server of version {version} or newer")
@@ -309,8 +316,8 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
              then GRANT {ROLE} TO {name}"
         ),
         Ok(SchemaStatus::HistoryUnfinished) => bail!(
-            "`migrate --new-history` is under way, or was interrupted: run it again and let it end; until then, \
-             approvals from before the restore could be used twice"
+            "`migrate --new-history` is in progress, or was interrupted: run it again and let \
+             it finish; until then, approvals from before the restore could be used twice"
         ),
         Err(failure) => retry_if_unavailable(failure),
     }
@@ -325,15 +332,17 @@ async fn check_login(store: &Store) -> Result<CheckResult> {
         Ok(SessionMode::Dedicated | SessionMode::Pooled) => {}
         Ok(SessionMode::WithoutSettings(statements)) => {
             failing("keeping settings behind the pooler").set(1);
-            tracing::warn!("the pooler loses settings, so give them to the login: {statements}");
+            tracing::warn!(
+                "the pooler does not keep session settings, so set them on the role: {statements}"
+            );
         }
         Ok(SessionMode::WithoutNotifications) => bail!(
-            "the server hears no notifications from the database: set database.notify_url to a URL that leads past \
-             the pooler"
+            "the server receives no notifications from the database: set database.notify_url to \
+             a URL that bypasses the pooler"
         ),
         Ok(SessionMode::WithoutStatements) => bail!(
-            "the pooler loses prepared statements: use PgBouncer 1.21 or newer, with max_prepared_statements, or \
-             pool_mode = session"
+            "the pooler does not keep prepared statements: use PgBouncer 1.21 or newer, with \
+             max_prepared_statements, or pool_mode = session"
         ),
         Err(failure) => return retry_if_unavailable(failure),
     }

@@ -54,7 +54,7 @@ const PENDING_RETRY_SECONDS: u64 = 10;
 /// When to try again after a transient failure, in seconds.
 const FAILURE_RETRY_SECONDS: u64 = 1;
 
-const REPEATED_MESSAGE: &str = "a request with this Idempotency-Key has passed before";
+const REPEATED_MESSAGE: &str = "a request with this Idempotency-Key was already allowed";
 
 /// How a sender understands a response.
 pub(super) enum ResponseFormat {
@@ -152,7 +152,10 @@ impl Hints {
     fn sentences(&self) -> String {
         let hints = [
             ("It differs from an open approval only in these headers", &self.other_headers),
-            ("The policy cannot allow it by itself because of these values", &self.unnamed_values),
+            (
+                "The policy cannot allow it automatically because of these values",
+                &self.unnamed_values,
+            ),
         ];
         let hints = hints.into_iter().filter(|(_, names)| !names.is_empty());
         hints.map(|(why, names)| format!(" {why}: {}.", Sentence(&names.join(", ")))).collect()
@@ -393,7 +396,7 @@ impl Rejection {
         let others = self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.obstacle.is_empty() => format!(
-                "Approval {id} is pending, but it cannot be given: {}. Nothing was executed.",
+                "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
                 self.obstacle
             ),
             RejectionKind::Pending => format!(

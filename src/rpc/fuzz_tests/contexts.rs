@@ -103,7 +103,7 @@ fn approvers_are_shown_the_context_that_was_requested() {
             }
             Err(why) => {
                 check_displayable(&why)?;
-                let too_long = why.contains("takes more than 64 KiB");
+                let too_long = why.contains("is larger than 64 KiB");
                 prop_assert!(too_long || !good, "{}", why);
                 Ok(if too_long { "too long" } else { "refused" })
             }

@@ -27,7 +27,7 @@ const PAGE_SIZE: usize = 1_000;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The warning for a name that may be wrong.
-const UNKNOWN_NAME_WARNING: &str = "nobody of this name has asked for an approval";
+const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an approval";
 
 #[derive(Debug, Default)]
 pub(crate) struct Impact {
@@ -42,11 +42,10 @@ impl ApprovalService {
     /// Counts the approvals that a stop ends, or would end.
     pub(crate) async fn impact(&self, stop: Stop, people: &People) -> Impact {
         let impact = timeout(COUNT_TIMEOUT, self.count(stop, people)).await;
-        match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting takes too long".to_owned())))
-        {
+        match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting timed out".to_owned()))) {
             Ok(impact) => impact,
             Err(failure) => {
-                tracing::info!(%failure, "cannot count what a stop ends");
+                tracing::info!(%failure, "cannot count the approvals that a stop affects");
                 Impact::default()
             }
         }

@@ -36,7 +36,7 @@ impl ApprovalService {
     ) -> Result<proto::StopResponse, Error> {
         let mut fields = FieldParser::default();
         let stop = parse_stop(&mut fields, &caller, &request);
-        let reason = fields.required_text("reason", &request.reason, "must say why");
+        let reason = fields.required_text("reason", &request.reason, "must not be blank");
         let (Some(stop), Some(reason)) = (stop, reason) else { return Err(fields.into_error()) };
         self.check_scope(&caller, &stop).await?;
         let people = caller.policy.people();
@@ -85,7 +85,7 @@ impl ApprovalService {
         let namespace = fields.namespace(&request.namespace);
         let id = Uuid::try_parse(&request.stop_id).map_err(|_| "must be a UUID".to_owned());
         let id = fields.check("stop_id", id);
-        let reason = fields.required_text("reason", &request.reason, "must say why");
+        let reason = fields.required_text("reason", &request.reason, "must not be blank");
         let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
             return Err(fields.into_error());
         };
@@ -111,7 +111,7 @@ impl ApprovalService {
         caller.confirm_all(Timestamp::now())?;
         let resume = || self.store.resume(&stop, &caller.principal, reason.clone());
         commit(&caller, resume).await?;
-        tracing::warn!(actor = %caller.principal, %namespace, "operations go on");
+        tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
         Ok(proto::ResumeResponse {})
     }

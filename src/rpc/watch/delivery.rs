@@ -88,7 +88,7 @@ impl UpdateReceiver {
             Some(error) => error,
             None => match (&mut self.ended).await {
                 Ok(error) => error,
-                Err(_) => Error::internal("a stream ended without a word"),
+                Err(_) => Error::internal("a stream ended without a status"),
             },
         };
         Some(Err(error))

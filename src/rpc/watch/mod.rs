@@ -235,7 +235,7 @@ pub(crate) async fn start(
     let types = event_types(&mut fields, &request.event_types);
     let from = Start::try_from(request.start);
     if from.is_err() {
-        fields.refuse("start", "is no Start");
+        fields.refuse("start", "is not a valid Start");
     }
     if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != Start::Unspecified) {
         fields.refuse("start", "must be unset with after_cursor");
@@ -258,7 +258,7 @@ pub(crate) async fn start(
                 if *error == Error::HistoryChanged {
                     // Only a hint: anybody can make such a cursor.
                     let hint = "was the database restored without `migrate --new-history`?";
-                    tracing::info!(%namespace, hint, "a cursor is ahead of the log, or of another");
+                    tracing::info!(%namespace, hint, "a cursor is ahead of the log, or belongs to another log");
                 }
             })?
         }
@@ -283,7 +283,9 @@ pub(crate) async fn start(
 fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>> {
     fields.check_enum_count("event_types", types)?;
     let parsed = types.iter().map(|number| match EventType::try_from(*number) {
-        Ok(EventType::Unspecified) | Err(_) => Err(format!("holds {number}, which is no type")),
+        Ok(EventType::Unspecified) | Err(_) => {
+            Err(format!("contains {number}, which is not a valid event type"))
+        }
         Ok(known) => Ok(known),
     });
     fields.check("event_types", parsed.collect())

@@ -300,7 +300,7 @@ impl Connector {
         let all = named.fold(None, |before: Option<StoreError>, (host, failure)| {
             Some(failure.of_host(&host.name, before.as_ref()))
         });
-        Err(all.unwrap_or_else(|| StoreError::Unavailable("the URL names no host".to_owned())))
+        Err(all.unwrap_or_else(|| StoreError::Unavailable("the URL has no host".to_owned())))
     }
 
     /// Opens a session for the pool, on a primary that keeps its commits.
@@ -357,7 +357,7 @@ impl Manager for Connector {
             return Err(RecycleError::message("closed"));
         }
         if connection.generation < self.current_generation.load(Ordering::Acquire) {
-            return Err(RecycleError::message("as old as one that was not answered"));
+            return Err(RecycleError::message("older than a connection that timed out"));
         }
         Ok(())
     }
@@ -410,7 +410,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
 }
 
 fn timeout_error() -> StoreError {
-    StoreError::Unavailable("the database did not answer in time".to_owned())
+    StoreError::Unavailable("the database did not respond in time".to_owned())
 }
 
 /// Unknown severities count as warnings.

@@ -76,7 +76,7 @@ impl Store {
         let tx = self.begin_on(lease, &format!("{BEGIN}; {CONFIRM}")).await?;
         match tx.commit().await {
             Err(StoreError::Unknown) => Err(StoreError::Unavailable(
-                "the standby does not confirm what was read".to_owned(),
+                "the standby has not confirmed the data that was read".to_owned(),
             )),
             confirmed => confirmed,
         }
@@ -143,7 +143,7 @@ impl Transaction {
                 Ok(())
             }
             Ok((Ok(()), Ok(()))) => {
-                tracing::warn!("COMMIT came back with a warning: its outcome is unknown");
+                tracing::warn!("COMMIT returned a warning: its outcome is unknown");
                 Err(StoreError::Unknown)
             }
             Ok((Err(error), _) | (_, Err(error))) => {
@@ -152,7 +152,7 @@ impl Transaction {
             }
             Err(_) => {
                 self.lease.mark_timed_out();
-                tracing::warn!("COMMIT was not answered: its outcome is unknown");
+                tracing::warn!("COMMIT got no response: its outcome is unknown");
                 Err(StoreError::Unknown)
             }
         }

@@ -34,7 +34,7 @@ impl Url {
         let config: Config =
             url.parse().map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
         let refusals = [
-            (config.get_hosts().is_empty(), "names no host"),
+            (config.get_hosts().is_empty(), "has no host"),
             (
                 config.get_connect_timeout().is_some(),
                 "has connect_timeout, which is not supported: each host has 3 seconds",
@@ -125,13 +125,13 @@ impl Url {
 fn describe_parse_error(error: &tokio_postgres::Error) -> String {
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     if cause == "unknown option `sslrootcert`" {
-        "has sslrootcert, which is not supported: name the file in database.ca".to_owned()
+        "has sslrootcert, which is not supported: set database.ca to the file".to_owned()
     } else if cause == "invalid value for option `sslmode`" {
         "must have sslmode=require, prefer or disable; certificates are always verified".to_owned()
     } else if cause.starts_with("invalid value for option") {
-        format!("is no database URL: {cause}")
+        format!("is not a database URL: {cause}")
     } else {
-        "is no database URL, or has an unknown option".to_owned()
+        "is not a database URL, or has an unknown option".to_owned()
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
                 assert!(refused.contains(why) && !refused.contains("secret"), "{refused}");
             }
         }
-        assert!(parse("user=u", None).expect_err("no host").contains("names no host"));
+        assert!(parse("user=u", None).expect_err("no host").contains("has no host"));
     }
 
     #[test]

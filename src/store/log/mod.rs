@@ -141,7 +141,7 @@ pub(super) async fn lock_all(
         let namespace = columns.name(Namespace::parse)?;
         check_durability(columns.next()?, columns.next()?)?;
         if columns.next()? && !tx.writes_new_history {
-            let why = "`migrate --new-history` is under way, or was interrupted";
+            let why = "`migrate --new-history` is in progress, or was interrupted";
             return Err(StoreError::Unavailable(why.to_owned()));
         }
         Ok(namespace)

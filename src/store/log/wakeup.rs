@@ -93,7 +93,7 @@ impl Store {
             self.announcer.has_outgoing.notified().await;
             let namespaces = self.announcer.take();
             if let Err(failure) = self.notify(&namespaces).await {
-                tracing::debug!(%failure, "a notification was not sent; the others poll");
+                tracing::debug!(%failure, "cannot send a notification; the other servers will poll");
             }
             tokio::time::sleep(COALESCE_INTERVAL).await;
         }
@@ -151,6 +151,6 @@ async fn with_timeout(
 ) -> Result<(), StoreError> {
     match tokio::time::timeout(PING_INTERVAL, statement).await {
         Ok(done) => Ok(done?),
-        Err(_) => Err(StoreError::Unavailable("the listening connection is silent".to_owned())),
+        Err(_) => Err(StoreError::Unavailable("the listening connection timed out".to_owned())),
     }
 }

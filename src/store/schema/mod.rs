@@ -160,7 +160,7 @@ impl Store {
                     return Err(failure);
                 }
                 Err(failure) if attempt < max_attempts => {
-                    tracing::info!(%failure, "migrating again");
+                    tracing::info!(%failure, "retrying the migration");
                 }
                 Err(failure) => return Err(failure),
             }

@@ -66,7 +66,7 @@ impl Store {
                     holders.iter().map(|row| row.try_get(0)).collect();
                 let holders = holders?.join("; ");
                 return Err(StoreError::Busy(format!(
-                    "stop the servers first; they are {holders}"
+                    "stop the servers first; still connected: {holders}"
                 )));
             }
             locked => locked?,

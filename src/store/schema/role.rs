@@ -41,7 +41,7 @@ pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
     }
     match client.batch_execute(CREATE_ROLE).await.map_err(StoreError::from) {
         Err(StoreError::Denied(_)) => Err(StoreError::Denied(format!(
-            "this login may not create roles; have somebody who may run: {CREATE_ROLE}"
+            "this login cannot create roles; ask a database administrator to run: {CREATE_ROLE}"
         ))),
         result => result,
     }

@@ -165,11 +165,11 @@ impl ProtocolError {
 fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
     let refuse = |http, code, why| Err(ProtocolError::new(http, code, why));
     if request.headers().contains_key(header::ORIGIN) {
-        let why = "web pages cannot make calls";
+        let why = "calls from web pages are not allowed";
         return refuse(StatusCode::FORBIDDEN, Code::PermissionDenied, why);
     }
     if request.method() != Method::POST {
-        let why = "calls are made with POST";
+        let why = "calls must use POST";
         return refuse(StatusCode::METHOD_NOT_ALLOWED, Code::Unimplemented, why);
     }
     let unsupported = StatusCode::UNSUPPORTED_MEDIA_TYPE;
@@ -194,7 +194,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         Some("application/json") => Codec::Json,
         Some("application/proto") => Codec::Proto,
         Some("application/connect+json" | "application/connect+proto") if is_stream() => {
-            let why = "this stream is served over gRPC alone";
+            let why = "this stream is only available over gRPC";
             let in_stream = request.headers().get(header::CONTENT_TYPE).cloned();
             return Err(ProtocolError {
                 in_stream,
@@ -208,10 +208,11 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         }
     };
     let Some(method) = method() else {
-        return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "there is no such call");
+        return refuse(StatusCode::NOT_FOUND, Code::Unimplemented, "unknown method");
     };
     if is_stream() {
-        let why = "this call is a stream, which is served over gRPC alone; over plain HTTP, call GetApproval or ListApprovals";
+        let why = "this call is a stream, which is only available over gRPC; over plain HTTP, call \
+             GetApproval or ListApprovals";
         return refuse(unsupported, Code::Unimplemented, why);
     }
     let headers = request.headers_mut();
@@ -231,7 +232,7 @@ fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, Protoc
         Some(encoding) if encoding == "identity" => false,
         Some(encoding) if encoding == "gzip" => true,
         Some(_) => {
-            let why = "content-encoding must be gzip, or missing";
+            let why = "content-encoding must be gzip or absent";
             return refuse(StatusCode::NOT_IMPLEMENTED, Code::Unimplemented, why);
         }
     };
@@ -361,14 +362,14 @@ fn decompress(compressed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
         match reader.read(&mut part) {
             Ok(0) => return bodies::counted(whole.into(), slot),
             Ok(more) if whole.len() + more > MAX_REQUEST_BYTES => {
-                let why = format!("is longer than {MAX_REQUEST_BYTES} bytes when it is unpacked");
+                let why = format!("is longer than {MAX_REQUEST_BYTES} bytes after decompression");
                 return Err(Error::invalid("request", why));
             }
             Ok(more) => {
                 reserved.add(more)?;
                 whole.extend_from_slice(&part[..more]);
             }
-            Err(_) => return Err(Error::invalid("request", "is no gzip")),
+            Err(_) => return Err(Error::invalid("request", "is not valid gzip")),
         }
     }
 }

@@ -42,7 +42,7 @@ async fn drain_finishes_despite_silent_and_stalled_peers() {
     let mut says_half = Peer::new(process.address, &[]).await;
     says_half.begin(1, "RequireApproval", "backend").await;
     ends(&mut process).await;
-    process.logs("the grace is over").await;
+    process.logs("the grace period is over").await;
 }
 
 #[tokio::test]

@@ -106,7 +106,7 @@ async fn a_missing_reason_is_asked_for() {
         let mut denying = alice.types(&["deny", "w1"]);
         denying.shows(PROMPT).await;
         denying.types("y\n");
-        denying.shows("Reason, for the requester: ").await;
+        denying.shows("Reason (shown to the requester): ").await;
         let mut revoking = alice.types(&["revoke", "w2"]);
         revoking.shows("Delete workspace w2\r\nReason to revoke it: ").await;
         for mut terminal in [denying, revoking] {
@@ -167,7 +167,7 @@ async fn without_a_terminal_a_decision_needs_the_request_hash() {
         let arguments = [verb, &[&one.id, "--request-hash", &two.request_hash]].concat();
         let other = alice.runs(&arguments).await;
         assert_eq!(other.code, Some(6), "{other:?}");
-        assert!(other.err.contains("look at it again"), "{other:?}");
+        assert!(other.err.contains("review it again"), "{other:?}");
     }
     // One hash does not do for two.
     let hash = ["--request-hash", &one.request_hash];
@@ -211,7 +211,7 @@ async fn approvers_see_how_many_approvals_are_missing() {
     let approval = asked(&server, request("w1", "org_token_mint")).await;
     let approve = ["approve", &approval.id, "--request-hash", &approval.request_hash];
     let alice = Person::of("alice", server.address);
-    for message in ["recorded: ", "approved by you before: "] {
+    for message in ["recorded: ", "already approved by you: "] {
         let first = alice.runs(&approve).await;
         assert!(first.out.starts_with(message), "{first:?}");
         assert!(first.out.contains("; 1 of 2 approvals, 23 h left"), "{first:?}");
@@ -223,7 +223,7 @@ async fn approvers_see_how_many_approvals_are_missing() {
 
     let other = pending(&server, "w2").await;
     let deny = ["deny", &other.id, "--reason", "no", "--request-hash", &other.request_hash];
-    for message in ["denied: ", "denied by you before: "] {
+    for message in ["denied: ", "already denied by you: "] {
         let denied = alice.runs(&deny).await;
         assert_eq!(denied.code, Some(0), "{denied:?}");
         assert!(denied.out.starts_with(message), "{denied:?}");
@@ -237,7 +237,7 @@ async fn the_requester_withdraws_a_pending_request() {
     let backend = Person::of("backend", server.address);
     let part = backend.runs(&["withdraw", short(&approval)]).await;
     assert_eq!(part.code, Some(5), "{part:?}");
-    assert!(part.err.contains("give the whole id"), "{part:?}");
+    assert!(part.err.contains("use the full id"), "{part:?}");
     let ran = backend.runs(&["withdraw", &approval.id, "--reason", "not needed"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
@@ -346,7 +346,7 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let ids = listed.lines().skip(1).map(|line| line.split(' ').next().expect("an id"));
     let ids: Vec<&str> = ids.collect();
     let first = alice.runs(&["resume", ids[0], "--reason", "it is off"]).await;
-    assert_eq!(first.out, "goes on: everything in w1\n", "{first:?}");
+    assert_eq!(first.out, "resumed: everything in w1\n", "{first:?}");
     let only = alice.runs(&["resume", "--reason", "it is off"]).await;
-    assert_eq!(only.out, "goes on: everything\n", "{only:?}");
+    assert_eq!(only.out, "resumed: everything\n", "{only:?}");
 }

@@ -42,7 +42,7 @@ async fn each_outcome_has_its_exit_code() {
             2,
             "backend",
             &["require", "w1", "a", "--context", r#"{"x":{"a":1,"a":2}}"#],
-            "stands twice",
+            "duplicate field",
         ),
         (2, "backend", &["require", "w1", "a", "--idempotency-key", ""], "--idempotency-key"),
         (2, "backend", &["require", "w1", "a", "--wait", "2m"], "60s"),
@@ -54,10 +54,10 @@ async fn each_outcome_has_its_exit_code() {
         (2, "alice", &["watch", "--after", ""], "--after"),
         (3, "backend", &["require", "w1", "delete_workspace", "--reason", "because"], ""),
         (4, "nobody-knows", &["pending"], "credential"),
-        (5, "stranger", &["pending"], "no role of yours"),
+        (5, "stranger", &["pending"], "none of your roles"),
         (5, "backend", &["require", "w2", "delete_workspace"], ""),
-        (5, "viewer", &approve, "somebody else has to decide"),
-        (5, "alice", &["approve", &own, "--request-hash", &own_hash], "somebody else"),
+        (5, "viewer", &approve, "someone else has to decide"),
+        (5, "alice", &["approve", &own, "--request-hash", &own_hash], "someone else"),
         (6, "alice", &too_late, "it is DENIED"),
         (6, "alice", &["revoke", &open.id, "--reason", "x"], "it is PENDING"),
     ];
@@ -72,12 +72,12 @@ async fn each_outcome_has_its_exit_code() {
     let gone = Person::of("alice", address).runs(&["pending"]).await;
     assert_eq!(gone.code, Some(7), "{gone:?}");
     assert!(
-        gone.err.contains("cannot be reached: Connection refused (os error 111); is it --server"),
+        gone.err.contains("cannot be reached: Connection refused (os error 111); check --server"),
         "{gone:?}"
     );
     let gone = Person::of("backend", address).runs(&["require", "w1", "delete_workspace"]).await;
     assert_eq!(gone.code, Some(7), "{gone:?}");
-    assert!(gone.err.contains("repeat it with --idempotency-key "), "{gone:?}");
+    assert!(gone.err.contains("retry with --idempotency-key "), "{gone:?}");
 }
 
 #[tokio::test]
@@ -184,7 +184,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     }
     let approved = alice.runs(&approve).await;
     assert_eq!(approved.code, Some(6), "{approved:?}");
-    assert!(approved.err.contains("it is REVOKED"), "{approved:?}");
+    assert!(approved.err.contains("it is now REVOKED"), "{approved:?}");
 
     let backend = Person::of("backend", server.address);
     let backend_2 = Person::of("backend-2", server.address);
@@ -192,7 +192,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     assert_eq!(others.code, Some(1), "it is not there for those that did not ask: {others:?}");
     let unasked = alice.runs(&["withdraw", &two.id]).await;
     assert_eq!(unasked.code, Some(5), "{unasked:?}");
-    assert!(unasked.err.contains("only whoever asked can withdraw it"), "{unasked:?}");
+    assert!(unasked.err.contains("only the requester can withdraw it"), "{unasked:?}");
     for message in ["withdrawn: ", "withdrawn already: "] {
         let withdrawn = backend.runs(&["withdraw", &two.id]).await;
         assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
@@ -217,7 +217,7 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
     let ran = child.wait_with_output().await.expect("ended");
     assert_eq!(ran.status.code(), Some(1));
     let message = String::from_utf8_lossy(&ran.stderr).into_owned();
-    assert!(message.contains("repeat it with --idempotency-key "), "{message}");
+    assert!(message.contains("retry with --idempotency-key "), "{message}");
 }
 
 /// As of a mount that has gone away.

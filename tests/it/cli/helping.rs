@@ -7,12 +7,27 @@ use tokio::process::Command;
 use super::{bare, run};
 use crate::documents::texts;
 
+const GROUPS: [&str; 5] = ["Get started", "Decide", "Gate", "Operate", "Audit"];
+
 /// The commands that a help text lists.
 fn commands(help: &str) -> Vec<String> {
-    let (_, list) = help.split_once("Commands:\n").unwrap_or_default();
-    let (list, _) = list.split_once("\n\n").unwrap_or((list, ""));
-    let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let is_list = |section: &&str| {
+        let heading = section.lines().next().and_then(|line| line.strip_suffix(':'));
+        heading.is_some_and(|heading| heading == "Commands" || GROUPS.contains(&heading))
+    };
+    let lines = help.split("\n\n").filter(is_list).flat_map(str::lines);
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !name.is_empty() && *name != "help").map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn help_lists_commands_in_groups_within_80_columns() {
+    let help = run(bare(&["--help"])).await.out;
+    let (list, _) = help.split_once("\nOptions:\n").expect(&help);
+    let headings: Vec<&str> = list.lines().filter_map(|line| line.strip_suffix(':')).collect();
+    assert_eq!(headings, GROUPS, "{help}");
+    let too_long: Vec<&str> = list.lines().filter(|line| line.len() > 80).collect();
+    assert!(too_long.is_empty(), "shorten the first sentence: {too_long:#?}");
 }
 
 #[tokio::test]

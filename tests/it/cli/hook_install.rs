@@ -178,7 +178,7 @@ async fn unusable_settings_file_stays_untouched() {
         ("claude", CLAUDE_FILE, "[]", "not a JSON object"),
         ("claude", CLAUDE_FILE, r#"{"hooks": []}"#, "not an object"),
         ("claude", CLAUDE_FILE, r#"{"hooks": {"Stop": {}}}"#, "not a list"),
-        ("claude", CLAUDE_FILE, r#"{"hooks": {}, "hooks": {}}"#, "twice"),
+        ("claude", CLAUDE_FILE, r#"{"hooks": {}, "hooks": {}}"#, "duplicate key"),
         ("claude", CLAUDE_FILE, r#"{"disableAllHooks": true}"#, "would not run"),
         ("gemini", gemini, r#"{"hooksConfig": {"enabled": false}}"#, "would not run"),
         ("kimi", kimi, "\napi_key = \"secret", "line 2"),
@@ -205,7 +205,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
         (&offline, &["claude"][..], "cannot be reached"),
         (&Person::of("nobody-known", server.address), &["claude"], "valid credential"),
         (&Person::of("viewer", server.address), &["claude"], "cannot request run_command in prod"),
-        (&Person::of("alice", server.address), &["claude"], "is an approver's"),
+        (&Person::of("alice", server.address), &["claude"], "has the approver role"),
         (&agent, &["claude", "--tool", "Write"], "add [actions.use_tool]"),
         (&agent, &["kimi", "--wait", "10m"], "at most 570s"),
     ] {

@@ -29,7 +29,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
     assert_eq!(blind.code, Some(2), "{blind:?}");
     let nothing = alice.runs(&["show", "ffffffff"]).await;
     assert_eq!(nothing.code, Some(1), "{nothing:?}");
-    assert!(nothing.err.contains("has an id that begins or ends so"), "{nothing:?}");
+    assert!(nothing.err.contains("has this short id"), "{nothing:?}");
 
     // A pending approval takes precedence over a closed one. Closed ones can still be named.
     server.caller("bob").await.deny(&two.id).await;

@@ -229,7 +229,7 @@ async fn all_pages_of_a_list_are_read() {
     let found = alice.runs(&["revoke", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is PENDING"), "{found:?}");
     let too_old = alice.runs(&["revoke", &id(509), "--reason", "x"]).await;
-    assert!(too_old.err.contains("none of the newest 500"), "{too_old:?}");
+    assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ async fn usual_mistakes_with_tls_have_advice() {
     let ca = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(ca.path(), servers.pem()).expect("written");
     for (scheme, advice) in
-        [("https", "basicConstraints=CA:FALSE"), ("http", "begin its URL with https://")]
+        [("https", "basicConstraints=CA:FALSE"), ("http", "start its URL with https://")]
     {
         let url = format!("{scheme}://localhost:{}", server.address.port());
         let mut command = bare(&["pending", "--server", &url, "--token-file"]);

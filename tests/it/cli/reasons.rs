@@ -81,17 +81,17 @@ async fn each_error_reason_has_its_exit_code() {
     runs.run_cases(&[
         (Reason::FieldInvalid, 2, "alice", &["pending", "--action", "No"], "request is invalid"),
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),
-        (Reason::RoleMissing, 5, "stranger", &["pending"], "no role of yours"),
+        (Reason::RoleMissing, 5, "stranger", &["pending"], "none of your roles"),
         (Reason::ApprovalNotFound, 1, "alice", &["show", nobody], "no such approval"),
-        (Reason::NotAnApprover, 5, "viewer", &approve, "you hold no approver role"),
-        (Reason::SelfApproval, 5, "alice", &approve_own, "on_behalf_of could mean you; if"),
+        (Reason::NotAnApprover, 5, "viewer", &approve, "you have no approver role"),
+        (Reason::SelfApproval, 5, "alice", &approve_own, "on_behalf_of could refer to you; if"),
         (Reason::LoginRequired, 4, "alice", &confirm, "run `approval-authority login --again`"),
-        (Reason::HashMismatch, 6, "alice", &another, "request_hash is not that of this approval"),
-        (Reason::NotApproved, 6, "alice", &revoke, "not approved and unused; it is PENDING"),
+        (Reason::HashMismatch, 6, "alice", &another, "request_hash does not match this approval"),
+        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is PENDING"),
         (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is PENDING"),
         (Reason::NotConsumed, 6, "alice", &settle, "was not consumed; it is PENDING"),
         (Reason::TooManyPending, 7, "backend", &["require", "w1", "secret_write"], "1 pending"),
-        (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "not know this action"),
+        (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "not list this action"),
     ])
     .await;
 
@@ -115,8 +115,8 @@ async fn each_error_reason_has_its_exit_code() {
     backend.approvals.clone().report_result(report).await.expect("reported");
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
-        (Reason::IdempotencyKeySpent, 6, "backend", &spent, "attempt of this"),
-        (Reason::ResultRecorded, 6, "alice", &settle, "on record: SUCCEEDED"),
+        (Reason::IdempotencyKeySpent, 6, "backend", &spent, "key is spent"),
+        (Reason::ResultRecorded, 6, "alice", &settle, "already recorded: SUCCEEDED"),
     ])
     .await;
 
@@ -128,8 +128,14 @@ async fn each_error_reason_has_its_exit_code() {
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
     runs.run_cases(&[
-        (Reason::Overloaded, 7, "alice", &["watch"], "too many calls or streams of yours"),
-        (Reason::CursorInvalid, 2, "bob", &["watch", "--after", "x"], "not one of this namespace"),
+        (Reason::Overloaded, 7, "alice", &["watch"], "too many calls or streams"),
+        (
+            Reason::CursorInvalid,
+            2,
+            "bob",
+            &["watch", "--after", "x"],
+            "does not belong to this namespace",
+        ),
     ])
     .await;
     let owner = database.connect().await;
@@ -137,12 +143,11 @@ async fn each_error_reason_has_its_exit_code() {
         UPDATE approval_authority.logs SET floor_revision = 2";
     owner.batch_execute(cut).await.expect("cut");
     let expired = ["watch", "--after", &first.cursor];
-    runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "no longer reaches back")])
-        .await;
+    runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "has expired")]).await;
     let new_history = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     owner.batch_execute(new_history).await.expect("another history");
     let changed = ["watch", "--after", &second.cursor];
-    runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "another one now")]).await;
+    runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "history has changed")]).await;
 
     let stop = ["stop", "--workspace", "w9", "--reason", "an agent runs wild"];
     let stopped = Person::of("bob", server.address).runs(&stop).await;

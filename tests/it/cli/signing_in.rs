@@ -205,7 +205,7 @@ async fn cli_rejects_a_login_that_it_did_not_start() {
         |url: &Url| format!("{page}/terminal?port={}&challenge={foreign}", port(url));
     let login = home.logs_in(&[&page], with_foreign_code).await;
     assert_eq!(login.code, Some(4), "{}", login.err);
-    let why = "the login did not work: corp answered 400 Bad Request: invalid_grant";
+    let why = "login failed: corp answered 400 Bad Request: invalid_grant";
     assert!(login.err.contains(why), "{}", login.err);
 
     server.child.kill().await.expect("killed");
@@ -220,7 +220,7 @@ async fn cli_rejects_a_login_that_it_did_not_start() {
 async fn a_login_needs_a_page_with_tls() {
     let home = Home::new();
     for (arguments, words) in [
-        (&["login"][..], "which page?"),
+        (&["login"][..], "URL of the inbox page is required"),
         (&["login", "http://approvals.example.com"], "must be an https URL"),
         (&["login", "approvals.example.com"], "must be a URL"),
     ] {

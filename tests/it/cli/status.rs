@@ -80,7 +80,12 @@ async fn status_says_what_to_do_about_a_problem() {
     for (token, server, code, advice) in [
         ("alice-token-for-tests", "127.0.0.1:1", 7, "--server"),
         ("", &*address, 4, "`approval-authority login URL`"),
-        ("unknown", &*address, 4, "answers, but refuses the token in APPROVAL_AUTHORITY_TOKEN"),
+        (
+            "unknown",
+            &*address,
+            4,
+            "is reachable, but rejects the token in APPROVAL_AUTHORITY_TOKEN",
+        ),
         ("stranger-token-for-tests", &*address, 5, "its policy gives you no role"),
         ("acme-only-token-for-tests", &*address, 5, "check --namespace"),
     ] {

@@ -71,7 +71,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
 
     server.signal(Signal::SIGKILL);
     server.child.wait().await.expect("killed");
-    let lost = until(&mut log_lines, "trying again").await;
+    let lost = until(&mut log_lines, "retrying").await;
     assert!(!lost.join("\n").contains("status:"), "plain words: {lost:?}");
     let listen = address.to_string();
     let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
@@ -79,7 +79,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let third = text.line().await;
     assert!(third.contains("DENIED") && third.contains(&short(&during)), "{third}");
     assert!(third.contains("by tokens:alice: \"as discussed\""), "{third}");
-    until(&mut log_lines, "connected again").await;
+    until(&mut log_lines, "reconnected").await;
 
     let mut events = Vec::new();
     for _ in 0..3 {
@@ -133,7 +133,7 @@ async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
     let viewer = Person::of("viewer", address);
     let mut watch = Watcher::start(&viewer, &["--output", "json"]);
     let mut log_lines = log_of(&mut watch.child);
-    until(&mut log_lines, "trying again").await;
+    until(&mut log_lines, "retrying").await;
     let database = Database::new().await;
     let listen = address.to_string();
     let _server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;

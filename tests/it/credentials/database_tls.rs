@@ -183,5 +183,5 @@ fn an_unreadable_ca_file_is_an_error() {
     let fault = || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a fault"));
     assert!(fault().contains("ca.pem cannot be read"), "{}", fault());
     fs::write(&ca, "nothing").expect("written");
-    assert!(fault().contains("holds no certificate"), "{}", fault());
+    assert!(fault().contains("contains no certificate"), "{}", fault());
 }

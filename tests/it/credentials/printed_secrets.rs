@@ -364,8 +364,8 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
         "password authentication failed",
         "sha256 must be",
         "kept the old policy and tokens",
-        "a connection did not come about",
-        "refused a bearer token beside a client certificate",
+        "a connection handshake failed",
+        "refused a call with both a bearer token and a client certificate",
         "grpc_server_handled_total",
         "rpc.grpc.status_code",
     ] {

@@ -226,7 +226,7 @@ async fn the_principal_is_the_only_uri_in_a_certificate() {
         // Such a certificate does not count as a credential, so a token beside it is accepted.
         secured.ask(Some(&shown), TOKEN).await.expect("let in by the token");
     }
-    secured.process.logs("its certificate has no name, or several, of the kind in").await;
+    secured.process.logs("its certificate does not have exactly one name of the type set in").await;
 }
 
 #[tokio::test]
@@ -339,7 +339,7 @@ async fn expired_certificate_is_logged_and_not_loaded() {
     let dir = secured.process.file("");
     let admin = secured.process.admin().await;
     secured.authority.certify_with(&[SERVER_NAME], expired).write(&dir);
-    let log = secured.process.logs("cert has expired at 2020-01-01").await;
+    let log = secured.process.logs("cert expired at 2020-01-01").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
     secured.ask(None, TOKEN).await.expect("the good one is shown");
     until_failing(admin, "reloading the certificates").await;
@@ -436,7 +436,7 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
     std::fs::write(dir.path().join("clients.pem"), authority.pem()).expect("written");
     let other = authority.certify(&[SERVER_NAME]);
     std::fs::write(dir.path().join("server.key"), other.key).expect("written");
-    assert!(refuses().await.contains("do not fit together"));
+    assert!(refuses().await.contains("do not match"));
 }
 
 #[tokio::test]

@@ -33,10 +33,10 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
     assert!(code == Some(1) && why.contains("is open"), "{why}");
     let as_service = site.run(&["erase", &approval]).await;
     let why = String::from_utf8(as_service.stderr).expect("text");
-    assert!(why.contains("must be the schema owner's"), "{why}");
+    assert!(why.contains("needs the schema owner's login"), "{why}");
     assert_eq!(erase(&site, &approval).await, (Some(0), String::new()));
     let (code, why) = erase(&site, &approval).await;
-    assert!(code == Some(1) && why.contains("erased before"), "{why}");
+    assert!(code == Some(1) && why.contains("already erased"), "{why}");
 
     let names = ["tokens:alice", "sam@example.com", "because", "as discussed", "attempt-1"];
     let shown = server.caller("viewer").await.get(&approval).await.expect("still there");

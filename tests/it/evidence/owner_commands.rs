@@ -110,7 +110,7 @@ async fn the_owner_lifts_a_stop_as_the_runbook_says() {
 async fn a_new_history_warns_about_lost_stops_and_lists_those_in_force() {
     let site = Site::new().await;
     let printed = site.migrate("--new-history", "").await;
-    assert!(printed.contains("No stop is in force."), "{printed}");
+    assert!(printed.contains("No stops are active."), "{printed}");
     let server = site.server().await;
     let alice = server.caller("alice").await;
     let kept = stop(&alice, "payments", "agent-7").await.expect("stopped");

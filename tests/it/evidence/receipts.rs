@@ -35,7 +35,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     assert_eq!(code, Some(0), "{text}");
     for words in [
         "tokens:backend requested delete_workspace in w1 for sam@example.com: because",
-        "tokens:alice approved; that was enough: as discussed",
+        "tokens:alice approved; the quorum was reached: as discussed",
         "tokens:backend consumed the approval",
         "reported that the operation succeeded",
         "not for who used it",

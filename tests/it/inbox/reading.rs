@@ -158,7 +158,7 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     site.backend.ask(asked.clone()).await.expect("consumed");
     let again = site.backend.ask(asked).await.expect("asked again");
     let page = alice.read(&format!("/approvals/{}", id(&again))).await;
-    check(&page, &["The same was requested before. Consumed by", "result: not reported"], &[]);
+    check(&page, &["The same was requested before. Used by", "result: not reported"], &[]);
 }
 
 #[tokio::test]
@@ -359,7 +359,7 @@ async fn a_login_without_groups_says_so_on_the_page_and_in_the_log() {
     let mut site = Site::new().await;
     let too_many = json!({ "groups": null, "_claim_names": { "groups": "src1" } });
     let page = Reader::logs_in(&site, "alice", &too_many).await.text().await.expect("a page");
-    let why = "the provider has left out the claim";
+    let why = "the provider omitted the claim";
     check(
         &page,
         &["You have no role here", "signed in as corp:alice", why, "too many groups"],

@@ -211,7 +211,10 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
     // `cat` returns the error that the server gets instead.
     let replaced = client.exchange(answer("accept")).await;
     assert_eq!((&replaced["id"], &replaced["result"]), (&json!(7), &Value::Null));
-    assert!(replaced["error"].to_string().contains("must not answer the server"), "{replaced}");
+    assert!(
+        replaced["error"].to_string().contains("must not be a response to the server"),
+        "{replaced}"
+    );
     let open = policy_text() + "[[tools]]\ntool = \"*\"\nallow = true\n";
     scene.server.reload(&open, &tokens_text()).await;
     client.passes(&answer("accept")).await;

@@ -40,7 +40,7 @@ async fn a_test_message_shows_whether_an_endpoint_works() {
 
     receiver.answers(StatusCode::NOT_FOUND, None);
     let why = notify(&server, &["test", "audit"]).await.expect_err("refused");
-    assert!(why.contains("audit did not take the message: the receiver answered 404"), "{why}");
+    assert!(why.contains("audit did not accept the message: the receiver returned 404"), "{why}");
     let why = notify(&server, &["test", "on-call"]).await.expect_err("unknown");
     assert!(
         why.contains("no endpoint is named \"on-call\"; the configuration has: audit"),
@@ -62,12 +62,12 @@ async fn a_replay_sends_events_again_with_the_same_ids() {
         ids.push(receiver.next().await.header("webhook-id").to_owned());
     }
     let printed = notify(&server, &["replay", "audit", "--from", "2"]).await.expect("done");
-    assert_eq!(printed, "audit gets the events of default from 2 on\n");
+    assert_eq!(printed, "audit will receive the events of default, starting at revision 2\n");
     for id in &ids[1..] {
         assert_eq!(receiver.next().await.header("webhook-id"), id);
     }
     let why = notify(&server, &["replay", "audit", "--from", "9"]).await.expect_err("not there");
-    assert!(why.contains("--from must be from 1 to 4 in default"), "{why}");
+    assert!(why.contains("--from must be between 1 and 4 in default"), "{why}");
     backend.require("w4", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["revision"], "4");
 }
@@ -82,20 +82,20 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
             "slack",
             "http://hooks.example.com/s3cret",
             "",
-            "notify: bad: url_file: must hold an https URL",
+            "notify: bad: url_file: must contain an https URL",
         ),
         (
             "ntfy",
             "https://ntfy.example.com/s3cret/",
             "",
-            "url_file: must hold a URL that ends with a topic",
+            "url_file: must contain a URL that ends with a topic",
         ),
-        ("webhook", "s3cret", "", "url_file: holds no URL"),
+        ("webhook", "s3cret", "", "url_file: does not contain a URL"),
         (
             "email",
             "smtp://u:s3cret@mail.example.com",
             "from = \"a@example.com\"\nto = [\"b@example.com\"]",
-            "url_file: must hold a URL with TLS",
+            "url_file: must contain a URL with TLS",
         ),
         ("slack", "https://hooks.example.com/s3cret", "to = [\"b@example.com\"]", "from or to"),
     ] {

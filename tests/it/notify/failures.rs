@@ -35,7 +35,7 @@ async fn a_refused_event_is_sent_again_before_all_others() {
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "delete_workspace").await;
     let first = receiver.next().await;
-    server.logs("the receiver answered 307").await;
+    server.logs("the receiver returned 307").await;
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"audit\"}";
     assert!(metric(admin, waiting).await > 0);
     let (second, third) = (receiver.next().await, receiver.next().await);
@@ -86,22 +86,22 @@ async fn refused_message_does_not_block_the_next() {
     let message = phone.next_taken().await.json();
     assert_eq!(message["message"], "Operations are stopped");
     assert_eq!(message["click"], "https://approvals.example.com/stop");
-    server.logs("a message was refused, and sent without its words").await;
+    server.logs("a message was rejected, so it was resent without user-supplied text").await;
     let stop_id = stopped.stop.expect("the stop").id;
     let resume = ResumeRequest { stop_id, reason: "off".to_owned(), ..Default::default() };
     alice.approvals.resume(resume).await.expect("resumed");
-    assert_eq!(phone.next_taken().await.json()["title"], "Goes on: everything");
+    assert_eq!(phone.next_taken().await.json()["title"], "Resumed: everything");
 
     phone.refuses_messages_of(10);
     stop.reason = "again".to_owned();
     alice.approvals.stop(stop).await.expect("stopped");
-    let log = server.logs("the endpoint phone fails").await;
+    let log = server.logs("the endpoint phone is failing").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"phone\"}";
     assert!(metric(admin, waiting).await > 0, "an alert watches it");
     phone.refuses_messages_of(4_096);
     assert_eq!(phone.next_taken().await.json()["title"], "Stopped: everything");
-    server.logs("the endpoint phone works again").await;
+    server.logs("the endpoint phone has recovered").await;
 }
 
 /// The next message is about a stop, because a request would wait for the quiet time.
@@ -140,7 +140,7 @@ async fn status_410_disables_an_endpoint_until_a_replay() {
     receiver.answers(StatusCode::GONE, None);
     server.caller("backend").await.require("w1", "delete_workspace").await;
     receiver.next().await;
-    server.logs("wants no more messages").await;
+    server.logs("has unsubscribed").await;
     receiver.answers(StatusCode::OK, None);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(receiver.received().is_empty());
@@ -171,7 +171,7 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     let mut server = endpoint.server(&database.url).await;
     let admin = server.admin().await;
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
-    server.logs("the events after the endpoint's cursor are gone").await;
+    server.logs("the events after the endpoint's cursor were deleted").await;
     let lost = "approval_authority_notify_lost_cursors_total{endpoint=\"audit\"}";
     assert_eq!(metric(admin, lost).await, 1);
     server.stop().await;

@@ -78,7 +78,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     assert_eq!(received["hello"], "example.com", "strict servers refuse the name of a machine");
     let text = received["mail"].as_str().expect("text");
     let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-    assert!(head.contains("Subject: Approval wanted: Delete workspace w1"), "{head}");
+    assert!(head.contains("Subject: Approval needed: Delete workspace w1"), "{head}");
     assert!(head.contains("From: Approvals <approvals@example.com>"), "{head}");
     assert!(head.contains("MIME-Version: 1.0"), "{head}");
     assert!(!head.contains("Bcc") && !text.contains("evil.example"), "{text}");

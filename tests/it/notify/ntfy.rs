@@ -47,7 +47,7 @@ async fn message(options: &[&str]) -> Option<Value> {
 #[tokio::test]
 async fn a_phone_gets_the_beginning_of_a_long_reason() {
     let Some(message) = message(&[]).await else { return };
-    assert_eq!(message["title"], "Approval wanted (high severity): Drop database in prod");
+    assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
     let text = message["message"].as_str().expect("a text");
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
 }
@@ -55,5 +55,5 @@ async fn a_phone_gets_the_beginning_of_a_long_reason() {
 #[tokio::test]
 async fn fallback_message_keeps_its_priority_if_ntfy_refuses_the_text() {
     let Some(message) = message(&["--message-size-limit", "512"]).await else { return };
-    assert_eq!(message["message"], "1 request waits for a decision");
+    assert_eq!(message["message"], "1 request is waiting for a decision");
 }

@@ -52,7 +52,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let message = team.next().await.json();
     let text = message["text"].as_str().expect("a text");
     let expected = format!(
-        "`Approval wanted: Delete workspace w1`\n\
+        "`Approval needed: Delete workspace w1`\n\
          Requested by: `tokens:backend for alice`\n\
          Where: `org / payments / w1`\n\
          Why: `&lt;!channel&gt; see &lt;http[:]//evil[.]example|this&gt; 'now' @here`\n\
@@ -115,7 +115,7 @@ async fn burst_is_one_message_without_decided_requests() {
     let first_message = Instant::now();
     let message = taken.json();
     let text = message["message"].as_str().expect("a text");
-    assert_eq!(message["title"], "58 requests wait for a decision");
+    assert_eq!(message["title"], "58 requests are waiting for a decision");
     assert!(!text.contains(": Delete workspace w0\n") && !text.contains(": Delete workspace w1\n"));
     assert!(text.len() <= 4_096 && text.contains("\n\nand "), "{text}");
 
@@ -132,7 +132,7 @@ async fn burst_is_one_message_without_decided_requests() {
     let link = format!("https://approvals.example.com/approvals/{second}");
     let expected = json!({
         "topic": "on-call_1",
-        "title": "Approval wanted: Delete workspace second",
+        "title": "Approval needed: Delete workspace second",
         "message": "Requested by: tokens:backend\nWhere: second\nWhy: because\n23 h left",
         "click": link,
         "actions": [{"action": "view", "label": "Open", "url": link}],
@@ -187,10 +187,10 @@ async fn high_severity_request_has_the_highest_priority() {
     until_followed(&database, "phone").await;
     server.caller("backend").await.require("prod", "drop_database").await;
     let message = phone.next().await.json();
-    assert_eq!(message["title"], "Approval wanted (high severity): Drop database in prod");
+    assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
     assert_eq!(message["priority"], 5);
     let message = chat.next().await.json();
-    let alarm = "<!channel> :rotating_light: `Approval wanted (high severity): Drop database";
+    let alarm = "<!channel> :rotating_light: `Approval needed (high severity): Drop database";
     assert!(message["text"].as_str().expect("a text").starts_with(alarm), "{message}");
 }
 
@@ -211,7 +211,7 @@ async fn dev_sends_ntfy_notifications() {
     assert_eq!(shell.expect("a shell").status.code(), Some(3), "held");
     let message = phone.next().await.json();
     assert_eq!(message["topic"], "approvals-1");
-    assert_eq!(message["title"], "Approval wanted: Delete workspace w1");
+    assert_eq!(message["title"], "Approval needed: Delete workspace w1");
 }
 
 /// Without an inbox page, the message says how to look at the approval in a terminal.
@@ -249,7 +249,7 @@ async fn stop_is_notified_immediately() {
     until_followed(&database, "phone").await;
     let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "delete_workspace").await;
-    assert_eq!(phone.next().await.json()["title"], "Approval wanted: Delete workspace w1");
+    assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
     backend.require("w2", "delete_workspace").await;
     let stop = StopRequest {
         workspace_id: "w3".to_owned(),

@@ -44,7 +44,7 @@ async fn a_strict_postfix_delivers_the_mail() {
     let mail = timeout(Duration::from_secs(30), delivered).await.expect("delivered");
     for header in [
         "Received: from example.com ",
-        "Subject: Approval wanted (high severity): Drop database in",
+        "Subject: Approval needed (high severity): Drop database in",
         "MIME-Version: 1.0",
         "Importance: high",
     ] {

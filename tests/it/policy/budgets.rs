@@ -288,17 +288,17 @@ async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
     );
     let file = server.file("policy.toml").display().to_string();
     let compared = Person::of("alice", server.address).runs(&["policy", "compare", &file]).await;
-    assert!(compared.out.contains("cannot foretell"), "{}", compared.out);
+    assert!(compared.out.contains("cannot predict"), "{}", compared.out);
 }
 
 #[test]
 fn each_budget_error_is_reported() {
     let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', calls = 1, within = '1h' }\n[actions.refund]";
     for (right, wrong, fault) in [
-        ("allow = true", "approvals_required = 1", "budget is for a case with allow"),
+        ("allow = true", "approvals_required = 1", "budget requires allow = true"),
         ("small refunds", "", "name must have"),
         ("up_to = 200, ", "", "needs sum and up_to"),
-        ("sum = \"amount\"", "sum = \"currency\"", "must name a number"),
+        ("sum = \"amount\"", "sum = \"currency\"", "must be a number field"),
         ("up_to = 200", "up_to = -1", "up_to must be"),
         ("calls = 50", "calls = 0", "calls must be"),
         ("24h", "0s", "within must be"),

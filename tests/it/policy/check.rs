@@ -104,7 +104,7 @@ org_token_mint         2          24h          1h            15m            1h, 
 secret_write           1          24h          1h            15m            1h, 4h          100          -        Writes or replaces a secret
 (defaults)             1          24h          1h            15m            1h, 4h          100          -
 
-no bindings: nobody holds a role
+no bindings: nobody has a role
 "#;
     assert_eq!(built_in.split_once('\n').expect("lines").1, expected);
 
@@ -147,8 +147,8 @@ when = "context.amount <= 50"
 allow = true
 "#;
     let (code, printed, faults) = check_text(refunds).await;
-    let warning = "\nwarning: policy.toml: line 7: refund, case 1: amount has an upper limit and no lower one, so the \
-                   case also fits {\"amount\":-5000}\n";
+    let warning = "\nwarning: policy.toml: line 7: refund, case 1: amount has an upper limit but no lower limit, so the \
+                   case also matches {\"amount\":-5000}\n";
     assert!(printed.ends_with(warning), "{printed}");
     assert_eq!((code, faults.as_str()), (Some(0), ""));
 
@@ -170,7 +170,8 @@ allow = true
         command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
         let output = command.output().await.expect("the program");
         let printed = String::from_utf8(output.stdout).expect("text");
-        let warning = "line 4: no token has the group tokens:finance, so nobody can approve for it";
+        let warning =
+            "line 4: no token has the group tokens:finance, so nobody can approve as that group";
         assert_eq!(printed.contains(warning), is_empty, "{printed}");
         assert_eq!(output.status.code(), Some(0), "{printed}");
     }
@@ -263,9 +264,9 @@ groups = ["corp:all"]
 workspaces = ["*"]
 "#;
     let expected = r#"policy.toml: line 2: approved_ttl must be between 1s and a year
-policy.toml: line 3: escalate_after must be at most 16 rising, positive times
+policy.toml: line 3: escalate_after must be at most 16 positive durations in increasing order
 policy.toml: line 5: approvals_required must be between 1 and 10000
-policy.toml: line 6: an approver's binding needs actions; ["*"] stands for all
+policy.toml: line 6: an approver binding needs actions; use ["*"] for all
 "#;
     assert_eq!(check_text(bad).await, (Some(1), String::new(), expected.to_owned()));
 

@@ -46,7 +46,7 @@ async fn a_request_is_explained_without_a_server() {
         ),
         (
             &["GET", "/workspaces/w1", "--header", "X-HTTP-Method: DELETE"],
-            "refuse: 400, \"x-http-method\" replaces the method for some backends\n",
+            "refuse: 400, \"x-http-method\" overrides the method on some backends\n",
         ),
         (
             &["DELETE", "/workspaces/w1;x"],
@@ -55,7 +55,7 @@ async fn a_request_is_explained_without_a_server() {
         (&["POST", "/tools", "--body", "@call.json"], "hold: delete_database in p1"),
         (
             &["POST", "/tools", "--body", "{}"],
-            "refuse: 400, the body must be a message of JSON-RPC 2.0\n",
+            "refuse: 400, the body must be a JSON-RPC 2.0 message\n",
         ),
     ] {
         let (code, text) = explain(arguments).await;
@@ -189,7 +189,7 @@ async fn policy_given_as_the_configuration_is_recognised() {
         let output = output.expect("the program");
         let text = String::from_utf8(output.stderr).expect("text");
         assert_eq!(output.status.code(), Some(1), "{text}");
-        assert!(text.contains("policy.toml is a policy, but --config takes"), "{text}");
+        assert!(text.contains("policy.toml is a policy, but --config expects"), "{text}");
     }
 }
 

@@ -211,7 +211,7 @@ async fn an_invalid_file_changes_nothing() {
     process.write("tokens.toml", "");
     let log = process.reload_with_errors().await;
     for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
-        assert!(line.contains(file) && line.contains("the file may be cut off"), "{line}");
+        assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
     }
     assert_eq!((log.len(), digest_in_force(&backend).await), (2, digest(&policy_text())));
     std::fs::remove_file(process.file("policy.toml")).expect("removed");
@@ -280,7 +280,7 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
     command.env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
     let mut child = command.arg("serve").arg("--config").arg(config).spawn().expect("the program");
     let mut log = log_of(&mut child);
-    until(&mut log, "the database fails").await;
+    until(&mut log, "the database is failing").await;
     let pid = Pid::from_raw(child.id().expect("running").cast_signed());
     kill(pid, Signal::SIGHUP).expect("signalled");
     until(&mut log, RELOADED_MESSAGE).await;

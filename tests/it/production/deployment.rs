@@ -108,7 +108,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
     command.arg("serve").arg("--config").arg(&config);
     command.stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
-    until(&mut log_of(&mut child), "the database fails").await;
+    until(&mut log_of(&mut child), "the database is failing").await;
     assert!(manager.has_no_notification(), "it has no database");
     let name = later.rsplit('=').next().expect("a name");
     let old = database.url.rsplit('=').next().expect("a name");

@@ -87,7 +87,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
 #[tokio::test]
 async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     const TRANSACTION_POOLING: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
-    const LOST_SETTINGS_MESSAGE: &str = "the pooler loses settings";
+    const LOST_SETTINGS_MESSAGE: &str = "the pooler does not keep session settings";
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
@@ -95,7 +95,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     let mut server = Process::with_settings(&pooler.url(&database), &listens).await;
     until_failing(server.admin().await, "keeping settings behind the pooler").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
-    let advice = log.last().and_then(|line| line.split_once("login: ")).expect("advice").1;
+    let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
     let guide = section("Changing it").replace("approvals_server", "service");
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
     // Other tests share the login.
@@ -125,5 +125,5 @@ async fn a_new_history_does_not_begin_behind_a_pooler() {
     migrate.env("APPROVAL_AUTHORITY_DATABASE__NOTIFY_URL", &database.url);
     let output = migrate.output().await.expect("the program");
     let why = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && why.contains("past the pooler"), "{why}");
+    assert!(!output.status.success() && why.contains("bypasses the pooler"), "{why}");
 }

@@ -174,7 +174,7 @@ async fn the_server_requires_a_migrated_schema() {
     let refused = as_the_service.output().await.expect("the program");
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     let why = String::from_utf8(refused.stderr).expect("text");
-    assert!(why.contains("must be the schema owner's"), "{why}");
+    assert!(why.contains("needs the schema owner's login"), "{why}");
     Process::serve(&database.url).await;
 }
 

@@ -128,6 +128,6 @@ async fn dev_refuses_the_directory_of_an_installation() {
     let installation = Installation::new(&[]).await;
     let before = installation.files();
     let refused = installation.run(&["dev", "--listen", "127.0.0.1:0", "--data-dir", "."]).await;
-    assert!(refused.err.contains("holds an installation"), "{refused:?}");
+    assert!(refused.err.contains("contains an installation"), "{refused:?}");
     assert_eq!(installation.files(), before);
 }

@@ -126,7 +126,7 @@ async fn serve_does_not_take_over_another_directory() {
     fs::remove_file(&data_dir).expect("removed");
     fs::rename(&other, &data_dir).expect("renamed");
     let refused = installation.run(&["serve"]).await;
-    assert!(refused.err.contains("has other files"), "{refused:?}");
+    assert!(refused.err.contains("contains other files"), "{refused:?}");
     assert_eq!(mode(&data_dir), before);
 }
 
@@ -145,7 +145,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
     fs::write(installation.dir.join("postgres/data/PG_VERSION"), "12\n").expect("written");
     let refused = installation.run(&["serve"]).await;
     assert_eq!(refused.code, Some(1));
-    assert!(refused.err.contains("holds data of PostgreSQL 12"), "{refused:?}");
+    assert!(refused.err.contains("contains data from PostgreSQL 12"), "{refused:?}");
 }
 
 /// After a logout, writes to the terminal of `serve &` fail.

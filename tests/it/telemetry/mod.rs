@@ -91,7 +91,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     let mut child = command.spawn().expect("the program");
     let mut log = log_of(&mut child);
     let admin = admin_of(&mut log).await;
-    until(&mut log, "the database fails").await;
+    until(&mut log, "the database is failing").await;
     let page = numbers(admin).await;
     assert!(page["approval_authority_database_connections_failed_total"] >= 1.0);
     assert_eq!(page["approval_authority_ready"], 0.0);

@@ -30,7 +30,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
         backend.ask(request("w1", "delete_workspace")).await.expect_err("no database");
     }
     let cluster = start(Keep::Nothing).await;
-    let log = process.logs("the database works again").await;
+    let log = process.logs("the database has recovered").await;
     let about_it = log.iter().filter(|line| !line.contains(" INFO ") || line.contains("database"));
     assert_eq!(about_it.count(), 2, "{log:#?}");
     drop(process);
@@ -46,7 +46,7 @@ async fn refused_database_login_is_reported_as_such() {
     let mut command = program();
     command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "warn").stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
-    let refused = "the login is refused: role \"mallory\" does not exist";
+    let refused = "the login was refused: role \"mallory\" does not exist";
     let log = until(&mut log_of(&mut child), refused).await;
     // An error is logged at once, also in the middle of an outage.
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
@@ -62,7 +62,7 @@ async fn full_disk_is_reported_to_callers() {
     database.connect().await.batch_execute(fill).await.expect("full");
     let asked = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
     let refused = asked.expect_err("full");
-    assert_eq!(refused.message(), "the database has no space left; nothing was decided");
+    assert_eq!(refused.message(), "the database is out of disk space; nothing was decided");
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn server_reports_clock_skew() {
     database.move_clock("1 minute").await;
     let mut process = Process::serve(&database.url).await;
     let admin = process.admin().await;
-    process.logs("this machine's clock fails").await;
+    process.logs(" s behind the database's").await;
     until_failing(admin, "this machine's clock").await;
 }
 
@@ -85,7 +85,7 @@ async fn server_reports_that_nobody_can_log_in() {
     until_failing(process.admin().await, "the login to the inbox page").await;
 }
 
-const EVENTS_GONE_MESSAGE: &str = "events that this server has seen are gone";
+const EVENTS_GONE_MESSAGE: &str = "events that this server has seen are missing";
 
 /// The database is restored under a running server that has no subscribers.
 #[tokio::test]
@@ -124,5 +124,5 @@ async fn server_reports_that_a_subscribers_events_were_lost() {
     assert_eq!(database.connect().await.execute(restore, &[]).await.expect("restored"), 1);
     process.logs(EVENTS_GONE_MESSAGE).await;
     viewer.watch(after(&cursor)).await.expect_err("another history");
-    process.logs("a cursor is ahead of the log, or of another").await;
+    process.logs("a cursor is ahead of the log, or belongs to another log").await;
 }

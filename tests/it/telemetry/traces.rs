@@ -261,7 +261,7 @@ async fn calls_succeed_without_the_collector() {
     let mut process = Process::with_variables(&database.url, &config, &variables).await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
-    process.logs("the collector of traces fails").await;
+    process.logs("the collector of traces is failing").await;
     backend.require("w2", "delete_workspace").await;
     let mut collector = Collector::on(socket.listen(16).expect("listens"));
     let again = async {
@@ -274,7 +274,7 @@ async fn calls_succeed_without_the_collector() {
         () = collector.first() => {}
         () = again => {}
     }
-    let log = process.logs("the collector of traces works again").await;
+    let log = process.logs("the collector of traces has recovered").await;
     assert!(!log.concat().contains("takes no spans"), "{log:?}");
     process.stop().await;
 }
@@ -295,6 +295,6 @@ async fn a_silent_collector_does_not_delay_the_end_of_a_drain() {
         backend.require(&format!("w{number}"), "delete_workspace").await;
     }
     let log = process.stop().await.join("\n");
-    assert!(log.contains("drained: every call has ended"), "{log}");
+    assert!(log.contains("drained: all calls have finished"), "{log}");
     assert!(log.contains("cannot export the last spans"), "{log}");
 }

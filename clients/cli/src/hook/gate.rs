@@ -37,15 +37,15 @@ pub(super) struct GateArgs {
     /// The workspace in which the agent works.
     #[arg(long)]
     pub(super) workspace: String,
-    /// The person for whom the agent works [default: the system user]
+    /// The person that the agent works for [default: the system user]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
     /// Hold only the shell commands that match this regular expression [default: every command]
     #[arg(long = "if", value_name = "REGEX", value_parser = parse_regex)]
     commands: Option<Regex>,
-    /// Of the other tools, hold those whose name matches this regular expression, such as
-    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; `install`
-    /// then sends none]
+    /// Also hold other tools whose name matches this regular expression, such as
+    /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; without this
+    /// option, `install` sets up shell commands only]
     #[arg(long = "tool", value_name = "PATTERN", value_parser = parse_regex)]
     pub(super) tools: Option<Regex>,
     /// How long a call waits for a decision, at most 24h. The agent's timeout for the hook must be
@@ -70,10 +70,7 @@ impl GateArgs {
         let (deadline, parent) = (Instant::now() + self.wait, parent_id());
         let event: ToolEvent = payload::read().await?;
         if !EVENTS.contains(&event.name.as_str()) {
-            return Err(payload::invalid(format!(
-                "{:?} is not the event before a tool",
-                event.name
-            )));
+            return Err(payload::invalid(format!("{:?} is not a pre-tool event", event.name)));
         }
         let call = event.call()?;
         if !self.selects(&call) {
@@ -188,7 +185,7 @@ fn check_agent_is_waiting(parent: u32) -> Result<(), CommandFailure> {
     if parent_id() == parent && writeln!(io::stdout()).is_ok() {
         return Ok(());
     }
-    Err(CommandFailure::new(Exit::Failure, "the agent no longer waits for this call"))
+    Err(CommandFailure::new(Exit::Failure, "the agent is no longer waiting for this call"))
 }
 
 /// Consumes this approval and no other, so that an expired request is not made again.

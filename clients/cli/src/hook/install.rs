@@ -35,8 +35,8 @@ const BINARY_NAME: &str = "approval-authority";
 
 #[derive(Args)]
 #[command(after_help = "\
-It checks the server, the token and the policy first. It replaces a hook that it has installed before, and keeps the rest \
-of the file.
+Checks the server, the token and the policy first. Replaces a previously installed hook, and \
+keeps the rest of the file.
 
 Examples:
   approval-authority hook install claude --server https://approvals.example.com --token-file agent.token --workspace prod
@@ -46,11 +46,11 @@ pub(super) struct Install {
     agent: Agent,
     #[command(flatten)]
     gate: GateArgs,
-    /// How long Claude Code and Codex wait for decisions after their turn, to resume by themselves.
-    /// 0s turns that off.
+    /// How long Claude Code and Codex wait for a decision after their turn, so that they can resume
+    /// automatically. 0s disables this.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "24h")]
     resume_within: Duration,
-    /// Only print the setting. This needs no server.
+    /// Print the settings instead of installing them. Needs no server.
     #[arg(long)]
     print: bool,
     #[command(flatten)]
@@ -157,8 +157,8 @@ async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFail
     let denied =
         authority.gate.call(denial, async |mut approvals, request| approvals.decide(request).await);
     if denied.await.is_err_and(|fault| fault.reason() == "APPROVAL_NOT_FOUND") {
-        let why = "this credential is an approver's, and the agent could read it; \
-                   use one that has only the requester role";
+        let why = "this credential has the approver role, and the agent could read it; use one that \
+             has only the requester role";
         return Err(CommandFailure::new(Exit::Refused, why));
     }
     Ok(())

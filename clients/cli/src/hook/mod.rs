@@ -40,9 +40,9 @@ const BLOCKING_EXIT: Exit = Exit::Usage;
     subcommand_negates_reqs = true,
     disable_help_subcommand = true,
     after_help = "\
-Start with `hook install`. The agent then runs `hook` before a tool call, with the call as JSON on stdin. The exit code \
-is 0 only if the call may run. Otherwise it is 2, and the model reads the reason. Give the agent a requester's token, and \
-keep approvers' tokens away from it.
+Start with `hook install`. The agent then runs `hook` before a tool call, with the call as JSON \
+on stdin. The exit code is 0 only if the call may run. Otherwise it is 2, and the reason is \
+shown to the model. Give the agent a requester's token, and keep approvers' tokens away from it.
 
 Examples:
   approval-authority hook install claude --server https://approvals.example.com --token-file agent.token --workspace prod
@@ -124,7 +124,9 @@ pub fn exit_if_run_by_agent(arguments: &[OsString], error: &clap::Error) {
         }
         [_, "hook", ..] => {
             refuse(&match error.kind() {
-                ErrorKind::DisplayHelp => not_executed("help was asked for beside other arguments"),
+                ErrorKind::DisplayHelp => {
+                    not_executed("--help cannot be combined with other arguments")
+                }
                 _ => not_executed(error.to_string().trim_end()),
             });
             process::exit(BLOCKING_EXIT as i32)

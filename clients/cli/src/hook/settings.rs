@@ -143,7 +143,7 @@ fn check_unique_keys(object: &CstObject) -> Result<(), String> {
     let mut seen = HashSet::new();
     let mut keys = object.properties().into_iter().filter_map(|property| property.decoded_name());
     match keys.find(|key| !seen.insert(key.clone())) {
-        Some(key) => Err(format!("it has the key {key:?} twice")),
+        Some(key) => Err(format!("it has the duplicate key {key:?}")),
         None => Ok(()),
     }
 }

@@ -34,9 +34,9 @@ async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
         let (status, text) = match fields.find(|(name, _)| name == "code") {
             Some((_, code)) => {
                 received.get_or_init(|| code.into_owned());
-                (StatusCode::OK, "Go on in the terminal. You can close this window.\n")
+                (StatusCode::OK, "You can close this window and return to the terminal.\n")
             }
-            None => (StatusCode::NOT_FOUND, "There is no such page.\n"),
+            None => (StatusCode::NOT_FOUND, "Page not found.\n"),
         };
         let mut response = Response::new(text.to_owned());
         *response.status_mut() = status;

@@ -33,16 +33,16 @@ const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
 #[command(after_help = "\
-The other commands use the login until it expires, unless you give them another credential.
+Other commands use this login until it expires, unless you pass another credential.
 
 Examples:
   approval-authority login https://approvals.example.com
   approval-authority login --again")]
 pub struct Login {
-    /// The address of the inbox page [default: the one of your last login]
+    /// The URL of the inbox page [default: the URL of your last login]
     #[arg(value_name = "URL", value_parser = InboxOrigin::parse)]
     url: Option<InboxOrigin>,
-    /// Log in even if your browser is logged in already. Some decisions need it
+    /// Log in again even if your browser has a session. Some decisions require a recent login
     #[arg(long)]
     again: bool,
 }
@@ -50,7 +50,7 @@ pub struct Login {
 impl Login {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let Some(page) = self.url.or_else(stored::page) else {
-            let why = "which page? Add its address: `approval-authority login URL`";
+            let why = "the URL of the inbox page is required: `approval-authority login URL`";
             return Err(CommandFailure::new(Exit::Usage, why));
         };
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -74,9 +74,7 @@ impl Login {
         let until = times::moment(stored::expire_time(&token));
         plain(&format!("You are logged in until {until}.\n"))?;
         if let Some(variable) = environment::credential_variable() {
-            print_stderr(&format!(
-                "{variable} is set, so the commands do not use this login: unset it"
-            ));
+            print_stderr(&format!("{variable} is set and overrides this login: unset it"));
         }
         Ok(())
     }
@@ -94,7 +92,7 @@ pub(super) fn log_out() -> Result<(), CommandFailure> {
     let was_logged_in = stored::remove()?;
     plain(if was_logged_in { "You are logged out.\n" } else { "You were not logged in.\n" })?;
     if let Some(variable) = environment::credential_variable() {
-        print_stderr(&format!("{variable} is set, so the commands still have a credential"));
+        print_stderr(&format!("{variable} is set, so commands still have a credential"));
     }
     Ok(())
 }
@@ -135,10 +133,10 @@ async fn redeem(page: &InboxOrigin, code: &str, verifier: &str) -> Result<String
     match (is_text, status.is_success()) {
         (true, true) => Ok(text),
         (true, false) => Err(refused(Sentence(&text))),
-        (false, _) => Err(refused(format_args!("{page}/token answered {status}"))),
+        (false, _) => Err(refused(format_args!("{page}/token returned {status}"))),
     }
 }
 
 fn refused(why: impl std::fmt::Display) -> CommandFailure {
-    CommandFailure::new(Exit::Credential, format!("the login did not work: {why}"))
+    CommandFailure::new(Exit::Credential, format!("login failed: {why}"))
 }

@@ -18,7 +18,7 @@ impl InboxOrigin {
             Url::parse(text).map_err(|_| "must be a URL, such as https://approvals.example.com")?;
         let is_local = url.host_str().is_some_and(is_this_machine);
         if url.scheme() != "https" && !(url.scheme() == "http" && is_local) {
-            return Err("must be an https URL: browsers send the session's cookie to it");
+            return Err("must be an https URL, because browsers send the session cookie to it");
         }
         let origin = url.origin().ascii_serialization();
         if url.as_str() != format!("{origin}/") {

@@ -56,7 +56,7 @@ pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
         Some((file, token))
     });
     let Some((file, token)) = stored else {
-        let why = "who are you? Run `approval-authority login URL`, or set --token-file";
+        let why = "you are not logged in: run `approval-authority login URL`, or set --token-file";
         return Err(CommandFailure::new(Exit::Credential, why));
     };
     if expire_time(&token).is_some_and(|time| time.seconds <= Timestamp::now().as_second()) {

@@ -101,7 +101,7 @@ fn abbreviate(value: &Value) -> String {
     match value {
         _ if line.len() <= MAX_VALUE_BYTES => line,
         Value::Array(items) => format!("[{} items]", items.len()),
-        Value::Object(members) => format!("{{{} members}}", members.len()),
+        Value::Object(members) => format!("{{{} fields}}", members.len()),
         _ => {
             let start: String = line.chars().take(MAX_VALUE_BYTES / 2).collect();
             format!("{start}…\" ({} characters)", line.chars().count())

@@ -52,7 +52,7 @@ pub(crate) fn full(
     let time = times::moment(approval.create_time);
     lines.add("requester", &format!("{}, {time}", requester(approval)));
     if approval.self_approval && !approval.on_behalf_of.is_empty() {
-        lines.add("note", "the policy lets the person it is for approve it");
+        lines.add("note", "the policy allows self-approval");
     }
     for reason in display::reasons(approval) {
         lines.add("reason", &prose(reason));
@@ -159,7 +159,8 @@ pub(crate) fn verify_hash(approval: &Approval) -> Result<(), CommandFailure> {
         Ok(hash) if hash.to_string() == approval.request_hash => Ok(()),
         _ => Err(CommandFailure::new(
             Exit::Failure,
-            "its hash is not that of what is shown. Do not decide it; tell whoever runs the authority",
+            "its hash does not match its contents. Do not decide it; report this to the \
+             authority's operator",
         )),
     }
 }
@@ -212,7 +213,7 @@ mod tests {
             let approval = Approval { self_approval, on_behalf_of, ..Default::default() };
             let shown = full(&approval, &ActionPolicy::default(), None, Unchanged::Folded)
                 .expect("readable");
-            assert_eq!(shown.contains("lets the person it is for approve"), self_approval);
+            assert_eq!(shown.contains("allows self-approval"), self_approval);
         }
     }
 

@@ -28,18 +28,21 @@ pub(super) fn state_name(state: ApprovalState) -> &'static str {
     name(state.as_str_name(), "APPROVAL_STATE_")
 }
 
-/// The name of an enum's value without the common prefix.
+/// The name of an enum's value without the common prefix. People read `CONSUMED` as `USED`.
 pub(super) fn name(value: &'static str, prefix: &str) -> &'static str {
-    value.strip_prefix(prefix).unwrap_or(value)
+    match value.strip_prefix(prefix).unwrap_or(value) {
+        "CONSUMED" => "USED",
+        name => name,
+    }
 }
 
 /// The output format.
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// The contract's protobuf JSON.
+    /// The API's messages as protobuf JSON.
     Json,
 }
 

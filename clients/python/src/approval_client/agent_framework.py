@@ -28,7 +28,7 @@ class Gated(FunctionMiddleware):
         """Runs a gated tool only with an approval."""
         name = context.function.name
         if missing := self.operations.keys() - {name, *(getattr(tool, "name", "") for tool in context.tools or ())}:
-            raise MiddlewareFailure(f"no tool to gate is called {', '.join(sorted(missing))}")
+            raise MiddlewareFailure(f"cannot gate unknown tools: {', '.join(sorted(missing))}")
         if name not in self.operations:
             return await call_next()
         arguments = dict(context.arguments)

@@ -12,7 +12,7 @@ def read(
     if not answer.HasField("approval"):
         if outcome == proto.OUTCOME_NOT_REQUIRED:
             return None
-        raise _untrue("it comes without its approval")
+        raise _untrue("it has no approval")
     approval = answer.approval
     check_operation(asked, request_hash, approval)
     if outcome == proto.OUTCOME_PENDING:
@@ -20,14 +20,14 @@ def read(
     if outcome == proto.OUTCOME_DENIED:
         raise Denied(approval, answer.retry_after.ToTimedelta().total_seconds())
     if outcome != proto.OUTCOME_APPROVED:
-        raise _untrue(f"outcome {outcome} is not known, or needs no approval and comes with one")
+        raise _untrue(f"outcome {outcome} is unknown, or includes an approval although none is required")
     if asked.approval_id not in ("", approval.id):
-        raise _untrue("its approval is not the one that was named")
+        raise _untrue("its approval is not the requested one")
     if approval.state != proto.APPROVAL_STATE_CONSUMED:
         raise _untrue("its approval was not consumed")
     # Everybody who requests the same operation sees its denial. Only the requester sees a permission.
     if approval.on_behalf_of != asked.on_behalf_of:
-        raise _untrue("its approval was requested in another's name")
+        raise _untrue("its approval was requested on behalf of someone else")
     return approval
 
 
@@ -39,4 +39,4 @@ def check_operation(asked: proto.RequireApprovalRequest, request_hash: str, appr
 
 
 def _untrue(why: str) -> Unavailable:
-    return Unavailable("untrue", f"the authority's answer cannot be relied upon: {why}")
+    return Unavailable("untrue", f"the authority's response is invalid: {why}")

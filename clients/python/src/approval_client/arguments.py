@@ -76,5 +76,5 @@ def _as_json(name: str, value: object, declared: Any) -> object:
     except Exception:  # Pydantic's errors have no common type.
         is_whole = False
     if not is_whole:
-        raise ValueError(f"{name} is a {type(value).__name__}, which JSON does not hold in full")
+        raise ValueError(f"{name} is a {type(value).__name__}, which JSON cannot represent completely")
     return json.loads(written)

@@ -16,7 +16,7 @@ def canonical(context: Mapping[str, object]) -> str:
         raise ValueError("must be a mapping")
     text = _value(context, 1)
     if len(text.encode()) > LONGEST:
-        raise ValueError("takes more than 64 KiB in canonical form")
+        raise ValueError("is larger than 64 KiB in canonical form")
     return text
 
 
@@ -41,7 +41,7 @@ def _value(value: object, level: int) -> str:
             return "{" + ",".join(f"{_text(name)}:{_value(value[name], level + 1)}" for name in _names(value)) + "}"
         case list() | tuple():
             return "[" + ",".join(_value(item, level + 1) for item in value) + "]"
-    raise ValueError(f"holds a {type(value).__name__}, which is not JSON")
+    raise ValueError(f"contains a {type(value).__name__}, which is not JSON")
 
 
 def _names(members: Mapping[str, object]) -> list[str]:
@@ -53,7 +53,7 @@ def _names(members: Mapping[str, object]) -> list[str]:
 
 def _text(text: str) -> str:
     if any("\ud800" <= c <= "\udfff" for c in text):
-        raise ValueError("holds half a surrogate pair")
+        raise ValueError("contains an unpaired surrogate")
     return json.dumps(text, ensure_ascii=False)
 
 
@@ -61,7 +61,7 @@ def _number(number: int | float) -> str:
     """The number as JavaScript writes it."""
     # NaN is not within the limits either.
     if not -LARGEST_NUMBER <= number <= LARGEST_NUMBER:
-        raise ValueError(f"holds {number}; numbers must be within +/-(2^53 - 1), so send it as a string")
+        raise ValueError(f"contains {number}; numbers must be within +/-(2^53 - 1), so send it as a string")
     if number == int(number):
         return str(int(number))
     shortest = repr(float(number))

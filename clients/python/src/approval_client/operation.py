@@ -57,7 +57,7 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
     if on_behalf_of is NOBODY:
         on_behalf_of = ""
     elif not on_behalf_of:
-        raise Unavailable("invalid", "on_behalf_of is empty: name the user, or say NOBODY")
+        raise Unavailable("invalid", "on_behalf_of is empty: set it to the user, or to NOBODY")
     try:
         request = proto.RequireApprovalRequest(
             namespace=operation.namespace,
@@ -70,4 +70,4 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
         json_format.Parse(canonical(context), request.context)
         return request, request_hash(operation.workspace_id, operation.action, context)
     except (TypeError, ValueError) as error:
-        raise Unavailable("invalid", f"the operation cannot be asked for: {error}") from error
+        raise Unavailable("invalid", f"invalid operation: {error}") from error

@@ -64,7 +64,7 @@ class _GatedToolset(WrapperToolset[Any]):
             missing -= {name for name, tool in all_tools.items() if tool.args_validator not in renamed}
             if missing:
                 there = ", ".join(sorted(tools))
-                raise UserError(f"no tool to gate is called {', '.join(sorted(missing))}; the tools are {there}")
+                raise UserError(f"cannot gate unknown tools: {', '.join(sorted(missing))}; the tools are {there}")
         return tools
 
     async def call_tool(

@@ -71,12 +71,12 @@ class Servers:
         wait: float,
     ) -> None:
         if not 0 < deadline <= 3600:
-            raise ValueError("deadline: must be an hour at most")
+            raise ValueError("deadline: must be at most an hour")
         if not 0 <= wait < deadline or wait > 60:
-            raise ValueError("wait: must be less than the deadline, and 60 s at most")
+            raise ValueError("wait: must be less than the deadline, and at most 60 s")
         urls = [urls] if isinstance(urls, str) else list(urls)
         if not urls:
-            raise ValueError("name at least one server")
+            raise ValueError("at least one server is required")
         self.addresses = [_address(url, tls, allow_plaintext) for url in urls]
         self.token_file = None if token_file is None else Path(token_file)
         self.token = self._read_token()
@@ -115,7 +115,7 @@ class Servers:
         except (OSError, ValueError) as error:
             raise ValueError(f"{self.token_file}: {error}") from error
         if not token or not all("!" <= c <= "~" for c in token):
-            raise ValueError(f"{self.token_file} holds no token")
+            raise ValueError(f"{self.token_file} does not contain a token")
         return token
 
 
@@ -151,11 +151,11 @@ class Attempts:
         if code == grpc.StatusCode.UNAUTHENTICATED and self.servers.metadata(self.request) != self.metadata:
             return 0  # The token was replaced meanwhile.
         if code == grpc.StatusCode.INVALID_ARGUMENT:
-            raise Unavailable("invalid", f"the authority refuses the call: {details}", reason)
+            raise Unavailable("invalid", f"the authority refused the call: {details}", reason)
         if code not in TEMPORARY and not (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None):
             # Errors about an approval tell its state.
             kind = Closed if state else Unavailable
-            raise kind("refused", f"the authority refuses the call: {details}", reason, state)
+            raise kind("refused", f"the authority refused the call: {details}", reason, state)
         self.failures += 1
         self.server = (self.server + 1) % len(self.servers.addresses)
         # Another server may be able to answer.
@@ -210,9 +210,9 @@ def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, st
         raise ValueError(f"{url}: must be https://HOST:PORT, or http on this machine")
     secure = parts.scheme == "https"
     if not secure and tls:
-        raise ValueError(f"{url}: is no https")
+        raise ValueError(f"{url}: is not an https URL")
     if not secure and not allow_plaintext and not _is_this_machine(host):
-        raise ValueError(f"{url}: leads off this machine without TLS; make it https, or allow_plaintext")
+        raise ValueError(f"{url}: is a remote address without TLS; use https, or set allow_plaintext")
     # Many systems try ::1 first for localhost, where another user of the machine could listen.
     host = "127.0.0.1" if host == "localhost" else f"[{host}]" if ":" in host else host
     return secure, f"{host}:{parts.port or (443 if secure else 80)}"

@@ -18,11 +18,11 @@ from .operation import Operation
 def told(held: Held) -> str:
     """What a model reads instead of a result."""
     if isinstance(held, Closed) and held.state == "CONSUMED":
-        return "This call was allowed before, and was not executed again. Check whether it took effect then."
+        return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
     if isinstance(held, Closed) and held.state == "EXPIRED":
-        return "Not executed: its approval has expired. Call this again, and people will be asked again."
+        return "Not executed: its approval has expired. Call this again to request a new one."
     # A model that reads "call again later" calls again at once.
-    advice = " People have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
+    advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 
@@ -62,10 +62,10 @@ def gated_with(
     def decorate(tool: Callable[..., Any]) -> Any:
         if not inspect.isroutine(tool):
             kind = type(tool).__name__
-            raise TypeError(f"this {kind} is no function: put gated(...) directly above it, below the framework's decorator")
+            raise TypeError(f"this {kind} is not a function: put gated(...) directly above it, below the framework's decorator")
         name = tool.__name__
         if inspect.isgeneratorfunction(tool) or inspect.isasyncgenfunction(tool):
-            raise TypeError(f"{name} is a generator, which runs after the gate: return the whole result")
+            raise TypeError(f"{name} is a generator, which runs after the gate: return the complete result")
         if inspect.iscoroutinefunction(tool) and isinstance(gate, Gate):
             raise TypeError(f"{name} is async: give it an AsyncGate")
         named = naming(operation, tool)
@@ -143,7 +143,7 @@ def operation_of(operation: Callable[..., Operation], arguments: Mapping[str, An
     try:
         return replace(named, context=chosen(arguments, types))
     except ValueError as error:
-        raise Unavailable("invalid", f"the operation cannot be asked for: {error}") from error
+        raise Unavailable("invalid", f"invalid operation: {error}") from error
 
 
 def _complete(name: str, result: object) -> object:
@@ -151,7 +151,7 @@ def _complete(name: str, result: object) -> object:
     if inspect.isawaitable(result):
         raise TypeError(f"{name} returns an awaitable: give it an AsyncGate")
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
-        raise TypeError(f"{name} returns a generator, which runs after the gate: return the whole result")
+        raise TypeError(f"{name} returns a generator, which runs after the gate: return the complete result")
     return result
 
 

@@ -193,7 +193,7 @@ pub fn sha256_hex(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// Why a context is refused that is longer than [`CONTEXT_BYTES`].
-pub(crate) const TOO_LONG_MESSAGE: &str = "takes more than 64 KiB in canonical form";
+pub(crate) const TOO_LONG_MESSAGE: &str = "is larger than 64 KiB in canonical form";
 
 fn check(value: &Value, level: usize) -> Result<(), String> {
     match value {
@@ -219,11 +219,7 @@ const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 
 /// Refuses a name that some readers of JSON do not take as a name.
 pub fn check_name(name: &str) -> Result<(), String> {
-    if name == RAW_VALUE_KEY {
-        Err(format!("holds a member named {RAW_VALUE_KEY}"))
-    } else {
-        Ok(())
-    }
+    if name == RAW_VALUE_KEY { Err(format!("has a field named {RAW_VALUE_KEY}")) } else { Ok(()) }
 }
 
 /// Refuses an object or a list that lies too deep.
@@ -240,7 +236,7 @@ pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<()
     if number.is_finite() && number.abs() <= LARGEST_INTEGER {
         return Ok(());
     }
-    Err(format!("holds {written}; numbers must be within +/-(2^53 - 1), so send it as a string"))
+    Err(format!("contains {written}; numbers must be within +/-(2^53 - 1), so send it as a string"))
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         ApprovalState::Pending => {
             let from = match approval.approvers_from.as_slice() {
                 [] => String::new(),
-                groups => format!("one person of each: {}, ", quoted(&groups.join(", "))),
+                groups => format!("one approver from each of: {}, ", quoted(&groups.join(", "))),
             };
             match (approval.verdicts.len(), approval.approvals_required) {
                 (given, needed @ 2..) => {
@@ -78,7 +78,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         }
         ApprovalState::Approved => ("approved", format!("it can run once, {left}")),
         ApprovalState::Denied => ("denied", String::new()),
-        ApprovalState::Consumed => ("consumed", format!("result: {}", result(approval.result()))),
+        ApprovalState::Consumed => ("used", format!("result: {}", result(approval.result()))),
         ApprovalState::Expired => ("expired", why_expired(approval).to_owned()),
         ApprovalState::Withdrawn => ("withdrawn", String::new()),
         ApprovalState::Revoked => ("revoked", String::new()),
@@ -111,7 +111,7 @@ fn why_expired(approval: &Approval) -> &'static str {
         return "the database was restored from a backup";
     }
     match approval.decide_time {
-        Some(_) => "it was approved, and not used in time",
+        Some(_) => "it was approved, but not used in time",
         None => "nobody decided in time",
     }
 }
@@ -133,13 +133,13 @@ pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) 
 /// Whom a stop reaches. `ended`: how many requests and approvals it ends; `None`: nobody knows.
 pub fn reached(ended: Option<u32>, warning: &str) -> String {
     let ended = match ended {
-        None => "Open requests and approvals end".to_owned(),
-        Some(0) => "Nothing is open now".to_owned(),
-        Some(1) => "1 open request or approval ends".to_owned(),
+        None => "Open requests and approvals will expire".to_owned(),
+        Some(0) => "No requests or approvals are open".to_owned(),
+        Some(1) => "1 open request or approval will expire".to_owned(),
         Some(MAX_COUNTED_APPROVALS) => {
-            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals end")
+            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals will expire")
         }
-        Some(count) => format!("{count} open requests and approvals end"),
+        Some(count) => format!("{count} open requests and approvals will expire"),
     };
     if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
 }
@@ -268,10 +268,10 @@ mod tests {
         assert_eq!(summary(&approval), "approved||it can run once, 12 min left");
         approval.set_state(ApprovalState::Consumed);
         approval.closed_by = "tokens:backend".to_owned();
-        assert_eq!(summary(&approval), "consumed|tokens:backend|result: not reported");
+        assert_eq!(summary(&approval), "used|tokens:backend|result: not reported");
         approval.set_result(OperationResult::Failed);
-        assert_eq!(summary(&approval), "consumed|tokens:backend|result: failed");
-        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "consumed");
+        assert_eq!(summary(&approval), "used|tokens:backend|result: failed");
+        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "used");
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
             Approval { expire_time: at(60), close_time: at(60), ..Default::default() };
         assert_eq!(why_expired(&approval), "nobody decided in time");
         approval.decide_time = at(30);
-        assert_eq!(why_expired(&approval), "it was approved, and not used in time");
+        assert_eq!(why_expired(&approval), "it was approved, but not used in time");
         approval.close_time = at(59);
         assert_eq!(why_expired(&approval), "the database was restored from a backup");
     }

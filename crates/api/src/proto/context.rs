@@ -95,7 +95,7 @@ impl CanonicalWriter {
         members
             .sort_unstable_by(|(one, _), (other, _)| one.encode_utf16().cmp(other.encode_utf16()));
         if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-            return Err("holds two members of one name".to_owned());
+            return Err("has two fields with the same name".to_owned());
         }
         self.delimited(b'{', b'}', members, |writer, (name, value)| {
             writer.text(name)?;
@@ -148,7 +148,7 @@ impl CanonicalWriter {
         while !encoded.is_empty() {
             let field = field(&mut encoded)?;
             if (NULL_TAG..=LIST_TAG).contains(&field.0) && value.replace(field).is_some() {
-                return Err("holds a value that is set twice".to_owned());
+                return Err("has a value that is set twice".to_owned());
             }
         }
         match value {
@@ -169,7 +169,7 @@ impl CanonicalWriter {
             }
             Some((LIST_TAG, WireType::LengthDelimited, content)) => self.list(content, level + 1),
             Some(_) => Err(undecodable(())),
-            None => Err("holds a value that is not set".to_owned()),
+            None => Err("has a value that is not set".to_owned()),
         }
     }
 

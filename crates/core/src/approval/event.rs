@@ -44,17 +44,17 @@ macro_rules! event_kinds {
 
 event_kinds! {
     Requested = "REQUESTED", [] -> Pending,
-        "Approval wanted", "requested an approval";
+        "Approval needed", "requested an approval";
     Escalated = "ESCALATED", [Pending] -> Pending,
-        "Approval wanted", "asked the approvers";
+        "Approval needed", "asked the approvers";
     Reviewed = "REVIEWED", [Pending] -> Pending,
-        "Another approval wanted", "approved; more approvers were needed";
+        "Another approval needed", "approved; more approvers were needed";
     Approved = "APPROVED", [Pending] -> Approved,
-        "Approved", "approved; that was enough";
+        "Approved", "approved; the quorum was reached";
     Denied = "DENIED", [Pending] -> Denied,
         "Denied", "denied it";
     Consumed = "CONSUMED", [Approved] -> Consumed,
-        "Consumed", "consumed the approval, to execute the operation once";
+        "Used", "consumed the approval, to execute the operation once";
     Expired = "EXPIRED", [Pending | Approved] -> Expired,
         "Expired", "let the approval expire";
     Withdrawn = "WITHDRAWN", [Pending | Approved] -> Withdrawn,
@@ -64,9 +64,9 @@ event_kinds! {
     ResultReported = "RESULT_REPORTED", [Consumed] -> Consumed,
         "Result reported", "reported the operation's result";
     ReasonAdded = "REASON_ADDED", [Pending] -> Pending,
-        "Another reason given", "gave another reason";
+        "Reason added", "added a reason";
     DenialLifted = "DENIAL_LIFTED", [Denied] -> Denied,
-        "Denial lifted", "ended the cooldown of the denial";
+        "Denial lifted", "lifted the denial";
     Replaced = "REPLACED", [Pending] -> Pending,
         "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
 }

@@ -54,7 +54,7 @@ macro_rules! string_enum {
             pub fn parse(word: &str) -> Result<Self, String> {
                 match word {
                     $($word => Ok(Self::$variant),)+
-                    _ => Err(format!("{word:?} is no {}", stringify!($name))),
+                    _ => Err(format!("{word:?} is not a valid {}", stringify!($name))),
                 }
             }
         }

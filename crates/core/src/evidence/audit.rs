@@ -161,7 +161,7 @@ impl Audit {
         match (approval, events.first()) {
             (None, None) => {}
             (None, Some(event)) => self.record_error(AFTER_EVENTS, || {
-                format!("approval {} is missing, and its events are there", event.leaf.approval_id)
+                format!("approval {} is missing, but its events exist", event.leaf.approval_id)
             }),
             // Retention deletes an approval with its last event.
             (Some(approval), None) => self.record_error(AFTER_EVENTS, || {
@@ -268,7 +268,10 @@ impl Audit {
         if !escalates_in_time(approval, events) {
             let id = approval.id();
             self.record_error(AFTER_EVENTS, || {
-                format!("approval {id} was altered: its escalate_time is not its next step")
+                format!(
+                    "approval {id} was altered: its escalate_time does not match its escalation \
+                     schedule"
+                )
             });
         }
     }
@@ -314,7 +317,7 @@ fn difference(
             let (is, was) = (&$is, &$was);
             if is != was {
                 let (name, is, was) = (stringify!($column), json!(is), json!(was));
-                return Some(format!("its {name} is {is}, and its events say {was}"));
+                return Some(format!("its {name} is {is}, but its events say {was}"));
             }
         )+};
     }

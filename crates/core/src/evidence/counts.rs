@@ -46,7 +46,7 @@ impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} events verified", self.verified)?;
         for (count, what) in [
-            (self.unsigned, "younger than the signed head"),
+            (self.unsigned, "newer than the signed head"),
             (self.late, "older than a minute, and no head is signed for them"),
             (self.deleted, "deleted by retention"),
             (self.without_leaf, "written without [evidence]"),

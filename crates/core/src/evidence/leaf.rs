@@ -280,7 +280,8 @@ impl Seal {
         batch_id: Uuid,
     ) -> Result<Vec<Self>, String> {
         let mut salts = vec![[0; 32]; entries.len()];
-        aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| "no random numbers")?;
+        aws_lc_rs::rand::fill(salts.as_flattened_mut())
+            .map_err(|_| "cannot generate random numbers")?;
         let seal = |(entry, salt): (&Entry, Salt)| {
             Ok(match entry.of_approval() {
                 Some(event) => {

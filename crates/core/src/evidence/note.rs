@@ -36,8 +36,9 @@ impl PublicKey {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid =
-            || format!("{text:?} is no public key such as approvals.example.com+1a2b3c4d+AbC...=");
+        let invalid = || {
+            format!("{text:?} is not a public key such as approvals.example.com+1a2b3c4d+AbC...=")
+        };
         let (name, rest) = text.split_once('+').ok_or_else(invalid)?;
         let (_, encoded) = rest.split_once('+').ok_or_else(invalid)?;
         let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| invalid())?;
@@ -88,7 +89,8 @@ impl PrivateKey {
 
     /// Reads the text of a key's file. The error does not repeat it.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let invalid = || "is no private key; `approval-authority key new` makes one".to_owned();
+        let invalid =
+            || "is not a private key; create one with `approval-authority key new`".to_owned();
         let rest = text.trim().strip_prefix(PRIVATE_KEY_PREFIX).ok_or_else(invalid)?;
         let (name, rest) = rest.split_once('+').ok_or_else(invalid)?;
         let (_, secret) = rest.split_once('+').ok_or_else(invalid)?;
@@ -124,12 +126,12 @@ pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyEr
             let checked =
                 UnparsedPublicKey::new(&ED25519, &key.key).verify(text.as_bytes(), signature);
             checked
-                .map_err(|_| VerifyError::Altered(format!("the signature of {name} is wrong")))?;
+                .map_err(|_| VerifyError::Altered(format!("the signature of {name} is invalid")))?;
             is_signed = true;
         }
     }
     if is_signed {
         return Ok(text);
     }
-    Err(VerifyError::CannotVerify("no key that you trust has signed the head".to_owned()))
+    Err(VerifyError::CannotVerify("the head is not signed by a trusted key".to_owned()))
 }

@@ -74,12 +74,11 @@ impl Receipt {
     /// Checks the text of a file. All its events must be below one checkpoint that a key has
     /// signed.
     pub fn check(text: &str, keys: &[PublicKey]) -> Result<VerifiedReceipt, VerifyError> {
-        let receipt: Self = serde_json::from_str(text)
-            .map_err(|why| VerifyError::CannotVerify(format!("the file is no receipt: {why}")))?;
+        let receipt: Self = serde_json::from_str(text).map_err(|why| {
+            VerifyError::CannotVerify(format!("the file is not a receipt: {why}"))
+        })?;
         if receipt.format != FORMAT {
-            return Err(VerifyError::CannotVerify(format!(
-                "the receipt is not of the format {FORMAT}"
-            )));
+            return Err(VerifyError::CannotVerify(format!("the receipt's format is not {FORMAT}")));
         }
         if receipt.limits != LIMITS {
             return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
@@ -91,7 +90,7 @@ impl Receipt {
             let (signed, index, leaf, private) = entry.check(keys)?;
             if checkpoint.get_or_insert_with(|| signed.clone()) != &signed {
                 return Err(VerifyError::Altered(
-                    "the events are below different heads".to_owned(),
+                    "the events belong to different signed heads".to_owned(),
                 ));
             }
             replay.add(index, &leaf).map_err(VerifyError::Altered)?;
@@ -113,7 +112,7 @@ impl ReceiptEvent {
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
         let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
         let unreadable =
-            |why| VerifyError::CannotVerify(format!("an event is of a newer format: {why}"));
+            |why| VerifyError::CannotVerify(format!("an event has a newer format: {why}"));
         let leaf: Leaf<'static> = serde_json::from_str(&self.leaf).map_err(unreadable)?;
         let private = match &self.private {
             Some(text) if *Sha256::digest(text) != leaf.private.0 => {

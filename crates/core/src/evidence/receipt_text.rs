@@ -12,7 +12,7 @@ use super::{
 use crate::approval::{Decision, EventKind, OperationResult};
 
 /// In the place of a name that was erased, or cut from the file. The proofs cannot tell which.
-const MISSING_NAME: &str = "somebody (the name is not in this file)";
+const MISSING_NAME: &str = "someone (the name is not in this file)";
 
 impl fmt::Display for VerifiedReceipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,7 +75,7 @@ fn describe(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
 }
 
 fn requested(leaf: &Leaf<'_>, private: Option<&Private<'_>>, who: &str) -> String {
-    let Some(terms) = &leaf.request else { return format!("{who} requested something") };
+    let Some(terms) = &leaf.request else { return format!("{who} requested an operation") };
     let mut text =
         format!("{who} requested {} in {}", quoted(&terms.action), quoted(&terms.workspace_id));
     if let Some(asked) = private.and_then(|private| private.request.as_ref()) {

@@ -242,7 +242,7 @@ fn a_receipt_says_that_it_lacks_names() {
     }
     let story = Receipt::check(&receipt.to_string(), &[log.key.public().clone()]);
     let story = story.expect("verified").to_string();
-    assert!(story.contains("somebody (the name is not in this file) approved"), "{story}");
+    assert!(story.contains("someone (the name is not in this file) approved"), "{story}");
     assert!(!story.contains("erased"), "{story}");
 }
 
@@ -252,7 +252,7 @@ fn no_bit_of_a_receipt_can_be_flipped() {
     let receipt = log.receipt().text().expect("text");
     let keys = [log.key.public().clone()];
     let story = Receipt::check(&receipt, &keys).expect("verified").to_string();
-    assert!(story.contains("corp:alice approved; that was enough: as discussed"), "{story}");
+    assert!(story.contains("corp:alice approved; the quorum was reached: as discussed"), "{story}");
     assert!(
         story.contains("reported that the operation succeeded") && !story.contains('\u{1b}'),
         "{story}"

@@ -29,7 +29,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
     if text.ends_with('\n') {
         return parse(text).map_err(|error| vec![error]);
     }
-    let message = "the last line does not end with a newline: the file may be cut off".to_owned();
+    let message = "the last line does not end with a newline: the file may be truncated".to_owned();
     Err(vec![FileError { line: line_at(text, text.len()), message }])
 }
 

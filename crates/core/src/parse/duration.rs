@@ -8,8 +8,10 @@ use serde::{Deserialize, Deserializer, de::Error};
 pub fn parse(text: &str) -> Result<SignedDuration, String> {
     let span: Span =
         text.parse().map_err(|_| "must be a duration, such as 15m or 90d".to_owned())?;
-    span.to_duration(SpanRelativeTo::days_are_24_hours())
-        .map_err(|_| "must be in days or less: months and years have no fixed length".to_owned())
+    span.to_duration(SpanRelativeTo::days_are_24_hours()).map_err(|_| {
+        "must be in days or a smaller unit, because months and years have no fixed length"
+            .to_owned()
+    })
 }
 
 /// Reads the duration of a key in a file.

@@ -80,13 +80,13 @@ impl Condition {
         let program = CEL.compile(text).map_err(|why| {
             // The error's own text can repeat what was written.
             let column = why.errors.first().map_or(0, |error| error.pos.1);
-            format!("is no CEL: see character {column}")
+            format!("is not valid CEL: see character {column}")
         })?;
         let mut check =
             TypeChecker { members, item: None, reads: BTreeSet::new(), reads_path: false };
         match check.kind(program.expression())? {
             ExprType::Boolean => {}
-            other => return Err(format!("must be true or false, and is a {other}")),
+            other => return Err(format!("must be a boolean, but is a {other}")),
         }
         let TypeChecker { reads, reads_path, .. } = check;
         Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path })
@@ -205,8 +205,7 @@ impl<'a> TypeChecker<'a> {
                 LiteralValue::Int(_) => Ok(ExprType::Integer),
                 LiteralValue::String(_) => Ok(ExprType::Text),
                 LiteralValue::Bytes(_) | LiteralValue::UInt(_) | LiteralValue::Null => {
-                    Err("has a value that no member has: write numbers, texts, true or false"
-                        .into())
+                    Err("has an unsupported literal: use numbers, strings, true or false".into())
                 }
             },
             Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::Text),
@@ -216,7 +215,9 @@ impl<'a> TypeChecker<'a> {
                     self.reads_path = true;
                     Ok(ExprType::Texts)
                 }
-                _ => Err(format!("reads {name}; it may read workspace, path and context.MEMBER")),
+                _ => {
+                    Err(format!("reads {name}; it can only read workspace, path and context.FIELD"))
+                }
             },
             Expr::Select(select) => self.member(select),
             Expr::List(list) if list.optional_indices.is_empty() => {
@@ -227,13 +228,13 @@ impl<'a> TypeChecker<'a> {
                 } else if kinds.iter().all(|kind| kind.is_number()) {
                     Ok(ExprType::Numbers)
                 } else {
-                    Err("has a list that is neither of texts nor of numbers".to_owned())
+                    Err("has a list that is not all strings or all numbers".to_owned())
                 }
             }
             Expr::Call(call) => self.call(call),
             Expr::Comprehension(comprehension) => self.comprehension(comprehension),
             Expr::List(_) | Expr::Map(_) | Expr::Struct(_) | Expr::Unspecified => {
-                Err("has an object, which no member can equal".to_owned())
+                Err("has an object, which no field can equal".to_owned())
             }
         }
     }
@@ -241,17 +242,22 @@ impl<'a> TypeChecker<'a> {
     fn member(&mut self, select: &SelectExpr) -> Result<ExprType, String> {
         let SelectExpr { operand, field, test } = select;
         if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
-            return Err(format!("reads .{field}; it may read workspace, path and context.MEMBER"));
+            return Err(format!(
+                "reads .{field}; it can only read workspace, path and context.FIELD"
+            ));
         }
         if *test {
-            return Err("has has(), which is always true: a request must have all members".into());
+            return Err(
+                "uses has(), which is always true, because every field in members is required"
+                    .into(),
+            );
         }
         self.reads.insert(field.clone());
         match self.members.get(field) {
             Some(MemberKind::Number) => Ok(ExprType::Number),
             Some(MemberKind::Text) => Ok(ExprType::Text),
             Some(MemberKind::Boolean) => Ok(ExprType::Boolean),
-            None => Err(format!("reads context.{field}: name it, with its kind, in members")),
+            None => Err(format!("reads context.{field}: declare it and its type in members")),
         }
     }
 
@@ -277,7 +283,7 @@ impl<'a> TypeChecker<'a> {
                 if one == other {
                     Ok(*one)
                 } else {
-                    Err("calculates with a whole number: write 1.0, not 1".to_owned())
+                    Err("does arithmetic with an integer: write 1.0, not 1".to_owned())
                 }
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
@@ -292,7 +298,7 @@ impl<'a> TypeChecker<'a> {
                 let name = op::find_operator(name).unwrap_or(name);
                 let name = name.trim_matches(['_', '@', '!']);
                 let kinds = operands.iter().map(ExprType::to_string).collect::<Vec<_>>().join(", ");
-                Err(format!("uses {name:?} in a way that is not available here, with: {kinds}"))
+                Err(format!("uses {name:?} with unsupported argument types: {kinds}"))
             }
         }
     }
@@ -302,17 +308,17 @@ impl<'a> TypeChecker<'a> {
     fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<ExprType, String> {
         let ComprehensionExpr { iter_range, iter_var, accu_init, loop_step, .. } = macro_;
         if self.item.is_some() {
-            return Err("has a macro within a macro".to_owned());
+            return Err("has a nested macro".to_owned());
         }
         let is_test = matches!(&accu_init.expr, Expr::Literal(LiteralValue::Boolean(_)));
         let Expr::Call(CallExpr { args, .. }) = &loop_step.expr else {
-            return Err("has a macro that is not available: use exists or all".to_owned());
+            return Err("has an unsupported macro: use exists or all".to_owned());
         };
         if !is_test || self.kind(iter_range)? != ExprType::Texts {
-            return Err("has a macro that is not available: use path.exists or path.all".to_owned());
+            return Err("has an unsupported macro: use path.exists or path.all".to_owned());
         }
         if ["workspace", "path", "context"].contains(&iter_var.as_str()) {
-            return Err(format!("calls the variable of a macro {iter_var}, which has a meaning"));
+            return Err(format!("uses the reserved name {iter_var} as a macro variable"));
         }
         self.item = Some(iter_var);
         // The first operand is the result so far.
@@ -320,7 +326,7 @@ impl<'a> TypeChecker<'a> {
         self.item = None;
         match kinds?[..] {
             [ExprType::Boolean] => Ok(ExprType::Boolean),
-            _ => Err("has a macro whose test is not true or false".to_owned()),
+            _ => Err("has a macro whose predicate is not a boolean".to_owned()),
         }
     }
 }
@@ -395,26 +401,26 @@ mod tests {
     #[test]
     fn ill_typed_or_unsupported_conditions_are_rejected() {
         for (condition, why) in [
-            ("context.amount = 3", "is no CEL"),
-            ("context.amount", "must be true or false"),
-            ("context.currency != 20", "not available"),
-            ("context.currency in [20]", "not available"),
-            ("context.amount == '20'", "not available"),
+            ("context.amount = 3", "is not valid CEL"),
+            ("context.amount", "must be a boolean"),
+            ("context.currency != 20", "unsupported"),
+            ("context.currency in [20]", "unsupported"),
+            ("context.amount == '20'", "unsupported"),
             ("context.amount + 1 > 2", "write 1.0"),
-            ("context.note == 'x'", "name it"),
-            ("context.amount.value == 1", "may read"),
-            ("context['amount'] > 1", "may read"),
-            ("context == {}", "may read"),
-            ("on_behalf_of == 'sam'", "may read"),
+            ("context.note == 'x'", "declare it"),
+            ("context.amount.value == 1", "can only read"),
+            ("context['amount'] > 1", "can only read"),
+            ("context == {}", "can only read"),
+            ("on_behalf_of == 'sam'", "can only read"),
             ("has(context.amount)", "always true"),
-            ("context.amount != null", "no member has"),
-            ("int(context.amount) <= 20", "not available"),
-            ("size(context.currency) == 3", "not available"),
-            ("path.exists(a, path.exists(b, a == b))", "within a macro"),
-            ("path.exists(context, context == 'x')", "has a meaning"),
-            ("path.exists_one(a, a == 'x')", "not available"),
-            ("path.map(a, a) == path", "not available"),
-            ("[1, 2].exists(a, a == 1)", "not available"),
+            ("context.amount != null", "unsupported literal"),
+            ("int(context.amount) <= 20", "unsupported"),
+            ("size(context.currency) == 3", "unsupported"),
+            ("path.exists(a, path.exists(b, a == b))", "nested macro"),
+            ("path.exists(context, context == 'x')", "reserved name"),
+            ("path.exists_one(a, a == 'x')", "unsupported"),
+            ("path.map(a, a) == path", "unsupported"),
+            ("[1, 2].exists(a, a == 1)", "unsupported"),
         ] {
             let refused = Condition::parse(condition, &members()).expect_err(condition);
             assert!(refused.contains(why), "{condition}: {refused}");

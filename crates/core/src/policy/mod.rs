@@ -223,13 +223,13 @@ impl<T: TryFrom<String, Error = String>> TryFrom<Vec<String>> for Selector<T> {
             return Ok(Self::all());
         }
         if names.is_empty() {
-            return Err("the list must name something; [\"*\"] stands for all".to_owned());
+            return Err("the list must not be empty; use [\"*\"] for all".to_owned());
         }
         if names.iter().any(|name| name == "*") {
-            return Err("\"*\" stands for all, so it must stand alone".to_owned());
+            return Err("\"*\" means all, so it must be the only entry".to_owned());
         }
         let names = names.into_iter().enumerate().map(|(index, name)| {
-            T::try_from(name).map_err(|why| format!("name {} of the list {why}", index + 1))
+            T::try_from(name).map_err(|why| format!("entry {} of the list {why}", index + 1))
         });
         names.collect::<Result<_, _>>().map(Self::Some)
     }

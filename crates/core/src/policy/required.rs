@@ -44,7 +44,7 @@ impl Policy {
         {
             missing.push(Violation {
                 field: "on_behalf_of".to_owned(),
-                description: format!("must name a person of the policy for {action}"),
+                description: format!("must name a person listed in the policy for {action}"),
             });
         }
         missing

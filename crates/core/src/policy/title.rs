@@ -129,13 +129,18 @@ impl TryFrom<String> for Title {
 
     fn try_from(text: String) -> Result<Self, String> {
         if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
-            return Err(format!("a title has 1 to {MAX_TITLE_CHARS} characters"));
+            return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters"));
         }
         if text.chars().any(|c| c.is_control() || is_invisible(c)) {
-            return Err("a title has no control characters or invisible characters".to_owned());
+            return Err(
+                "a title must not contain control characters or invisible characters".to_owned()
+            );
         }
         if !text.contains("{workspace}") {
-            return Err("a title names the {workspace}, so that lists show where it is".to_owned());
+            return Err(
+                "a title must contain {workspace}, so that lists show where the operation runs"
+                    .to_owned(),
+            );
         }
         let is_name = |name: &str| {
             !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
@@ -145,7 +150,7 @@ impl TryFrom<String> for Title {
             part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
         };
         if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
-            return Err("a title has braces only around workspace and names of members".to_owned());
+            return Err("a title's placeholders must be workspace or a field in members".to_owned());
         }
         Ok(Self(text))
     }

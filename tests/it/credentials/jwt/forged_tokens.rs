@@ -80,7 +80,7 @@ async fn the_key_determines_the_algorithm() {
     };
     for none in ["none", "None", "NONE", ""] {
         let header = json!({"alg": none, "kid": "rsa"});
-        let expected = format!("its algorithm {none:?} is none of RS256, ES256 and EdDSA");
+        let expected = format!("its algorithm {none:?} is not RS256, ES256 or EdDSA");
         for signature in ["", "AAAA"] {
             let token = format!("{}.{signature}", unsigned(&header));
             assert_eq!(refusal_reason(&issuers, &token).await, expected);
@@ -93,15 +93,15 @@ async fn the_key_determines_the_algorithm() {
         let tag =
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), text.as_bytes());
         let token = format!("{text}.{}", encoded(tag));
-        let expected = "its algorithm \"HS256\" is none of RS256, ES256 and EdDSA";
+        let expected = "its algorithm \"HS256\" is not RS256, ES256 or EdDSA";
         assert_eq!(refusal_reason(&issuers, &token).await, expected);
     }
     for (key, header, reason) in [
-        (&ec, json!({"alg": "RS256", "kid": "ec"}), "\"RS256\" is not that of the key"),
-        (&*RSA, json!({"alg": "PS256", "kid": "rsa"}), "\"PS256\" is none of RS256"),
-        (&*RSA, json!({"alg": "rs256", "kid": "rsa"}), "\"rs256\" is none of RS256"),
-        (&ec, json!({"alg": "RS256", "kid": "rsa"}), "the signature is wrong"),
-        (&ed, json!({"alg": "ES256", "kid": "ec"}), "the signature is wrong"),
+        (&ec, json!({"alg": "RS256", "kid": "ec"}), "\"RS256\" does not match the key"),
+        (&*RSA, json!({"alg": "PS256", "kid": "rsa"}), "\"PS256\" is not RS256"),
+        (&*RSA, json!({"alg": "rs256", "kid": "rsa"}), "\"rs256\" is not RS256"),
+        (&ec, json!({"alg": "RS256", "kid": "rsa"}), "the signature is invalid"),
+        (&ed, json!({"alg": "ES256", "kid": "ec"}), "the signature is invalid"),
         (&*RSA, json!({"kid": "rsa"}), "it has no alg"),
         (&*RSA, json!({"alg": 1, "kid": "rsa"}), "alg is not text"),
         (&*RSA, json!({"alg": "RS256", "kid": 1}), "kid is not text"),
@@ -122,7 +122,7 @@ async fn a_token_with_an_invalid_claim_is_refused() {
         (json!({"aud": []}), Err("it is for another audience")),
         (json!({"aud": ["others", "approval-authority"]}), Ok(())),
         (json!({"aud": null}), Err("it has no aud")),
-        (json!({"aud": {"approval-authority": 1}}), Err("aud is neither text nor a list")),
+        (json!({"aud": {"approval-authority": 1}}), Err("aud is neither a string nor a list")),
         (json!({"iss": "https://evil.example"}), Err("no issuer \"https://evil.example\"")),
         (json!({"iss": "https://corp.example/"}), Err("no issuer \"https://corp.example/\"")),
         (json!({"iss": "HTTPS://corp.example"}), Err("no issuer \"HTTPS://corp.example\"")),
@@ -201,8 +201,8 @@ async fn a_token_without_groups_says_which_claim_is_wrong() {
             json!({"groups": {"approvers": true}}),
             Some(r#"the claim "groups" is an object"#),
         ),
-        ("groups", json!({"groups": ["approvers", 1]}), Some("is a list of other things")),
-        ("groups", json!({"groups": 7}), Some("is no text")),
+        ("groups", json!({"groups": ["approvers", 1]}), Some("is a list of other types")),
+        ("groups", json!({"groups": 7}), Some("is not a string")),
         ("roles", json!({"realm_access": roles}), Some(r#""roles" is nested in "realm_access""#)),
         ("realm_access.roles", json!({"realm_access": roles}), Some("nested in")),
         ("roles", json!({"resource_access": {"approvals": roles}}), Some("nested in")),
@@ -291,7 +291,7 @@ async fn an_issuer_cannot_sign_for_another() {
     assert_eq!(identity.groups[0].as_str(), "partner:org-admins");
     // Another's key, under the same id; and another's token, whatever led it there.
     let forged = of_partner.token("k", &claims());
-    assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is wrong");
+    assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is invalid");
     let corp = issuer("corp", &[of_partner.jwk("k")]);
     let now = Timestamp::from_second(NOW).expect("a time");
     let led_astray = corp.identify(&Unverified::parse(&token).expect("a token"), now).await;
@@ -307,11 +307,20 @@ async fn a_key_is_found_by_its_id_or_by_being_the_only_one() {
         refusal_reason(&both, &one.token("three", &claims())).await,
         "the issuer has no key \"three\""
     );
-    assert_eq!(refusal_reason(&both, &one.token("two", &claims())).await, "the signature is wrong");
-    assert_eq!(refusal_reason(&both, &unnamed).await, "it names none of the issuer's keys");
+    assert_eq!(
+        refusal_reason(&both, &one.token("two", &claims())).await,
+        "the signature is invalid"
+    );
+    assert_eq!(
+        refusal_reason(&both, &unnamed).await,
+        "it does not identify one of the issuer's keys"
+    );
     assert!(examine(&corp(&[one.jwk("one")]), &unnamed).await.is_ok());
-    assert_eq!(refusal_reason(&corp(&[two.jwk("two")]), &unnamed).await, "the signature is wrong");
-    assert_eq!(refusal_reason(&corp(&[]), &unnamed).await, "no key of the issuer is known");
+    assert_eq!(
+        refusal_reason(&corp(&[two.jwk("two")]), &unnamed).await,
+        "the signature is invalid"
+    );
+    assert_eq!(refusal_reason(&corp(&[]), &unnamed).await, "the issuer has no known keys");
 
     // An id need not be of one key only.
     let same = corp(&[two.jwk("same"), Key::ed().jwk("same"), one.jwk("same")]);
@@ -383,21 +392,25 @@ async fn malformed_tokens_are_refused() {
         (
             "{\"alg\":\"none\",\"alg\":\"EdDSA\",\"kid\":\"k\"}",
             good.as_str(),
-            "header: a member stands twice",
+            "header: duplicate field",
         ),
-        ("{\"alg\":\"EdDSA\",\"kid\":\"k\",\"kid\":\"l\"}", &good, "header: a member stands twice"),
+        ("{\"alg\":\"EdDSA\",\"kid\":\"k\",\"kid\":\"l\"}", &good, "header: duplicate field"),
         ("{\"alg\":\"EdDSA\",\"kid\":\"k\",\"crit\":[\"b64\"],\"b64\":false}", &good, "critical"),
         ("{\"alg\":\"EdDSA\",\"kid\":\"k\",\"crit\":[]}", &good, "critical"),
-        ("[\"EdDSA\"]", &good, "header: no object"),
-        ("", &good, "header: no JSON"),
+        ("[\"EdDSA\"]", &good, "header: not an object"),
+        ("", &good, "header: not JSON"),
         (
             "{\"alg\":\"EdDSA\",\"kid\":\"k\",\"jwk\":{\"k\":1,\"k\":2}}",
             &good,
-            "header: a member stands twice",
+            "header: duplicate field",
         ),
-        (header, "{\"iss\":\"https://evil.example\",\"iss\":\"https://corp.example\"}", "twice"),
-        (header, "null", "claims: no object"),
-        (header, "{\"sub\":\"alice\"", "claims: no JSON"),
+        (
+            header,
+            "{\"iss\":\"https://evil.example\",\"iss\":\"https://corp.example\"}",
+            "duplicate field",
+        ),
+        (header, "null", "claims: not an object"),
+        (header, "{\"sub\":\"alice\"", "claims: not JSON"),
         (header, &"[".repeat(5_000), "claims: no"),
     ] {
         let logged = refusal_reason(&issuers, &key.sign(header, claims)).await;
@@ -406,15 +419,15 @@ async fn malformed_tokens_are_refused() {
     let token = key.sign(header, &good);
     let (signed, signature) = token.rsplit_once('.').expect("three parts");
     for (token, reason) in [
-        (format!("{signed}.{signature}="), "the signature is wrong"),
-        (format!("{signed}."), "the signature is wrong"),
-        (format!("{signed}.{}", &signature[2..]), "the signature is wrong"),
+        (format!("{signed}.{signature}="), "the signature is invalid"),
+        (format!("{signed}."), "the signature is invalid"),
+        (format!("{signed}.{}", &signature[2..]), "the signature is invalid"),
         (format!("{}.{signature}", signed.replace('.', "=.")), "header: Invalid"),
-        (signed.to_owned(), "it has no three parts"),
-        ("..".to_owned(), "header: no JSON"),
+        (signed.to_owned(), "it does not have three parts"),
+        ("..".to_owned(), "header: not JSON"),
         (format!("{token}.x"), "claims: Invalid"),
         ("a".repeat(1024 * 1024), "1048576 bytes"),
-        (format!("{}.{}.{}", "a".repeat(600_000), "b".repeat(400_000), "c"), "bytes, more than"),
+        (format!("{}.{}.{}", "a".repeat(600_000), "b".repeat(400_000), "c"), "it is too long"),
     ] {
         let logged = refusal_reason(&issuers, &token).await;
         assert!(logged.contains(reason), "{logged}");

@@ -125,7 +125,7 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
     let unknown = unknown.ask(request("w1", "secret_write")).await.expect_err("refused");
     let expired = claims_for("corp", "alice", &[], -31);
     for (token, reason) in [
-        (other.token("k", &good), "the signature is wrong"),
+        (other.token("k", &good), "the signature is invalid"),
         (key.token("k", &expired), "it has expired"),
         (key.token("k", &claims("evil", "alice", &[])), "no issuer \"https://evil.example\""),
         (key.token("k\u{1b}[2J\n", &good), "the issuer has no key \"k\\u{1b}[2J\\n\""),
@@ -256,10 +256,10 @@ async fn issuer_without_keys_is_logged_until_it_has_one() {
     let mut process =
         Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
     until_failing(process.admin().await, COMPONENT).await;
-    process.logs(&format!("{COMPONENT} fails")).await;
+    process.logs(&format!("{COMPONENT} is failing")).await;
     keys.publish(&[Key::ec().jwk("k")]);
     process.signal(Signal::SIGHUP);
-    process.logs(&format!("{COMPONENT} works again")).await;
+    process.logs(&format!("{COMPONENT} has recovered")).await;
 }
 
 #[tokio::test]
@@ -418,7 +418,7 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
 
     // A file without a key changes nothing, and neither does a good one beside a bad policy.
     for (keys, policy, fault) in [
-        (&[][..], policy(), "corp.json: holds no key that can be used"),
+        (&[][..], policy(), "corp.json: contains no usable key"),
         (&[new.jwk("new")][..], "nonsense".to_owned(), "policy.toml: line 1"),
     ] {
         write(keys);

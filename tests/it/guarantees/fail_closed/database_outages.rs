@@ -188,7 +188,7 @@ async fn a_silent_database_host_is_skipped() {
     let url = format!("host=127.0.0.1,{socket} port={port},5432 user={rest}");
     let nowhere = format!("host=127.0.0.1,127.0.0.1 port={port},1 user={rest}");
     let failed = store(&nowhere).schema_status().await.expect_err("none of them").to_string();
-    let first = format!("127.0.0.1:{port}: the database did not answer in time; 127.0.0.1:1: ");
+    let first = format!("127.0.0.1:{port}: the database did not respond in time; 127.0.0.1:1: ");
     assert!(failed.contains(&first), "{failed}");
     while silent.accept().now_or_never().is_some() {}
     let status = store(&url).schema_status().await.expect("the second host");

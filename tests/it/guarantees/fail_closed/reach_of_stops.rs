@@ -232,7 +232,7 @@ async fn stop_response_lists_the_affected_requesters() {
     for name in ["sam", "Sam <sam@corp.example>", "kim"] {
         ask(&backend, "delete_workspace", name).await.expect("pending");
     }
-    let nobody = "nobody of this name has asked for an approval";
+    let nobody = "nobody with this name has requested an approval";
     let mut first = None;
     for (workspace, requester, ended, warning) in [
         ("", "agnet-7", 0, nobody),
@@ -365,7 +365,8 @@ async fn lifting_needs_the_same_login_as_a_decision() {
 async fn cli_prints_the_requesters_that_a_stop_affects() {
     let (_database, server) = TestServer::new().await;
     server.caller("backend").await.require("payments", "delete_workspace").await;
-    for (workspace, words) in [("paymnets", "nobody of this name"), ("payments", "1 open request")]
+    for (workspace, words) in
+        [("paymnets", "nobody with this name"), ("payments", "1 open request")]
     {
         let stop = ["stop", "--workspace", workspace, "--reason", "a test"];
         let ran = crate::cli::Person::of("alice", server.address).runs(&stop).await;

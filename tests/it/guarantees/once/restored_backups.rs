@@ -56,7 +56,10 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
     let printed = new_history(&restored).await;
-    assert!(printed.contains("default: a new history; open approvals ended: 2\n"), "{printed}");
+    assert!(
+        printed.contains("default: started a new history; open approvals expired: 2\n"),
+        "{printed}"
+    );
     let server = TestServer::on(&restored.url).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let asked = backend.require("w1", "delete_workspace").await;
@@ -80,7 +83,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let why = String::from_utf8(too_early.stderr).expect("text");
     assert!(why.contains("stop the servers first") && why.contains("as service, pid"), "{why}");
     server.drain().await;
-    assert!(new_history(&restored).await.contains("ended: 1\n"), "and again");
+    assert!(new_history(&restored).await.contains("expired: 1\n"), "and again");
 }
 
 /// Killed after the first namespace, it left the approvals of the others alive, and servers started
@@ -121,7 +124,9 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let status = migrate(&database, dir.path(), "--status").output().await.expect("it");
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(
-        new_history(&database).await.contains("default: a new history; open approvals ended: 1\n")
+        new_history(&database)
+            .await
+            .contains("default: started a new history; open approvals expired: 1\n")
     );
     assert_eq!(database.count(alive).await, 0);
     TestServer::on(&database.url)

@@ -56,7 +56,7 @@ impl FromStr for Amount {
             && fraction.len() <= MAX_FRACTION_DIGITS
             && integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
         let decimal = is_valid.then(|| text.parse().ok()).flatten();
-        decimal.map(Self).ok_or_else(|| format!("{text:?} is no amount"))
+        decimal.map(Self).ok_or_else(|| format!("{text:?} is not an amount"))
     }
 }
 

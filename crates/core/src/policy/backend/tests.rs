@@ -129,12 +129,15 @@ fn invalid_backend_is_reported_with_its_line() {
         (format!("[[backends.\"a/b\".routes]]\n{route}"), "a-z, 0-9, '_' and '-'"),
         (
             format!("[backends.a]\nignore = [\"query:x\"]\n[[backends.a.routes]]\n{route}"),
-            "line 1: ignore of the backend a can name headers only",
+            "line 1: ignore in the backend a can only list headers",
         ),
-        ("[backends.a]\nprincipals = []\n".to_owned(), "line 2: principals: the list must name"),
+        (
+            "[backends.a]\nprincipals = []\n".to_owned(),
+            "line 2: principals: the list must not be empty",
+        ),
         (
             format!("[[backends.a.routes]]\n{route}[[backends.a.routes]]\n{route}"),
-            "line 4: no request reaches this route",
+            "line 4: this route is unreachable",
         ),
     ] {
         let errors = parse(&text).expect_err(&text);

@@ -39,13 +39,13 @@ pub(super) fn backends(
     errors: &mut FileErrors<'_>,
 ) -> Backends {
     if !ignored.iter().all(Source::is_header) {
-        errors.add(&WHOLE_FILE, "ignore at the top of the file can name headers only");
+        errors.add(&WHOLE_FILE, "the top-level ignore can only list headers");
     }
     let default = default.backend(None, ignored, actions, errors);
     let named = named.into_iter().map(|(name, table)| {
         let (span, name) = (name.span(), name.into_inner());
         if !table.ignore.iter().all(Source::is_header) {
-            errors.add(&span, format!("ignore of the backend {name} can name headers only"));
+            errors.add(&span, format!("ignore in the backend {name} can only list headers"));
         }
         // A `[[routes]]` below `[backends.NAME]` looks nested, but is a top-level table in TOML.
         if table.routes.is_empty() && table.tools.is_empty() {

@@ -48,7 +48,10 @@ impl BudgetTable {
                 sum.is_some() == written.is_some() && (sum.is_some() || calls.is_some()),
                 "a budget needs sum and up_to, or calls, or all three",
             ),
-            (sum.as_ref().is_none_or(is_number), "a budget's sum must name a number in members"),
+            (
+                sum.as_ref().is_none_or(is_number),
+                "a budget's sum must be a number field in members",
+            ),
             (
                 up_to.is_some() == written.is_some(),
                 "up_to must be between 0 and 2^53 - 1, with at most 18 decimals",
@@ -80,7 +83,7 @@ pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, errors: &m
         for CaseBudget { budget, .. } in rule.cases.iter().filter_map(|case| case.budget.as_ref()) {
             if *first.entry(&budget.name).or_insert(budget) != budget {
                 let message = format!(
-                    "each budget {:?} must have the same up_to, calls and within",
+                    "all budgets named {:?} must have the same up_to, calls and within",
                     budget.name
                 );
                 errors.add(&action.span(), message);

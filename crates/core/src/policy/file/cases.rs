@@ -58,7 +58,8 @@ pub(super) fn cases(
         {
             errors.add(
                 &span,
-                "a case must not be stricter than its action, whose terms apply without it",
+                "a case must not be stricter than its action, which is the fallback when no \
+                 case matches",
             );
         }
         check_groups(&from, required, &span, errors);
@@ -70,19 +71,20 @@ pub(super) fn cases(
             }
         };
         if budget.is_some() && !*allow {
-            errors.add(&span, "budget is for a case with allow");
+            errors.add(&span, "budget requires allow = true");
         }
         let budget =
             budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), errors));
         // A sum limits nothing if the context can have another amount beside it.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
         if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
-            let message = "a case with allow must not read path, or follow one that does: an admin can move a workspace";
+            let message = "a case with allow must not read path, or follow a case that does, because an \
+                 admin can move a workspace";
             errors.add(&span, message);
         }
         if !others.is_empty() && (!*allow || when.reads.is_empty()) {
-            let message = "others is for a case with allow whose condition reads the context: any other case fits \
-                           whatever else the context has";
+            let message = "others requires allow = true and a condition that reads the context: other \
+                 cases already match regardless of extra fields";
             errors.add(&span, message);
         }
         let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
@@ -99,7 +101,7 @@ pub(super) fn check_groups(
     errors: &mut FileErrors,
 ) {
     if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
-        errors.add(span, "approvers_from names a group twice");
+        errors.add(span, "approvers_from lists a group twice");
     }
     if groups.len() > required as usize {
         errors.add(span, "approvers_from must not have more groups than approvals_required");

@@ -285,7 +285,7 @@ impl RuleTable {
             && let Some(member) =
                 title.get_ref().members().find(|name| !self.members.contains_key(*name))
         {
-            let message = format!("the title names {{{member}}}, which is not in members");
+            let message = format!("the title uses {{{member}}}, which is not in members");
             errors.add(&title.span(), message);
         }
         let title = self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref());
@@ -328,7 +328,8 @@ impl RuleTable {
             || steps.len() > MAX_ESCALATION_STEPS
         {
             let message = format!(
-                "escalate_after must be at most {MAX_ESCALATION_STEPS} rising, positive times"
+                "escalate_after must be at most {MAX_ESCALATION_STEPS} positive durations in \
+                 increasing order"
             );
             errors.add(&written.span(), message);
         }
@@ -340,7 +341,7 @@ impl RuleTable {
 fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
     let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
     if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {
-        errors.add(&host.span(), "link_hosts has names of hosts, such as \"git.example.com\"");
+        errors.add(&host.span(), "link_hosts must list host names, such as \"git.example.com\"");
     }
     host.into_inner()
 }
@@ -354,10 +355,10 @@ fn binding(table: Spanned<BindingTable>, errors: &mut FileErrors) -> Binding {
     }
     match (role, &actions) {
         (Role::Approver, None) => {
-            errors.add(&span, "an approver's binding needs actions; [\"*\"] stands for all");
+            errors.add(&span, "an approver binding needs actions; use [\"*\"] for all");
         }
         (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
-            errors.add(&span, "only an approver's binding can have actions");
+            errors.add(&span, "only an approver binding can have actions");
         }
         _ => {}
     }

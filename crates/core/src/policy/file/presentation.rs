@@ -79,11 +79,11 @@ pub(super) fn money(
         for (is_valid, problem) in [
             (
                 matches!(members.get(name), Some(MemberKind::Number | MemberKind::Text)),
-                "the amount must be a number or a text in members",
+                "the amount must be a number or text field in members",
             ),
             (
                 members.get(currency) == Some(&MemberKind::Text) && currency != name,
-                "currency must name another field, which is a text in members",
+                "currency must name another text field in members",
             ),
             (
                 decimals.is_empty() == table.major_units,

@@ -72,7 +72,7 @@ pub(super) fn routes(
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
         let (Some(request), None) = (table.request.take(), table.tool.take()) else {
-            errors.add(&span, "a route has the key request, and no tool");
+            errors.add(&span, "a route must set request, and not tool");
             continue;
         };
         let request = match Template::try_from(request.get_ref().clone()) {
@@ -83,8 +83,8 @@ pub(super) fn routes(
             }
         };
         if read.shadows(&request) {
-            let message =
-                "no request reaches this route: an earlier one fits them all, so move this one up";
+            let message = "this route is unreachable: an earlier route matches all its requests, so move \
+                 this one up";
             errors.add(&span, message);
         }
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
@@ -99,12 +99,12 @@ pub(super) fn routes(
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
         let (Some(tool), None) = (table.tool.take(), table.request.take()) else {
-            errors.add(&span, "a tool has the key tool, and no request");
+            errors.add(&span, "a tool must set tool, and not request");
             continue;
         };
         if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
-            let message =
-                "no call reaches this tool: an earlier one fits them all, so move this one up";
+            let message = "this tool is unreachable: an earlier entry matches all its calls, so move this \
+                 one up";
             errors.add(&span, message);
         }
         if table.wait.is_some() {
@@ -162,8 +162,9 @@ impl GateTable {
         for (name, kind) in &rule.members {
             let is_text = context.get(name).is_some_and(Source::is_text);
             if is_text && *kind == MemberKind::Boolean {
-                let message =
-                    format!("{action} requires a boolean in context.{name}, which only JSON has");
+                let message = format!(
+                    "{action} requires a boolean in context.{name}, which must come from JSON"
+                );
                 errors.add(span, message);
             }
         }
@@ -177,10 +178,19 @@ impl GateTable {
             }
         }
         if rule.cases.iter().any(|case| case.others.iter().any(|name| name == REQUEST_FIELD)) {
-            errors.add(span, format!("a case of {action} names {REQUEST_FIELD} in others, which stands for all that this route does not name"));
+            errors.add(
+                span,
+                format!(
+                    "a case of {action} lists {REQUEST_FIELD} in others, which would allow any \
+                 value that this route does not map"
+                ),
+            );
         }
         if rule.require_reason && reason.is_none() {
-            errors.add(span, format!("{action} requires a reason: set where the request has it"));
+            errors.add(
+                span,
+                format!("{action} requires a reason: set reason to its location in the request"),
+            );
         }
         if context.contains_key(REQUEST_FIELD) {
             errors.add(span, format!("context.{REQUEST_FIELD} is reserved for the request itself"));
@@ -194,8 +204,7 @@ impl GateTable {
         let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
         let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
         for pattern in seen.iter().filter(|source| source.is_pattern()) {
-            errors
-                .add(span, format!("{pattern} is a pattern, which only ignore and hide can have"));
+            errors.add(span, format!("{pattern} is a pattern, which only ignore and hide support"));
         }
         let unread = ignore
             .iter()

@@ -30,7 +30,8 @@ pub fn warnings(
     let written = |table: &RuleTable| table.approvers_from.clone();
     for groups in [&file.defaults].into_iter().chain(actions.values()).filter_map(written) {
         for group in groups.get_ref().iter().filter(|group| is_empty(group)) {
-            let message = format!("no token has the group {group}, so nobody can approve for it");
+            let message =
+                format!("no token has the group {group}, so nobody can approve as that group");
             warnings.add(&Spanned::span(&groups), message);
         }
     }

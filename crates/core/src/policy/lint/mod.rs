@@ -113,7 +113,7 @@ impl<'a> Linter<'a> {
                 .all(|(_, matching)| matching.contains(&first) == matching.contains(&index));
         (self.taken(index).next().is_none() && !is_for_others).then(|| {
             format!(
-                "no operation reaches this case: case {} comes first, also for {}",
+                "this case is unreachable: case {} matches first, for example for {}",
                 first + 1,
                 self.describe(index, trial)
             )
@@ -143,7 +143,7 @@ impl<'a> Linter<'a> {
                         (is_limited && self.takes(index, &lowest)).then_some(lowest)
                     })?;
                 Some(format!(
-                    "{name} has an upper limit and no lower one, so the case also fits {}",
+                    "{name} has an upper limit but no lower limit, so the case also matches {}",
                     self.describe(index, &example)
                 ))
             });
@@ -175,7 +175,7 @@ impl<'a> Linter<'a> {
                 near_miss.filter(|_| is_tested())
             })?;
             Some(format!(
-                "the case also allows {}: compare texts with == or in [...]",
+                "the case also allows {}: compare strings with == or in [...]",
                 self.describe(index, &example)
             ))
         });
@@ -194,8 +194,8 @@ impl<'a> Linter<'a> {
             });
             let (_, name) = deleted?;
             Some(format!(
-                "if somebody deletes the workspace {name}, the case fits all that was below it: name the workspaces \
-                 that it is for, as in 'test' in path"
+                "if the workspace {name} is deleted, the case matches all its former \
+                 descendants: list the workspaces that the case is for, as in 'test' in path"
             ))
         })
     }
@@ -231,8 +231,8 @@ fn unread(rule: &Rule, case: &Case) -> Option<String> {
     let unread: Vec<&String> = required.into_iter().filter(is_unread).collect();
     (!unread.is_empty()).then(|| {
         format!(
-            "the case allows nothing, because it does not read all members that each request has. If they do not \
-             matter, add: others = {unread:?}"
+            "the case allows nothing, because it does not read all the fields that every \
+             request has. If they do not matter, add: others = {unread:?}"
         )
     })
 }

@@ -25,7 +25,7 @@ fn misleading_case_gets_a_warning() {
     for (cases, words) in [
         (
             &[("context.amount <= 50", 0)][..],
-            r#"lower one, so the case also fits {"amount":-5000,"#,
+            r#"lower limit, so the case also matches {"amount":-5000,"#,
         ),
         (&[("context.amount < 1000.5", 1)], r#"{"amount":-100050,"#),
         (&[("!(context.amount > 50)", 0)], r#"{"amount":-5000,"#),
@@ -37,7 +37,7 @@ fn misleading_case_gets_a_warning() {
         (&[("context.amount >= 0 || context.amount <= 20", 1)], "is always true"),
         (
             &[("context.amount > 0", 1), ("context.amount > 10000", 2)],
-            r#"no operation reaches this case: case 1 comes first, also for {"amount":1000000,"#,
+            r#"this case is unreachable: case 1 matches first, for example for {"amount":1000000,"#,
         ),
         (&[("context.env in ['a', 'b']", 1), ("context.env == 'b'", 2)], "case 1 comes first"),
         (
@@ -49,8 +49,8 @@ fn misleading_case_gets_a_warning() {
         (&[("context.env != 'production'", 0)], r#""env":"production-eu""#),
         (&[("!(context.env in ['prod', 'live'])", 0)], r#""env":"live-eu""#),
         (&[("workspace != 'prod'", 0)], "in the workspace prod-eu"),
-        (&[("!('prod' in path)", 1)], "deletes the workspace prod,"),
-        (&[("path.all(one, !one.startsWith('prod'))", 1)], "deletes the workspace prod"),
+        (&[("!('prod' in path)", 1)], "workspace prod is deleted"),
+        (&[("path.all(one, !one.startsWith('prod'))", 1)], "workspace prod is deleted"),
     ] {
         let found = lint_cases(cases);
         assert_eq!(found.len(), 1, "{cases:?}: {found:?}");

@@ -69,15 +69,15 @@ impl<'a> Body<'a> {
         };
         let error = match (kind, &read) {
             (BodyKind::Empty | BodyKind::Other, _) => None,
-            (BodyKind::Mixed, _) => Some("has a Content-Type that names two types"),
+            (BodyKind::Mixed, _) => Some("has a Content-Type with two media types"),
             (BodyKind::Form | BodyKind::Multipart, Some(_)) => {
                 Some("looks like JSON, but is a form")
             }
             (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
             (_, Some(Err(error))) if is_usual && error.is_data() => {
-                Some("has a member that stands twice, or more than 32 levels")
+                Some("has a duplicate field, or is nested more than 32 levels deep")
             }
-            _ => Some("can be read in different ways: send it plain, with its type and in UTF-8"),
+            _ => Some("is ambiguous: send it uncompressed, in UTF-8 and with a Content-Type"),
         };
         let json = read.and_then(Result::ok).filter(|_| is_usual && kind != BodyKind::Mixed);
         // A proxy that sends less than it could has sent everything.
@@ -90,13 +90,16 @@ impl<'a> Body<'a> {
     pub(super) fn check_complete(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
         let why = match sent {
             BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
-                "the policy reads the body, and the proxy sent none: Envoy and Traefik can send it"
+                "the policy reads the body, but the proxy did not send it: Envoy and Traefik can"
             }
             BodySent::HeadersOnly => {
                 "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
             }
             _ if self.is_complete => return Ok(()),
-            _ => "the authority needs the whole body, but has only a part, or no Content-Length",
+            _ => {
+                "the authority needs the complete body, but it is truncated or has no \
+                 Content-Length"
+            }
         };
         Err(Refusal::Incomplete(why.to_owned()))
     }

@@ -104,8 +104,8 @@ impl Covered<'_> {
             // on the backend. So it is safe neither to show nor to hide.
             if pair.contains(';') {
                 return Err(format!(
-                    "has a semicolon beside the query field {field}: separate fields with &, and \
-                     write a semicolon as %3B"
+                    "has a semicolon next to the query field {field}: separate fields with &, \
+                     and write a semicolon as %3B"
                 ));
             }
             let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };

@@ -44,7 +44,7 @@ pub(super) fn member<'a>(
     name: &str,
 ) -> Result<Option<&'a RawValue>, String> {
     match members.keys().find(|other| *other != name && is_field(other, name)) {
-        Some(other) => Err(format!("has {other:?}, which some backends take for {name:?}")),
+        Some(other) => Err(format!("has {other:?}, which some backends treat as {name:?}")),
         None => Ok(members.get(name).copied()),
     }
 }

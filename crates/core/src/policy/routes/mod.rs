@@ -310,7 +310,7 @@ impl ParsedRequest<'_> {
     ) -> Result<Treatment, Refusal> {
         let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
         let tool = call.map(|call| self.tool(&call.name)).transpose()?;
-        let two = "the request is two different operations";
+        let two = "the request matches two different operations";
         let (rule, template, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
             (None, None) => return Ok(Treatment::Ungated),
             (Some((rule, template)), None) => (rule, Some(template), None),
@@ -351,7 +351,8 @@ impl ParsedRequest<'_> {
             let found = self.route_of(other);
             found.is_ok_and(|found| operation(found, other) == operation(route, &self.path))
         };
-        let why = "the path has another route or workspace for backends that decode it again or cut it at #";
+        let why = "the path has a different route or workspace on backends that decode it twice or \
+             truncate it at #";
         let all_agree = self.path.other_readings.iter().all(agrees);
         all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
@@ -365,7 +366,8 @@ impl ParsedRequest<'_> {
                 && (gate.is_none() || template.fields(&plain) == template.fields(path))
         };
         let plain = path.with_plain_slashes(|at| template.has_slashes(at));
-        let why = "backends disagree about the encoded slash: name it {+name} in the route";
+        let why =
+            "backends disagree about the encoded slash: use {+name} in the route to accept it";
         plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
 
@@ -392,13 +394,14 @@ impl ParsedRequest<'_> {
         }
         let why = match (too_narrow, closed_by) {
             (Some(route), _) => {
-                format!(": to take %25 or %23, write the field of {route} as {{+name}}")
+                format!(": to accept %25 or %23, write the field of {route} as {{+name}}")
             }
             (None, Some(gate)) => match self.policy.opener(&self.gates, method, path) {
                 Some(opener) => format!(
-                    ": some backends take it for {gate}. Only a route with the same fixed segments can allow it, such as \"{opener}\""
+                    ": some backends treat it as {gate}. Only a route with the same literal \
+                     segments can allow it, such as \"{opener}\""
                 ),
-                None => format!(": some backends take it for {gate}"),
+                None => format!(": some backends treat it as {gate}"),
             },
             (None, None) => String::new(),
         };
@@ -416,7 +419,7 @@ impl ParsedRequest<'_> {
             let is_named =
                 fields.clone().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
             if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
-                return invalid(format!("the header destination is the path of {gate}"));
+                return invalid(format!("the Destination header is the path of {gate}"));
             } else if is_named && gate.is_for(request.method) {
                 return invalid(format!("a field is the path of {gate}"));
             }
@@ -435,7 +438,7 @@ impl ParsedRequest<'_> {
             let is_part = body.kind == BodyKind::Multipart && name != "method";
             // The value can be a list.
             if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
-                return invalid(format!("{name:?} replaces the method"));
+                return invalid(format!("{name:?} overrides the method"));
             }
         }
         Ok(true)

@@ -68,7 +68,7 @@ impl GateRule {
         let workspace_id = match self.workspace_id.value(parts)? {
             Some(Value::String(id)) => id,
             Some(Value::Number(id)) => id.to_string(),
-            Some(_) | None => return Err(format!("the request lacks {}", self.workspace_id)),
+            Some(_) | None => return Err(format!("the request is missing {}", self.workspace_id)),
         };
         let line = self.line(parts, settings).map_err(|why| format!("the request {why}"))?;
         let content = match call {
@@ -90,7 +90,8 @@ impl GateRule {
             // Otherwise its run would leave the other requests of its series fresh.
             if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
                 return Err(format!(
-                    "{name} identifies a series, and differs for backends that decode the path again or cut it at #"
+                    "{name} identifies a series, but differs on backends that decode the path \
+                     twice or truncate it at #"
                 ));
             }
             named.extend(
@@ -98,7 +99,7 @@ impl GateRule {
             );
         }
         let denied = json!([workspace_id, self.action, path, named, tool, plain]);
-        let ambiguous = resolved.map(|_| "the other readings of the path".to_owned());
+        let ambiguous = resolved.map(|_| "the other interpretations of the path".to_owned());
         let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
         let is_ambiguous = ambiguous.is_some();
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
@@ -302,7 +303,7 @@ impl GateRule {
             (Some(given), _) => text = format!("{text}. Not part of the approval: {given}"),
             (None, Some(source)) if self.require_reason => {
                 return Err(format!(
-                    "{} requires a reason: the request lacks {source}",
+                    "{} requires a reason: the request is missing {source}",
                     self.action
                 ));
             }

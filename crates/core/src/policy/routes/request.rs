@@ -136,7 +136,7 @@ impl<'a> HttpRequest<'a> {
                 _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
                 _ => continue,
             };
-            let why = format!("{name:?} replaces {replaced} for some backends");
+            let why = format!("{name:?} overrides {replaced} on some backends");
             return Err(Refusal::Invalid(why));
         }
         Ok(())

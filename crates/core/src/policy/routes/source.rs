@@ -134,7 +134,7 @@ impl Source {
             return Err("must be in the query, the headers, the body or the arguments".to_owned());
         };
         if pointer.iter().all(String::is_empty) {
-            return Err("must name a member, not everything".to_owned());
+            return Err("must select a field, not everything".to_owned());
         }
         // CGI reads `x_team` as `x-team`.
         let in_cgi =
@@ -404,7 +404,7 @@ fn pieces(text: &str) -> Result<Vec<Piece>, String> {
     let mut pieces = Vec::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('{') {
-        let (name, after) = after.split_once('}').ok_or("must close its braces")?;
+        let (name, after) = after.split_once('}').ok_or("has an unclosed brace")?;
         pieces.extend([Piece::Plain(before.to_owned()), Piece::Field(name.to_owned())]);
         rest = after;
     }

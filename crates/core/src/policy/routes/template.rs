@@ -243,10 +243,10 @@ impl TryFrom<String> for Template {
     fn try_from(text: String) -> Result<Self, String> {
         let (method, path) = text.split_once(' ').ok_or("must be a method, a space and a path")?;
         if method.is_empty() || !method.bytes().all(|byte| byte.is_ascii_uppercase()) {
-            return Err("must begin with a method in capitals, such as DELETE".to_owned());
+            return Err("must begin with an uppercase method, such as DELETE".to_owned());
         }
         if method == "HEAD" {
-            return Err("must not be for HEAD: a template for GET fits HEAD too".to_owned());
+            return Err("must not use HEAD: a route for GET also matches HEAD".to_owned());
         }
         let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
         let segments =
@@ -257,7 +257,7 @@ impl TryFrom<String> for Template {
             .iter()
             .all(|part| part.kind == SegmentKind::Fixed || names.insert(part.name.clone()))
         {
-            return Err("must not have two fields of one name".to_owned());
+            return Err("must not have two fields with the same name".to_owned());
         }
         if path.iter().rev().skip(1).any(|part| part.kind == SegmentKind::Rest) {
             return Err("can have a field with ... only at its end".to_owned());

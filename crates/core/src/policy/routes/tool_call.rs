@@ -64,27 +64,28 @@ impl<'a> ToolCall<'a> {
             let batch = body.and_then(json::items).unwrap_or_default();
             let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
             return match batch.into_iter().filter_map(json::members).any(matters) {
-                _ if is_for_mcp => Err("must be exactly one message of JSON-RPC".to_owned()),
-                true => Err("must not call a tool or answer a server in a batch".to_owned()),
+                _ if is_for_mcp => Err("must be exactly one JSON-RPC message".to_owned()),
+                true => Err("must not contain a tool call or a response in a batch".to_owned()),
                 false => Ok(None),
             };
         };
         if is_for_mcp && !is_json_rpc(&message) {
-            return Err("must be a message of JSON-RPC 2.0".to_owned());
+            return Err("must be a JSON-RPC 2.0 message".to_owned());
         }
         if has_gates && chooses(&message) {
             return Err(
-                "must not answer the server: the answer could choose what a tool does".to_owned()
+                "must not be a response to the server, which could change what a tool does"
+                    .to_owned(),
             );
         }
         if !calls_tool(&message) {
             return Ok(None);
         }
         if message.keys().any(|name| !JSON_RPC_FIELDS.contains(&&**name)) {
-            return Err("must have only the members of JSON-RPC, to call a tool".to_owned());
+            return Err("must have only JSON-RPC fields in a tool call".to_owned());
         }
         let mut params = message.get("params").and_then(|params| json::members(params));
-        let params = params.as_mut().ok_or("must have an object as its params")?;
+        let params = params.as_mut().ok_or("must have an object in params")?;
         let name = member(params, "name")?.and_then(json::text);
         let name = name.ok_or("must name the tool that it calls")?;
         let arguments = member(params, "arguments")?;
@@ -113,7 +114,7 @@ impl<'a> ToolCall<'a> {
                 let client = ClientRequest { id, shows_pages, shown };
                 Ok(Some(Self { client, name, arguments, others, unnamed }))
             }
-            Some(_) | None => Err("must have an id, to call a tool".to_owned()),
+            Some(_) | None => Err("must have an id in a tool call".to_owned()),
         }
     }
 }

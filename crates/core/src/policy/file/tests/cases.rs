@@ -144,8 +144,8 @@ fn stricter_or_contradictory_cases_are_rejected() {
             "must not read path",
         ),
         ("when = \"context.amount == 'x'\"\nallow = true".to_owned(), "the condition uses"),
-        (format!("{small}approvers_from = []\nothers = [\"a\"]"), "others is for a case with allow"),
-        ("when = \"true\"\nallow = true\nothers = [\"a\"]".to_owned(), "others is for a case with allow"),
+        (format!("{small}approvers_from = []\nothers = [\"a\"]"), "others requires allow = true"),
+        ("when = \"true\"\nallow = true\nothers = [\"a\"]".to_owned(), "others requires allow = true"),
     ] {
         let errors =
             parse(&format!("{ACTION}\n[[actions.refund.cases]]\n{case}\n")).expect_err(&case);
@@ -156,7 +156,7 @@ fn stricter_or_contradictory_cases_are_rejected() {
         ("[actions.a]\napprovals_required = 2\napprovers_from = [\"corp:a\", \"corp:a\"]", "twice"),
         ("[defaults]\nmembers = { a = \"text\" }", "belong to one action"),
         ("[actions.a]\ntitle = \"{b} in {workspace}\"", "{b}, which is not in members"),
-        ("link_hosts = [\"https://git.example.com\"]", "names of hosts"),
+        ("link_hosts = [\"https://git.example.com\"]", "host names"),
     ] {
         let errors = parse(&format!("{text}\n")).expect_err(text);
         assert!(errors.iter().any(|error| error.message.contains(why)), "{text}: {errors:?}");

@@ -88,7 +88,11 @@ fn a_cooldown_may_be_zero_and_not_negative() {
 fn escalation_steps_rise_and_are_positive() {
     for steps in [r#"["4h", "1h"]"#, r#"["1h", "1h"]"#, r#"["0s", "1h"]"#, r#"["-1h"]"#] {
         let text = format!("[actions.deploy]\nescalate_after = {steps}\n");
-        assert_error(&text, 2, "escalate_after must be at most 16 rising, positive times");
+        assert_error(
+            &text,
+            2,
+            "escalate_after must be at most 16 positive durations in increasing order",
+        );
     }
 }
 
@@ -134,15 +138,15 @@ fn only_an_approver_is_narrowed_by_actions() {
         r#"workspaces = ["*"]"#,
         r#"actions = ["deploy"]"#,
     ]);
-    assert_error(&text, 2, "only an approver's binding can have actions");
+    assert_error(&text, 2, "only an approver binding can have actions");
 }
 
 #[test]
 fn empty_or_invalid_selector_is_rejected() {
     for (line, words) in [
-        ("namespaces = []", "the list must name something"),
+        ("namespaces = []", "the list must not be empty"),
         (r#"namespaces = ["acme", "Acme"]"#, "name 2 of the list must be"),
-        (r#"namespaces = ["*", "acme"]"#, "\"*\" stands for all, so it must stand alone"),
+        (r#"namespaces = ["*", "acme"]"#, "\"*\" means all, so it must be the only entry"),
         (r#"namespaces = [""]"#, "name 1 of the list must be"),
     ] {
         let viewer = [r#"role = "viewer""#, r#"groups = ["corp:all"]"#, r#"workspaces = ["*"]"#];
@@ -157,7 +161,7 @@ fn wildcard_cannot_be_combined_with_workspace_names() {
         r#"groups = ["corp:all"]"#,
         r#"workspaces = ["*", "ws-1"]"#,
     ]);
-    assert_error(&text, 5, "\"*\" stands for all, so it must stand alone");
+    assert_error(&text, 5, "\"*\" means all, so it must be the only entry");
 }
 
 #[test]
@@ -308,12 +312,12 @@ fn incomplete_or_contradictory_route_is_rejected() {
         (&[DELETE, ACTION, "context = { name = \"body:name\" }"], "begins with a slash"),
         (&["request = \"/w\"", "allow = true"], "must be a method, a space and a path"),
         (&[DELETE, ACTION, "method = \"DELETE\""], "unknown field `method`"),
-        (&[DELETE, ACTION, "tool = \"drop\""], "a route has the key request, and no tool"),
+        (&[DELETE, ACTION, "tool = \"drop\""], "a route must set request, and not tool"),
         (
             &[DELETE, ACTION, "ignore = [\"{workspace_id}\"]"],
             "ignore must be in the query, the headers",
         ),
-        (&[DELETE, ACTION, "ignore = [\"body:/\"]"], "ignore must name a member, not everything"),
+        (&[DELETE, ACTION, "ignore = [\"body:/\"]"], "ignore must select a field, not everything"),
         (
             &[DELETE, ACTION, "context = { id = \"body:/user/id\" }", "ignore = [\"body:/User\"]"],
             "ignore must not overlap with body:/user/id",
@@ -366,7 +370,7 @@ fn route_behind_a_wider_gated_route_is_rejected() {
         |request| format!("[[routes]]\nrequest = \"{request}\"\naction = \"secret_write\"\n");
     let [plain, suffix] =
         ["POST /keys/{workspace_id}", "POST /keys/{workspace_id}:destroy"].map(route);
-    assert_error(&format!("{plain}{suffix}"), 4, "no request reaches this route");
+    assert_error(&format!("{plain}{suffix}"), 4, "this route is unreachable");
     assert!(parse(&format!("{suffix}{plain}")).is_ok());
 }
 
@@ -383,13 +387,13 @@ fn a_route_has_the_reason_that_its_action_requires() {
 fn a_route_that_no_request_reaches_is_refused() {
     let text = "[[routes]]\nrequest = \"GET /secrets/{rest...}\"\nallow = true\n\
                 [[routes]]\nrequest = \"GET /secrets/{workspace_id}\"\naction = \"secret_write\"\n";
-    assert_error(text, 4, "an earlier one fits them all");
+    assert_error(text, 4, "an earlier route matches all its requests");
     let tool = "[[tools]]\ntool = \"drop\"\nallow = true\n";
     for other in ["drop", "Drop", "drop_*"] {
         let text = tool.replace("drop", "drop*") + &tool.replace("drop", other);
-        assert_error(&text, 4, "no call reaches this tool");
+        assert_error(&text, 4, "this tool is unreachable");
     }
-    assert_error("ignore = [\"query:a\"]\n", 1, "ignore at the top of the file");
+    assert_error("ignore = [\"query:a\"]\n", 1, "the top-level ignore");
 }
 
 #[test]

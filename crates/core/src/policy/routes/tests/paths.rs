@@ -122,7 +122,7 @@ fn path_with_several_readings_is_unnamed_and_shares_their_denial() {
     let delete = |path: &str| gated(&policy, (&format!("DELETE {path}"), &[], ""));
     assert_eq!(delete("/b/50%25%20off").unnamed, [] as [&str; 0]);
     for path in ["/b/key%23x", "/b/%256bey"] {
-        assert_eq!(delete(path).unnamed, ["the other readings of the path"]);
+        assert_eq!(delete(path).unnamed, ["the other interpretations of the path"]);
         assert_eq!(delete(path).denial_hash, delete("/b/key").denial_hash, "{path}");
         assert_ne!(delete(path).context, delete("/b/key").context, "{path}");
     }
