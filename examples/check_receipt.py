@@ -13,6 +13,7 @@ from datetime import datetime, timezone
 from hashlib import sha256, sha512
 
 EM_DASH = "\N{EM DASH}"
+USE_FIELDS = "id workspace_id action budget amount key on_behalf_of reason context request_hash policy_digest".split()
 LIMITS = [
     "The authority vouches for the login of each person, not for who used it.",
     "Events after the signed head are not part of this receipt.",
@@ -134,7 +135,8 @@ def check(receipt, keys):
         must(proven, f"the event is not the one at revision {index + 1} of {origin}")
         event, private = json.loads(entry["leaf"]), entry.get("private")
         must(private is None or sha256(private.encode()).hexdigest() == event["private"], "a private part was changed")
-        place = event["approval_id"], event["version"], index
+        # The use of a budget has one event.
+        place = (event["id"], 1, index) if event["type"] == "ALLOWED" else (event["approval_id"], event["version"], index)
         follows = before is None or (place[0] == before[0] and place[2] > before[2])
         must(follows and place[1] == (before[1] if before else 0) + 1, "an event is missing")
         before = place
@@ -144,8 +146,11 @@ def check(receipt, keys):
     print(f"verified: these events are in the log {origin}, as signed at revision {size}\n")
     for event, private in story:
         when = datetime.fromtimestamp(event["event_time"] // 10**6, timezone.utc)
-        print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {private.pop('actor', 'the authority')!a}")
+        actor = private.pop("actor", "the authority")
+        print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {event.get('actor', actor)!a}")
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
+        if event["type"] == "ALLOWED":
+            details = {name: {**event, **private}.get(name) for name in USE_FIELDS}
         verdicts = [f"{v['approver']}: {v['decision']} {v['reason']}" for v in private.get("verdicts", [])]
         for name, value in {**details, "verdicts": verdicts, "note": private.get("note")}.items():
             if value not in (None, "", []):

@@ -36,6 +36,7 @@ CREATE TABLE approval_authority.logs (
     epoch          uuid   NOT NULL,
     floor_revision bigint NOT NULL DEFAULT 0,
     floor_tag      bigint NOT NULL DEFAULT 0,
+    floor_time     timestamptz,
     CONSTRAINT logs_pkey PRIMARY KEY (namespace),
     CONSTRAINT logs_namespace_is_a_name CHECK (namespace ~ '^[a-z0-9-]{1,63}$'),
     CONSTRAINT logs_floor_is_a_revision CHECK (floor_revision >= 0)
@@ -48,6 +49,8 @@ COMMENT ON COLUMN approval_authority.logs.floor_revision IS
     'The last revision that retention has deleted; 0 while the log is whole';
 COMMENT ON COLUMN approval_authority.logs.floor_tag IS
     'Tag of the event at floor_revision, to check a cursor that stands there';
+COMMENT ON COLUMN approval_authority.logs.floor_time IS
+    'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is whole';
 
 CREATE TABLE approval_authority.log_locks (
     namespace text COLLATE "C" NOT NULL,
@@ -363,7 +366,7 @@ COMMENT ON COLUMN approval_authority.events.parent_id IS 'The new parent of a wo
 COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends; null: none does';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
-COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the budget, the amount and the operation';
+COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
 COMMENT ON COLUMN approval_authority.events.replace_time IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.approval_id IS 'The approval; null in events about workspaces, stops and budgets';
 COMMENT ON COLUMN approval_authority.events.version IS 'The approval''s version after the change';
@@ -384,10 +387,15 @@ COMMENT ON COLUMN approval_authority.events.salt IS
     'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); null: written without [evidence], or erased';
 COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private part, once that was erased';
 COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
+-- An index on approvals.consume_time would keep the update that sets it from being HOT.
+CREATE INDEX events_consumed ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
+COMMENT ON INDEX approval_authority.events_consumed IS 'Finds the approvals that ran in a period but were requested before it';
 
 CREATE TABLE approval_authority.budget_uses (
     namespace    text COLLATE "C" NOT NULL,
     revision     bigint      NOT NULL,
+    id           uuid        NOT NULL,
+    workspace_id text COLLATE "C" NOT NULL,
     principal    text COLLATE "C" NOT NULL,
     budget       text COLLATE "C" NOT NULL,
     amount       numeric     NOT NULL,
@@ -405,14 +413,16 @@ CREATE TABLE approval_authority.budget_uses (
 COMMENT ON TABLE approval_authority.budget_uses IS
     'The operations that budgets have allowed. A trigger on events writes them, so the service can neither forget nor remove one';
 COMMENT ON COLUMN approval_authority.budget_uses.namespace IS 'The organisation';
-COMMENT ON COLUMN approval_authority.budget_uses.revision IS 'Its event';
+COMMENT ON COLUMN approval_authority.budget_uses.revision IS 'Its event, which has the context and the reason';
+COMMENT ON COLUMN approval_authority.budget_uses.id IS 'UUIDv7, as in approvals';
+COMMENT ON COLUMN approval_authority.budget_uses.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.budget_uses.principal IS 'Whose budget it is';
 COMMENT ON COLUMN approval_authority.budget_uses.budget IS 'The name in the policy';
 COMMENT ON COLUMN approval_authority.budget_uses.amount IS 'Its share of the sum; 0 if only calls count';
 COMMENT ON COLUMN approval_authority.budget_uses.use_time IS 'When it was allowed';
 COMMENT ON COLUMN approval_authority.budget_uses.end_time IS 'The end of its window. Retention keeps it until then, also without its event';
 COMMENT ON COLUMN approval_authority.budget_uses.key IS 'The idempotency key of the call; null: none';
-COMMENT ON COLUMN approval_authority.budget_uses.request_hash IS 'As in approvals';
+COMMENT ON COLUMN approval_authority.budget_uses.request_hash IS 'As in approvals; zeros once the use is erased';
 COMMENT ON COLUMN approval_authority.budget_uses.on_behalf_of IS 'The person for whom the principal asked; null: nobody';
 COMMENT ON COLUMN approval_authority.budget_uses.total_amount IS
     'The running total of the principal''s budget, in the order of use_time and revision. Only the difference between two rows has a meaning';
@@ -421,6 +431,10 @@ CREATE INDEX budget_uses_in_a_window ON approval_authority.budget_uses (namespac
 COMMENT ON INDEX approval_authority.budget_uses_in_a_window IS 'Finds the first and the last use in a window';
 CREATE UNIQUE INDEX budget_uses_one_per_attempt ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
 COMMENT ON INDEX approval_authority.budget_uses_one_per_attempt IS 'An idempotency key of a principal counts once';
+CREATE UNIQUE INDEX budget_uses_by_id ON approval_authority.budget_uses (namespace, id);
+COMMENT ON INDEX approval_authority.budget_uses_by_id IS 'Finds a use, and lists uses newest first';
+CREATE INDEX budget_uses_of_a_workspace ON approval_authority.budget_uses (namespace, workspace_id, id);
+COMMENT ON INDEX approval_authority.budget_uses_of_a_workspace IS 'Lists a workspace, newest first';
 
 CREATE TABLE approval_authority.workspaces (
     namespace    text COLLATE "C" NOT NULL,
@@ -753,7 +767,7 @@ BEGIN
         SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
         WHERE o.namespace = namespace_ AND o.update_time < last_time FOR UPDATE SKIP LOCKED);
     UPDATE approval_authority.logs AS l
-    SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch)
+    SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch), floor_time = greatest(l.floor_time, last_time)
     WHERE l.namespace = namespace_;
     RETURN cut;
 END
@@ -770,8 +784,8 @@ DECLARE
     used record;
     before record;
 BEGIN
-    SELECT u.budget, u.amount, u.end_time, u.key, u.request_hash INTO used
-    FROM jsonb_to_record(NEW.budget_use) AS u (budget text, amount numeric, end_time timestamptz, key text, request_hash text);
+    SELECT u.id, u.budget, u.amount, u.end_time, u.key, u.request_hash INTO used
+    FROM jsonb_to_record(NEW.budget_use) AS u (id uuid, budget text, amount numeric, end_time timestamptz, key text, request_hash text);
     SELECT u.total_amount, u.total_calls, u.use_time INTO before FROM approval_authority.budget_uses AS u
     WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor
     ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC LIMIT 1;
@@ -783,9 +797,9 @@ BEGIN
             RETURNING u.total_amount - used.amount - u.amount AS total_amount, u.total_calls - 2 AS total_calls, u.use_time)
         SELECT l.total_amount, l.total_calls, l.use_time INTO before FROM later AS l ORDER BY l.total_calls LIMIT 1;
     END IF;
-    INSERT INTO approval_authority.budget_uses (namespace, revision, principal, budget, amount, use_time, end_time, key, request_hash,
-        on_behalf_of, total_amount, total_calls)
-    VALUES (NEW.namespace, NEW.revision, NEW.actor, used.budget, used.amount, NEW.event_time, used.end_time, used.key,
+    INSERT INTO approval_authority.budget_uses (namespace, revision, id, workspace_id, principal, budget, amount, use_time, end_time, key,
+        request_hash, on_behalf_of, total_amount, total_calls)
+    VALUES (NEW.namespace, NEW.revision, used.id, NEW.workspace_id, NEW.actor, used.budget, used.amount, NEW.event_time, used.end_time, used.key,
         decode(used.request_hash, 'hex'), NEW.requester, coalesce(before.total_amount, 0) + used.amount,
         coalesce(before.total_calls, 0) + 1);
     RETURN NULL;
@@ -1045,6 +1059,9 @@ ALTER TABLE approval_authority.denials
 ALTER TABLE approval_authority.events
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN approval_id SET (n_distinct = -1);
+ALTER TABLE approval_authority.budget_uses
+    ALTER COLUMN namespace SET (n_distinct = 1),
+    ALTER COLUMN workspace_id SET (n_distinct = -1);
 ALTER TABLE approval_authority.workspaces
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN parent_id SET (n_distinct = -1);

@@ -249,7 +249,8 @@ fn fill(work: Work, size: usize) -> Option<String> {
         VALUES (sha256('bench'), 'tokens:alice', '[]', true, now(), now())";
     let uses = format!(
         "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
-        SELECT 'default', n, 'ALLOWED', 'w1', 'tokens:backend', jsonb_build_object('budget', 'refund-' || n % {budgets},
+        SELECT 'default', n, 'ALLOWED', 'w1', 'tokens:backend', jsonb_build_object('id', gen_random_uuid(), 'context', '{{}}'::text, 'policy_digest', '',
+            'budget', 'refund-' || n % {budgets},
             'amount', '14.99', 'action', 'refund', 'end_time', now() + interval '1 day', 'request_hash', repeat('0f', 32)),
             now() - interval '30 minutes' + n * interval '1 millisecond', gen_random_uuid()
         FROM generate_series(1, {size} * {budgets}) AS n; ANALYZE approval_authority.budget_uses",

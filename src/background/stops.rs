@@ -271,7 +271,7 @@ pub(crate) async fn open_approvals(
         false => Selection::Below(vec![stop.workspace_id.clone()]),
     };
     let states = vec![State::Pending, State::Approved];
-    let filter = Filter { workspaces, states, actions: Vec::new(), person: None };
+    let filter = Filter { workspaces, states, ..Filter::default() };
     let mut page = store.approvals(&stop.namespace, &filter, before, size).await?;
     page.approvals.retain(|approval| stop.concerns_request(approval, people));
     Ok((page.approvals, page.rest))

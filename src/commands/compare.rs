@@ -3,20 +3,19 @@
 use std::{fmt::Write, path::PathBuf};
 
 use approval_api::{
+    display::record::Record,
+    escape::Sentence,
     names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
-    proto::{self, Approval, ListApprovalsRequest},
+    proto::{self, BudgetUses, ListApprovalsRequest},
 };
 use approval_cli::{
-    authority::{CALL_TIMEOUT, ConnectionArgs},
+    authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
-    output::{
-        describe::{short, title},
-        paged,
-    },
+    output::{describe::short, paged},
     table::Table,
 };
 use approval_core::{
-    approval::Operation,
+    approval::{Operation, budget::Usage},
     parse::duration,
     policy::{Case, CaseTerms, Policy, Requirement, file},
 };
@@ -24,10 +23,11 @@ use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
 use super::files;
+use crate::proto::convert;
 
 #[derive(Args)]
 #[command(after_help = "\
-Operations that needed no approval are not recorded, so they are not compared.
+Approvals and budget uses are compared. Other operations are not recorded.
 
 Examples:
   approval-authority policy compare new.toml --since 7d")]
@@ -46,32 +46,33 @@ impl Compare {
         let policy = files::read(&self.file, file::parse)
             .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
         let authority = self.connection.open().await?;
-        let oldest = Timestamp::now().checked_sub(self.since).unwrap_or(Timestamp::MIN).as_second();
+        let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
+        let mut request = ListApprovalsRequest {
+            since_time: Some(convert::timestamp(oldest.max(Timestamp::UNIX_EPOCH))),
+            budget_uses: BudgetUses::Included.into(),
+            ..Default::default()
+        };
         let mut table = Table::new(["ID", "REQUEST", "RECORDED", "NEW POLICY"]);
-        let (mut compared, mut different, mut token) = (0, 0, String::new());
-        'pages: loop {
-            let request = ListApprovalsRequest { page_token: token, ..Default::default() };
-            let page = authority.list(request, PAGE_SIZE, CALL_TIMEOUT).await?;
-            for approval in &page.approvals {
-                if approval.create_time.is_some_and(|time| time.seconds < oldest) {
-                    break 'pages;
+        let (mut compared, mut different) = (0, 0);
+        loop {
+            let page = authority.page(&request, PAGE_SIZE).await?;
+            for record in Record::all(&page) {
+                let recorded = Recorded::of(record);
+                if recorded.is_erased() {
+                    continue;
                 }
                 compared += 1;
-                let (then, now) = (recorded(approval), under(&policy, approval));
-                if then != now {
+                let now = recorded.under(&policy);
+                if recorded.treatment != now {
                     different += 1;
-                    table.row([
-                        short(&approval.id).to_owned(),
-                        title(approval).to_string(),
-                        then,
-                        now,
-                    ]);
+                    let (id, title) = (short(record.id()), Sentence(recorded.title));
+                    table.row([id.to_owned(), title.to_string(), recorded.treatment, now]);
                 }
             }
             if page.next_page_token.is_empty() {
                 break;
             }
-            token = page.next_page_token;
+            request.page_token = page.next_page_token;
         }
         let mut text = if different > 0 { format!("{table}\n") } else { String::new() };
         // Writing to a string cannot fail.
@@ -80,7 +81,7 @@ impl Compare {
             "{different} of {compared} recorded requests would be treated differently."
         );
         text.push_str(
-            "Operations that needed no approval are not recorded, so they are missing here.\n",
+            "Operations that needed no approval and no budget are not recorded, so they are missing here.\n",
         );
         if policy.actions().keys().any(|action| policy.reads_path(action)) {
             text.push_str(
@@ -91,8 +92,8 @@ impl Compare {
         if policy.actions().values().flat_map(|rule| &rule.cases).any(|case| case.budget.is_some())
         {
             text.push_str(
-                "This cannot predict how long a new budget lasts, because operations that are \
-                 allowed today are not recorded.\n",
+                "This cannot predict how long a budget lasts, because each operation is compared \
+                 with an unused one.\n",
             );
         }
         let allows = |case: &Case| case.terms == CaseTerms::Allow;
@@ -120,39 +121,95 @@ fn approvals(required: u32, from: &[String], self_approval: bool) -> String {
     }
 }
 
-fn recorded(approval: &Approval) -> String {
-    let required = approval.approvals_required.cast_unsigned();
-    approvals(required, &approval.approvers_from, approval.self_approval)
+const WITHIN_BUDGET: &str = "within a budget";
+
+/// What an approval and a budget use both record.
+struct Recorded<'a> {
+    title: &'a str,
+    workspace: &'a str,
+    action: &'a str,
+    context: Option<&'a proto::Struct>,
+    request_hash: &'a str,
+    requester: &'a str,
+    person: &'a str,
+    reason: &'a str,
+    /// How the policy of that time treated it.
+    treatment: String,
+    was_over_budget: bool,
 }
 
-/// The treatment of the same request under another policy.
-fn under(policy: &Policy, approval: &Approval) -> String {
-    let required = operation(approval).and_then(|operation| {
-        let reason = Text::parse(&approval.reason)?;
-        policy.gating(&operation, &reason, None).map_err(|error| error.to_string())
-    });
-    match required {
-        Ok(Requirement::Approval(terms)) => {
-            let from: Vec<String> = terms.approvers_from.iter().map(ToString::to_string).collect();
-            let approvals = approvals(terms.approvals_required, &from, terms.self_approval);
-            if terms.charges.is_empty() || approval.budget_excess.is_some() {
-                approvals
-            } else {
-                format!("over budget: {approvals}")
-            }
+impl<'a> Recorded<'a> {
+    fn of(record: Record<'a>) -> Self {
+        match record {
+            Record::Approval(approval) => Self {
+                title: &approval.title,
+                workspace: &approval.workspace_id,
+                action: &approval.action,
+                context: approval.context.as_ref(),
+                request_hash: &approval.request_hash,
+                requester: &approval.requested_by,
+                person: &approval.on_behalf_of,
+                reason: &approval.reason,
+                treatment: approvals(
+                    approval.approvals_required.cast_unsigned(),
+                    &approval.approvers_from,
+                    approval.self_approval,
+                ),
+                was_over_budget: approval.budget_excess.is_some(),
+            },
+            Record::BudgetUse(used) => Self {
+                title: &used.title,
+                workspace: &used.workspace_id,
+                action: &used.action,
+                context: used.context.as_ref(),
+                request_hash: &used.request_hash,
+                requester: &used.actor,
+                person: &used.on_behalf_of,
+                reason: &used.reason,
+                treatment: WITHIN_BUDGET.to_owned(),
+                was_over_budget: false,
+            },
         }
-        Ok(Requirement::Exempt | Requirement::Nothing) => "no approval".to_owned(),
-        Err(why) => format!("refused: {why}"),
     }
-}
 
-fn operation(approval: &Approval) -> Result<Operation, String> {
-    let context = approval.context.clone().unwrap_or_default();
-    Ok(Operation::new(
-        WorkspaceId::parse(&approval.workspace_id)?,
-        Action::parse(&approval.action)?,
-        proto::context::context(&context)?,
-        Principal::parse(&approval.requested_by)?,
-        OnBehalfOf::parse(&approval.on_behalf_of).ok(),
-    ))
+    /// Without its context, an operation cannot be compared.
+    fn is_erased(&self) -> bool {
+        self.request_hash.bytes().all(|digit| digit == b'0')
+    }
+
+    /// The treatment of the same request under another policy.
+    fn under(&self, policy: &Policy) -> String {
+        let required = self.operation().and_then(|operation| {
+            let reason = Text::parse(self.reason)?;
+            policy.gating(&operation, &reason, None).map_err(|error| error.to_string())
+        });
+        match required {
+            Ok(Requirement::Approval(terms)) => {
+                let from: Vec<String> =
+                    terms.approvers_from.iter().map(ToString::to_string).collect();
+                let approvals = approvals(terms.approvals_required, &from, terms.self_approval);
+                let mut charges = terms.charges.iter();
+                let has_room = charges.any(|charge| charge.excess(&Usage::default()).is_none());
+                if !has_room || self.was_over_budget {
+                    approvals
+                } else if self.treatment == WITHIN_BUDGET {
+                    WITHIN_BUDGET.to_owned()
+                } else {
+                    format!("over budget: {approvals}")
+                }
+            }
+            Ok(Requirement::Exempt | Requirement::Nothing) => "no approval".to_owned(),
+            Err(why) => format!("refused: {why}"),
+        }
+    }
+
+    fn operation(&self) -> Result<Operation, String> {
+        Ok(Operation::new(
+            WorkspaceId::parse(self.workspace)?,
+            Action::parse(self.action)?,
+            proto::context::context(&self.context.cloned().unwrap_or_default())?,
+            Principal::parse(self.requester)?,
+            OnBehalfOf::parse(self.person).ok(),
+        ))
+    }
 }

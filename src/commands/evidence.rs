@@ -31,7 +31,7 @@ use crate::{
 pub(super) struct ReceiptArgs {
     #[command(subcommand)]
     check: Option<ReceiptCommand>,
-    /// The approval's full id, as printed by `show`.
+    /// The full id of the approval or budget use, as in `list --output csv`.
     #[arg(required = true)]
     id: Option<Uuid>,
     /// The namespace of the approval.
@@ -140,7 +140,7 @@ async fn write_receipt(
     let tree = trees.first().with_context(|| format!("the namespace {namespace} has no events"))?;
     let receipt = store.receipt(tree, id, |_| true).await?.with_context(|| {
         format!(
-            "approval {id} has no signed events in the namespace {namespace}: it is unknown, less than two seconds old, older than \
+            "{id} has no signed events in the namespace {namespace}: it is unknown, less than two seconds old, older than \
              `retention.events`, or from a time without `[evidence]`"
         )
     })?;
@@ -271,13 +271,15 @@ fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     checkpoint.with_context(|| file.display().to_string())
 }
 
-/// Erases what a closed approval says about people.
+/// Erases what a closed approval or a budget use says about people.
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let owner = open_as_owner(&config).await?;
     match owner.store.erase(namespace, id).await {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
-        Ok(Err(NotErased::Missing)) => bail!("the namespace {namespace} has no approval {id}"),
+        Ok(Err(NotErased::Missing)) => {
+            bail!("the namespace {namespace} has no approval or budget use {id}")
+        }
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial's cooldown is still active; try again later")
         }

@@ -141,13 +141,13 @@ Examples:
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]
     Audit(evidence::AuditArgs),
-    /// Erase the names, reasons and context of a closed approval. All proofs stay valid. Needs the
-    /// schema owner's login.
+    /// Erase the names, reasons and context of a closed approval or a budget use. All proofs stay
+    /// valid. Needs the schema owner's login.
     #[command(
         after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Erase {
-        /// The approval's full id, as printed by `show`.
+        /// The full id of the approval or budget use, as in `list --output csv`.
         id: Uuid,
         /// The namespace of the approval.
         #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]

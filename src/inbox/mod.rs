@@ -12,13 +12,8 @@
 //! | [`lookup`] | reads approvals with the rights of the current user |
 //! | [`form`] | parses forms and query strings |
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use approval_api::names::Principal;
 use axum::{
     Router,
     http::header,
@@ -26,7 +21,10 @@ use axum::{
 };
 use tokio::{net::TcpListener, sync::Semaphore};
 
-use self::auth::{login::LoginMethod, passkeys::Passkeys};
+use self::{
+    auth::{login::LoginMethod, passkeys::Passkeys},
+    person_limit::PersonLimit,
+};
 use crate::{
     config::PublicUrl,
     rpc::ApprovalService,
@@ -38,6 +36,7 @@ pub mod auth;
 mod form;
 mod lookup;
 mod pages;
+mod person_limit;
 mod view;
 
 /// Most connections of browsers.
@@ -77,7 +76,9 @@ struct Inbox {
     /// Limits the pages that are made at once.
     pages: Semaphore,
     /// The open pages of each person that listen for changes.
-    refresh_streams: Mutex<HashMap<Principal, Weak<Semaphore>>>,
+    refresh_streams: PersonLimit,
+    /// The running downloads of each person.
+    exports: PersonLimit,
     /// For the sessions. Requests without one must not delay readers.
     sessions: Store,
 }
@@ -97,8 +98,10 @@ pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>) {
     let Settings { listener, public_url, login } = settings;
     let sessions = service.store.with_own_share();
     let pages = Semaphore::new(MAX_CONCURRENT_RENDERS);
-    let refresh_streams = Mutex::default();
-    let inbox = Arc::new(Inbox { service, public_url, login, pages, refresh_streams, sessions });
+    let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
+    let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
+    let inbox =
+        Arc::new(Inbox { service, public_url, login, pages, refresh_streams, exports, sessions });
     http_server::serve(listener, router(inbox), LIMITS).await;
 }
 
@@ -109,6 +112,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/approvals/{id}/receipt", get(pages::receipt_download::download))
         .route("/review", get(pages::review::page))
         .route("/history", get(pages::history::page))
+        .route("/history.csv", get(pages::export::download))
         .route("/stop", get(pages::stop::page))
         .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link));
     let others = Router::new()

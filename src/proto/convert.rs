@@ -201,19 +201,29 @@ pub fn stop_event(revision: i64, event: &StopEvent) -> proto::StopEvent {
     }
 }
 
-/// Converts the use of a budget.
-pub fn allowed_event(revision: i64, event: &AllowedEvent) -> proto::AllowedEvent {
-    proto::AllowedEvent {
+/// Converts the use of a budget. Fails if its stored context is not JSON, which would be a bug.
+pub fn allowed_event(
+    revision: i64,
+    event: &AllowedEvent,
+    policy: &Policy,
+) -> Result<proto::AllowedEvent, Error> {
+    let used = &event.used;
+    Ok(proto::AllowedEvent {
         revision,
+        id: used.id.to_string(),
         workspace_id: event.workspace_id.to_string(),
-        action: event.used.action.to_string(),
-        request_hash: event.used.request_hash.clone(),
+        action: used.action.to_string(),
+        title: policy.title(&event.operation()),
+        context: Some(proto::context::object(&used.context).map_err(Error::internal)?),
+        request_hash: used.request_hash.clone(),
         actor: event.actor.to_string(),
         on_behalf_of: name(event.on_behalf_of.as_ref()),
-        budget: event.used.budget.clone(),
-        amount: event.used.amount.to_string(),
+        reason: event.reason.to_string(),
+        budget: used.budget.clone(),
+        amount: used.amount.to_string(),
+        policy_digest: used.policy_digest.clone(),
         time: Some(timestamp(event.time)),
-    }
+    })
 }
 
 /// Converts the reason why an operation exceeded its budget. `unit`: see [`Policy::budget_unit`].

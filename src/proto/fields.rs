@@ -6,10 +6,10 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{Decision, OperationResult, State},
+    approval::{Decision, OperationResult, State, period::Period},
     error::{Error, Violation},
 };
-use prost_types::Duration as ProtoDuration;
+use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 use uuid::Uuid;
 
 /// Longest wait for a decision.
@@ -141,6 +141,25 @@ impl FieldParser {
             })
             .collect();
         self.check("states", parsed)
+    }
+
+    /// The fields `since_time` and `until_time`. Each is unset, or in the years 1 to 9999.
+    pub fn period(
+        &mut self,
+        since: Option<ProtoTimestamp>,
+        until: Option<ProtoTimestamp>,
+    ) -> Option<Period> {
+        /// 0001-01-01, the first time of `google.protobuf.Timestamp`.
+        const MIN_SECONDS: i64 = -62_135_596_800;
+        let parse = |ProtoTimestamp { seconds, nanos }| {
+            let is_valid = (MIN_SECONDS..jiff::Timestamp::MAX.as_second()).contains(&seconds)
+                && (0..1_000_000_000).contains(&nanos);
+            let time = is_valid.then(|| jiff::Timestamp::new(seconds, nanos).ok()).flatten();
+            time.ok_or_else(|| "is not a valid timestamp".to_owned())
+        };
+        let since = self.check("since_time", since.map(parse).transpose());
+        let until = self.check("until_time", until.map(parse).transpose());
+        self.check("until_time", Period::new(since?, until?))
     }
 
     /// Refuses a list of enums with more than `MAX_ENUM_VALUES` values.

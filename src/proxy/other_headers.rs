@@ -26,7 +26,7 @@ pub(super) async fn other_headers(
         workspaces: Selection::These(vec![held.workspace_id.clone()]),
         states: vec![State::Pending, State::Approved],
         actions: vec![held.action.clone()],
-        person: None,
+        ..Filter::default()
     };
     let store = store.for_reader(&held.requested_by);
     // Without an answer, the request is still held.

@@ -6,7 +6,11 @@ use approval_api::{
     names::{Action, Namespace, OnBehalfOf, WorkspaceId},
     proto,
 };
-use approval_core::{approval::State, error::Error};
+use approval_core::{
+    approval::{State, period::Period},
+    error::Error,
+    policy::Policy,
+};
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
@@ -16,10 +20,10 @@ use crate::{
     auth::{Caller, Scope},
     feed::cursor::Cursor,
     proto::{convert, fields::FieldParser},
-    rpc::scope::selection,
+    rpc::scope::{is_in_scope, selection},
     store::{
         Store,
-        approvals::listing::{Filter, Page, Selection},
+        approvals::listing::{BudgetUses, Filter, Page, Selection},
         workspaces::is_below,
     },
     transport::auth_layer::{self, AuthenticatedCall},
@@ -59,6 +63,21 @@ impl ApprovalService {
         Ok(proto::GetApprovalResponse { approval: Some(approval) })
     }
 
+    /// Whether there is such a budget use, and the caller may list it.
+    pub(crate) async fn has_visible_use(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<bool, Error> {
+        let Some(scope) = caller.scope(namespace) else { return Ok(false) };
+        let store = self.store.for_reader(&caller.principal);
+        match store.budget_use(namespace, id).await? {
+            Some(used) => is_in_scope(&scope, &store, namespace, &used.event.workspace_id).await,
+            None => Ok(false),
+        }
+    }
+
     /// At most `size` approvals older than `before` that the caller may list, newest first.
     pub(crate) async fn find(
         &self,
@@ -68,11 +87,19 @@ impl ApprovalService {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let ApprovalQuery { workspaces, include_descendants, states, actions, person } = search;
+        let ApprovalQuery {
+            workspaces,
+            include_descendants,
+            states,
+            actions,
+            person,
+            period,
+            budget_uses,
+        } = search;
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
-        let filter = Filter { workspaces: selected, states, actions, person };
+        let filter = Filter { workspaces: selected, states, actions, person, period, budget_uses };
         let found = store.approvals(namespace, &filter, before, size).await?;
         caller.check_again()?;
         Ok(found)
@@ -91,6 +118,14 @@ impl ApprovalService {
         let parse = |name: &str| Action::parse(name);
         let actions = fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
         let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
+        let period = fields.period(request.since_time, request.until_time);
+        let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
+            Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
+            Ok(proto::BudgetUses::Included) => Ok(BudgetUses::Included),
+            Ok(proto::BudgetUses::Only) => Ok(BudgetUses::Only),
+            Err(_) => Err("is not a value of BudgetUses".to_owned()),
+        };
+        let budget_uses = fields.check("budget_uses", budget_uses);
         let size = fields.page_size(request.page_size);
         let before = fields.page_token(&request.page_token, |id| Uuid::try_parse(id).ok());
         let (
@@ -99,34 +134,72 @@ impl ApprovalService {
             Some(states),
             Some(actions),
             Some(person),
+            Some(period),
+            Some(budget_uses),
             Some(size),
             Some(before),
-        ) = (namespace, workspaces, states, actions, person, size, before)
+        ) = (namespace, workspaces, states, actions, person, period, budget_uses, size, before)
         else {
             return Err(fields.into_error());
         };
         let include_descendants = request.include_descendants;
-        let search = ApprovalQuery { workspaces, include_descendants, states, actions, person };
+        let search = ApprovalQuery {
+            workspaces,
+            include_descendants,
+            states,
+            actions,
+            person,
+            period,
+            budget_uses,
+        };
         let found = self.find(&caller, &namespace, search, before, size).await?;
-        let (mut approvals, mut bytes) = (Vec::new(), 0);
-        let (mut last, mut rest) = (None, found.rest);
-        for approval in found.approvals {
-            let message = convert::approval(&approval, &caller.policy)?;
-            bytes += message.encoded_len();
-            if last.is_some() && bytes > MAX_PAGE_BYTES {
-                rest = last;
-                break;
-            }
-            last = Some(approval.id());
-            approvals.push(message);
-        }
-        let next_page_token = rest.as_ref().map(Uuid::to_string).unwrap_or_default();
+        let (response, _) = list_response(&found, &caller.policy)?;
         let watch_cursor = match before {
             None => Cursor::at_end(&namespace, &found.log).encode(),
             Some(_) => String::new(),
         };
-        Ok(proto::ListApprovalsResponse { approvals, next_page_token, watch_cursor })
+        Ok(proto::ListApprovalsResponse { watch_cursor, ..response })
     }
+}
+
+/// Converts the newest rows of a page, up to `MAX_PAGE_BYTES`. Also returns the id below which the
+/// list continues.
+pub(crate) fn list_response(
+    page: &Page,
+    policy: &Policy,
+) -> Result<(proto::ListApprovalsResponse, Option<Uuid>), Error> {
+    let mut response = proto::ListApprovalsResponse {
+        deleted_until_time: page.deleted_until.map(convert::timestamp),
+        ..Default::default()
+    };
+    let (mut approvals, mut uses) = (page.approvals.iter().peekable(), page.uses.iter().peekable());
+    let (mut bytes, mut last) = (0, None);
+    let rest = loop {
+        let mut has_room_for = |length: usize| {
+            bytes += length;
+            last.is_none() || bytes <= MAX_PAGE_BYTES
+        };
+        let next_use = uses.peek().map(|logged| logged.event.used.id);
+        if let Some(approval) = approvals.next_if(|approval| Some(approval.id()) > next_use) {
+            let message = convert::approval(approval, policy)?;
+            if !has_room_for(message.encoded_len()) {
+                break last;
+            }
+            response.approvals.push(message);
+            last = Some(approval.id());
+        } else if let Some(logged) = uses.next() {
+            let message = convert::allowed_event(logged.revision, &logged.event, policy)?;
+            if !has_room_for(message.encoded_len()) {
+                break last;
+            }
+            response.budget_uses.push(message);
+            last = next_use;
+        } else {
+            break page.rest;
+        }
+    };
+    response.next_page_token = rest.as_ref().map(Uuid::to_string).unwrap_or_default();
+    Ok((response, rest))
 }
 
 /// The search of a caller. Empty lists select all.
@@ -139,6 +212,8 @@ pub(crate) struct ApprovalQuery {
     pub(crate) actions: Vec<Action>,
     /// A part of the name of somebody who requested or decided it.
     pub(crate) person: Option<OnBehalfOf>,
+    pub(crate) period: Period,
+    pub(crate) budget_uses: BudgetUses,
 }
 
 /// The requested workspaces that the caller may see.

@@ -26,7 +26,7 @@ impl ApprovalService {
 
     /// Does some work for a caller. If a reload comes in between, the work has had no effect, and
     /// is done again under the new policy.
-    pub(super) async fn with_current_rights<T, Work: Future<Output = Result<T, Error>>>(
+    pub(crate) async fn with_current_rights<T, Work: Future<Output = Result<T, Error>>>(
         &self,
         mut caller: Caller,
         work: impl Fn(Caller) -> Work,

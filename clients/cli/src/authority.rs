@@ -260,34 +260,45 @@ impl Authority {
         expect_approval(got.await?.approval)
     }
 
-    /// Collects the pages of a list, up to a number of approvals. After `timeout`, it
-    /// returns those it has found, with the token of the next page.
+    /// Returns one page of a list, with at most `size` rows.
+    pub async fn page(
+        &self,
+        request: &ListApprovalsRequest,
+        size: usize,
+    ) -> Result<ListApprovalsResponse, CommandFailure> {
+        let request = ListApprovalsRequest {
+            namespace: self.namespace.clone(),
+            page_size: size.try_into().unwrap_or(i32::MAX),
+            ..request.clone()
+        };
+        self.call(request, async |mut approvals, request| approvals.list_approvals(request).await)
+            .await
+    }
+
+    /// Collects the pages of a list, up to a number of rows. After `timeout`, it returns those it
+    /// has found, with the token of the next page.
     pub async fn list(
         &self,
-        request: ListApprovalsRequest,
+        mut request: ListApprovalsRequest,
         limit: usize,
         timeout: Duration,
     ) -> Result<ListApprovalsResponse, CommandFailure> {
-        let mut page = ListApprovalsRequest { namespace: self.namespace.clone(), ..request };
         let (started, mut all) = (Instant::now(), ListApprovalsResponse::default());
+        let mut left = limit;
         loop {
-            page.page_size = (limit - all.approvals.len()).try_into().unwrap_or(i32::MAX);
-            let next = self.call(page.clone(), async |mut approvals, request| {
-                approvals.list_approvals(request).await
-            });
-            let next = next.await?;
+            let next = self.page(&request, left).await?;
+            left = left.saturating_sub(next.approvals.len() + next.budget_uses.len());
             all.approvals.extend(next.approvals);
-            if page.page_token.is_empty() {
+            all.budget_uses.extend(next.budget_uses);
+            all.deleted_until_time = next.deleted_until_time;
+            if request.page_token.is_empty() {
                 all.watch_cursor = next.watch_cursor;
             }
             all.next_page_token.clone_from(&next.next_page_token);
-            if next.next_page_token.is_empty()
-                || all.approvals.len() >= limit
-                || started.elapsed() >= timeout
-            {
+            if next.next_page_token.is_empty() || left == 0 || started.elapsed() >= timeout {
                 return Ok(all);
             }
-            page.page_token = next.next_page_token;
+            request.page_token = next.next_page_token;
         }
     }
 

@@ -16,6 +16,7 @@ pub mod authority;
 mod change;
 mod environment;
 pub mod exit;
+mod export;
 mod find;
 pub mod hook;
 mod list;
@@ -42,7 +43,7 @@ pub enum Command {
     /// List pending requests, most urgent first. High severity comes first, then the least time
     /// left.
     Pending(list::Pending),
-    /// List approvals in any state, newest first.
+    /// List approvals and budget uses, newest first, or export them as CSV.
     List(list::List),
     /// Show the details of an approval.
     Show(show::Show),

@@ -6,17 +6,27 @@ use std::{
     time::Duration,
 };
 
-use approval_api::display::{self, requester};
-use approval_client::proto::{Approval, ApprovalState, ListApprovalsRequest};
+use approval_api::{
+    display::{
+        self,
+        record::{self, Record},
+        requester,
+    },
+    escape::{Sentence, quoted},
+};
+use approval_client::proto::{
+    AllowedEvent, Approval, ApprovalState, BudgetUses, ListApprovalsRequest,
+};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
 use super::{
-    authority::{CALL_TIMEOUT, CommonArgs},
-    exit::CommandFailure,
+    authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
+    exit::{CommandFailure, Exit},
+    export,
     output::{
-        colour,
-        describe::{abbreviate, heading, notices, short, statement},
+        Output, TITLE, colour,
+        describe::{abbreviate, heading, notices, short, shorten, statement},
         print_stderr, state_name, times,
         wrap::INDENT,
     },
@@ -62,28 +72,49 @@ Examples:
   approval-authority list
   approval-authority list --state denied --state revoked --limit 20
   approval-authority list --person alice
-  approval-authority list --action delete_workspace --output json")]
+  approval-authority list --action delete_workspace --output json
+  approval-authority list --since 2026-10-01 --until 2027-01-01 --output csv > q4.csv")]
 pub struct List {
     #[command(flatten)]
     filter: Filter,
-    /// Only this state; can be repeated.
+    /// Only this state; can be repeated. `allowed` selects the uses of budgets.
     #[arg(long = "state", value_enum, value_name = "STATE")]
     states: Vec<State>,
     /// Only approvals whose requester or approver has this text in their name.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     person: String,
+    /// Only those requested or run since this date (midnight in UTC) or time (RFC 3339).
+    #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
+    since: Option<Timestamp>,
+    /// Only those requested or run before this date or time.
+    #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
+    until: Option<Timestamp>,
     /// Show at most this many, newest first.
     #[arg(long, value_name = "NUMBER")]
     limit: Option<NonZeroUsize>,
     /// Only approvals requested before the one with this id. A search stops after five seconds, and
-    /// prints the id to continue from.
+    /// prints the id to continue from. A CSV export has no time limit.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
+    /// The output format.
+    #[arg(long, short, value_enum, default_value_t)]
+    output: Format,
     #[command(flatten)]
-    common: CommonArgs,
+    connection: ConnectionArgs,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, Default, ValueEnum)]
+enum Format {
+    /// Text for people.
+    #[default]
+    Text,
+    /// The API's messages as JSON.
+    Json,
+    /// One row for each approval or budget use, for spreadsheets.
+    Csv,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum State {
     Pending,
     Approved,
@@ -93,19 +124,31 @@ enum State {
     Expired,
     Withdrawn,
     Revoked,
+    Allowed,
 }
 
-impl From<State> for ApprovalState {
-    fn from(state: State) -> Self {
-        match state {
-            State::Pending => Self::Pending,
-            State::Approved => Self::Approved,
-            State::Denied => Self::Denied,
-            State::Consumed => Self::Consumed,
-            State::Expired => Self::Expired,
-            State::Withdrawn => Self::Withdrawn,
-            State::Revoked => Self::Revoked,
+impl State {
+    /// `None` for the uses of budgets, which are not approvals.
+    fn of_approval(self) -> Option<ApprovalState> {
+        match self {
+            Self::Pending => Some(ApprovalState::Pending),
+            Self::Approved => Some(ApprovalState::Approved),
+            Self::Denied => Some(ApprovalState::Denied),
+            Self::Consumed => Some(ApprovalState::Consumed),
+            Self::Expired => Some(ApprovalState::Expired),
+            Self::Withdrawn => Some(ApprovalState::Withdrawn),
+            Self::Revoked => Some(ApprovalState::Revoked),
+            Self::Allowed => None,
         }
+    }
+}
+
+fn budget_uses(states: &[State]) -> BudgetUses {
+    match states {
+        [] => BudgetUses::Included,
+        _ if states.iter().all(|state| *state == State::Allowed) => BudgetUses::Only,
+        _ if states.contains(&State::Allowed) => BudgetUses::Included,
+        _ => BudgetUses::Unspecified,
     }
 }
 
@@ -139,7 +182,7 @@ impl Pending {
         });
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => "nothing is pending\n".to_owned(),
-            approvals => entries(approvals, pending),
+            approvals => approvals.iter().map(|one| entry(&one.id, pending(one))).collect(),
         })?;
         Ok(())
     }
@@ -147,24 +190,46 @@ impl Pending {
 
 impl List {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let CommonArgs { output, connection } = self.common;
-        let authority = connection.open().await?;
+        if self.since.zip(self.until).is_some_and(|(since, until)| until <= since) {
+            let why = "--until is exclusive, so it must be after --since";
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
+        let authority = self.connection.open().await?;
+        let time = |time: Timestamp| std::time::SystemTime::from(time).into();
         let request = ListApprovalsRequest {
             person: self.person,
             page_token: self.before,
-            ..self.filter.request(self.states.into_iter().map(ApprovalState::from))
+            since_time: self.since.map(time),
+            until_time: self.until.map(time),
+            budget_uses: budget_uses(&self.states).into(),
+            ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
         };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
+        let output = match self.output {
+            Format::Text => Output::Text,
+            Format::Json => Output::Json,
+            Format::Csv => return export::run(&authority, request, limit).await,
+        };
         let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
-        output.print(&listed, || match listed.approvals.as_slice() {
+        let records = Record::all(&listed);
+        let text = |record: &Record<'_>| match record {
+            Record::Approval(approval) => entry(record.id(), past_or_pending(approval)),
+            Record::BudgetUse(used) => entry(record.id(), budget_use(used)),
+        };
+        output.print(&listed, || match records.as_slice() {
             [] if listed.next_page_token.is_empty() => "no matching approvals\n".to_owned(),
-            approvals => entries(approvals, past_or_pending),
+            records => records.iter().map(text).collect(),
         })?;
-        if listed.approvals.len() < limit && !listed.next_page_token.is_empty() {
+        if records.len() < limit && !listed.next_page_token.is_empty() {
             print_stderr(&format!(
                 "to search further back, add --before {}",
                 listed.next_page_token
             ));
+        }
+        if self.since.or(self.until).is_some()
+            && let Some(warning) = listed.deleted_until_time.map(record::retention_warning)
+        {
+            print_stderr(&warning);
         }
         Ok(())
     }
@@ -190,13 +255,22 @@ fn past_or_pending(approval: &Approval) -> Vec<String> {
     vec![operation, requested, abbreviate(&approval.reason), ended]
 }
 
-/// One entry for each approval, after its short id: several lines in a terminal, one in a pipe.
-fn entries(approvals: &[Approval], entry: impl Fn(&Approval) -> Vec<String>) -> String {
+/// The same for a budget use. `show` takes approvals only, so the context is here too.
+fn budget_use(used: &AllowedEvent) -> Vec<String> {
+    let (state, style) = ("ALLOWED", colour(ApprovalState::Consumed));
+    let context = record::context_json(used.context.as_ref()).unwrap_or_default();
+    vec![
+        format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", Sentence(&used.title)),
+        format!("requested {} by {}", times::date(used.time), record::budget_user(used, quoted)),
+        abbreviate(&used.reason),
+        format!("allowed {}", record::budget_share(used, quoted)),
+        format!("context {}", shorten(Sentence(&context).to_string())),
+    ]
+}
+
+/// An entry after its short id: several lines in a terminal, one in a pipe.
+fn entry(id: &str, mut parts: Vec<String>) -> String {
     let between = if io::stdout().is_terminal() { format!("\n{INDENT}") } else { "  ".to_owned() };
-    let width = INDENT.len();
-    let lines = |approval: &Approval| {
-        let parts: Vec<_> = entry(approval).into_iter().filter(|part| !part.is_empty()).collect();
-        format!("{:width$}{}\n", short(&approval.id), parts.join(&between))
-    };
-    approvals.iter().map(lines).collect()
+    parts.retain(|part| !part.is_empty());
+    format!("{:width$}{}\n", short(id), parts.join(&between), width = INDENT.len())
 }

@@ -35,6 +35,7 @@ fn logs() -> impl Strategy<Value = Log> {
             epoch,
             floor,
             floor_tag,
+            floor_time: None,
             head: floor + more,
             head_tag,
         },

@@ -127,7 +127,14 @@ mod tests {
     }
 
     fn log() -> Log {
-        Log { epoch: Uuid::from_u128(7), floor: 4, floor_tag: 44, head: 12, head_tag: 1 }
+        Log {
+            epoch: Uuid::from_u128(7),
+            floor: 4,
+            floor_tag: 44,
+            floor_time: None,
+            head: 12,
+            head_tag: 1,
+        }
     }
 
     #[test]

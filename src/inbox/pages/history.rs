@@ -1,12 +1,19 @@
 //! The history: who decided what, when and why.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
-use approval_api::names::{Action, OnBehalfOf, WorkspaceId};
-use approval_core::{approval::State as ApprovalState, error::Error, policy::Policy};
+use approval_api::{
+    display::record::retention_warning,
+    names::{Action, OnBehalfOf, WorkspaceId},
+};
+use approval_core::{
+    approval::{State as ApprovalState, budget::AllowedEvent, period::Period},
+    error::Error,
+    policy::Policy,
+};
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
-use jiff::{civil::Date, tz::TimeZone};
+use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
@@ -16,16 +23,18 @@ use crate::{
         auth::session::CurrentUser,
         form::FormFields,
         view::{
+            budget_use::BudgetUseRow,
             buttons::Buttons,
             card::Card,
             layout::{Layout, Problem, render},
         },
     },
-    proto::links::link,
+    proto::{convert, links::link},
     rpc::read::ApprovalQuery,
+    store::approvals::listing::BudgetUses,
 };
 
-/// Approvals on a page.
+/// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;
 
 /// The states to choose from. Pending requests are on the list.
@@ -38,6 +47,14 @@ const STATES: [ApprovalState; 6] = [
     ApprovalState::Revoked,
 ];
 
+/// The query fields that the links to older rows and to the export keep.
+const FILTER_FIELDS: [&str; 6] = ["state", "action", "workspace", "person", "since", "until"];
+
+enum HistoryRow {
+    Approval(Box<Card>),
+    BudgetUse(Box<BudgetUseRow>),
+}
+
 #[derive(Template)]
 #[template(path = "history.html")]
 struct HistoryPage {
@@ -45,7 +62,9 @@ struct HistoryPage {
     namespace: String,
     /// Whether the person can choose an organisation.
     has_namespaces: bool,
-    cards: Vec<Card>,
+    rows: Vec<HistoryRow>,
+    export_link: String,
+    retention_warning: Option<String>,
     states: Vec<Choice>,
     filters: Filters,
     /// How far back this page was searched, if that took too long to fill it.
@@ -74,6 +93,8 @@ pub(in crate::inbox) struct Filters {
     pub(in crate::inbox) actions: Vec<Choice>,
     pub(in crate::inbox) workspace: String,
     pub(in crate::inbox) person: String,
+    /// The first and the last day, both included.
+    pub(in crate::inbox) since: String,
     pub(in crate::inbox) until: String,
 }
 
@@ -84,6 +105,7 @@ impl Filters {
             actions: choices(query, "action", policy.actions().keys().map(Action::as_str)),
             workspace: query.get("workspace").to_owned(),
             person: query.get("person").to_owned(),
+            since: query.get("since").to_owned(),
             until: query.get("until").to_owned(),
         }
     }
@@ -95,33 +117,58 @@ pub(in crate::inbox) async fn page(
     query: FormFields,
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
-    let states = match query.get("state") {
-        "" => Ok(STATES.to_vec()),
-        state => ApprovalState::parse(state).map(|state| vec![state]),
-    };
-    let states = states.map_err(|why| problem(Error::invalid("state", why)))?;
-    let (search, before) = search(&query, states).map_err(problem)?;
+    let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
     let found = inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?;
     let (policy, now) = (&user.caller.policy, user.now);
-    let card = |approval| Card::new(approval, Buttons::Nothing(""), policy, now);
+    let mut rows = Vec::new();
+    for approval in &found.approvals {
+        let card = Card::new(approval, Buttons::Nothing(""), policy, now);
+        rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
+    }
+    for logged in &found.uses {
+        let has_receipt = inbox.service.store.has_leaves();
+        let row = BudgetUseRow::new(logged, &user.namespace, policy, has_receipt);
+        rows.push((logged.event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
+    }
+    rows.sort_by_key(|(id, _)| Reverse(*id));
+    let fields = FILTER_FIELDS.map(|name| (name, query.get(name)));
+    let fields: Vec<_> = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let older = found.rest.map(|last| {
         let last = last.to_string();
-        let fields = ["state", "action", "workspace", "person"].map(|name| (name, query.get(name)));
-        let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-        let fields: Vec<(&str, &str)> = fields.chain([("before", last.as_str())]).collect();
-        link("/history", &user.namespace, &fields)
+        link("/history", &user.namespace, &[&fields[..], &[("before", last.as_str())]].concat())
     });
+    let states = STATES.iter().map(|state| state.as_str()).chain([AllowedEvent::TYPE_NAME]);
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
         has_namespaces: user.caller.is_in_many_namespaces(),
-        cards: found.approvals.iter().map(card).collect(),
-        states: choices(&query, "state", STATES.iter().map(|state| state.as_str())),
+        export_link: link("/history.csv", &user.namespace, &fields),
+        retention_warning: found.deleted_until.map(convert::timestamp).map(retention_warning),
+        states: choices(&query, "state", states),
         filters: Filters::new(&query, policy),
-        searched: found.rest.filter(|_| found.approvals.len() < PAGE_SIZE).and_then(time_of),
+        searched: found.rest.filter(|_| rows.len() < PAGE_SIZE).and_then(time_of),
+        rows: rows.into_iter().map(|(_, row)| row).collect(),
         older,
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// Like [`search`], for the state that the query names. Without one, it selects budget uses and the
+/// approvals in `default_states`.
+pub(super) fn search_by_state(
+    query: &FormFields,
+    default_states: &[ApprovalState],
+) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
+    let (states, budget_uses) = match query.get("state") {
+        "" => (default_states.to_vec(), BudgetUses::Included),
+        AllowedEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
+        state => {
+            let state = ApprovalState::parse(state).map_err(|why| Error::invalid("state", why))?;
+            (vec![state], BudgetUses::Excluded)
+        }
+    };
+    let (search, before) = search(query, states)?;
+    Ok((ApprovalQuery { budget_uses, ..search }, before))
 }
 
 /// The filter of a query for approvals in some states, and the id before which the list begins.
@@ -142,38 +189,40 @@ pub(in crate::inbox) fn search(
         "" => Vec::new(),
         id => vec![WorkspaceId::parse(id).map_err(|why| invalid("workspace", why))?],
     };
-    let before = match (query.get("before"), query.get("until")) {
-        ("", "") => None,
-        ("", until) => {
-            Some(first_id_after(until).ok_or_else(|| invalid("until", "is no date".to_owned()))?)
-        }
-        (id, _) => Some(Uuid::try_parse(id).map_err(|why| invalid("before", why.to_string()))?),
+    let before = match query.get("before") {
+        "" => None,
+        id => Some(Uuid::try_parse(id).map_err(|why| invalid("before", why.to_string()))?),
     };
-    Ok((ApprovalQuery { workspaces, include_descendants: true, states, actions, person }, before))
+    let time = |field: &str, days_later| match query.get(field) {
+        "" => Ok(None),
+        day => {
+            let time = midnight(day, days_later).map(Some);
+            time.ok_or_else(|| invalid(field, "is not a date".to_owned()))
+        }
+    };
+    let period = Period::new(time("since", 0)?, time("until", 1)?);
+    let period = period.map_err(|why| invalid("until", why))?;
+    let search = ApprovalQuery {
+        workspaces,
+        include_descendants: true,
+        states,
+        actions,
+        person,
+        period,
+        budget_uses: BudgetUses::Excluded,
+    };
+    Ok((search, before))
 }
 
-/// The smallest id of an approval that was requested after a day: ids begin with the time in
-/// milliseconds (RFC 9562, section 5.7).
-fn first_id_after(day: &str) -> Option<Uuid> {
-    let next = day.parse::<Date>().ok()?.tomorrow().ok()?;
-    let time = next.to_zoned(TimeZone::UTC).ok()?.timestamp().as_millisecond();
-    Some(Uuid::from_u128(u128::try_from(time).ok()? << 80))
+/// The start of a day in UTC, or of a later one. `None` outside the years 1 to 9999.
+fn midnight(day: &str, days_later: i8) -> Option<Timestamp> {
+    let day = day.parse::<Date>().ok().filter(|day| day.year() > 0)?;
+    let day = day.checked_add(days_later.days()).ok()?;
+    Some(day.to_zoned(TimeZone::UTC).ok()?.timestamp())
 }
 
 /// The time in an id.
 fn time_of(id: Uuid) -> Option<ProtoTimestamp> {
     let (seconds, _) = id.get_timestamp()?.to_unix();
     Some(ProtoTimestamp { seconds: seconds.cast_signed(), nanos: 0 })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn first_id_after_a_date_is_at_the_next_midnight() {
-        let id = first_id_after("2026-12-17").expect("a day");
-        assert_eq!(id.to_string(), "01a28672-cc00-0000-0000-000000000000");
-        assert_eq!(first_id_after("yesterday"), None);
-    }
 }

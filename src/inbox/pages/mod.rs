@@ -2,6 +2,7 @@
 
 pub(super) mod approval;
 pub(super) mod decide;
+pub(super) mod export;
 pub(super) mod history;
 pub(super) mod passkeys;
 pub(super) mod pending_list;

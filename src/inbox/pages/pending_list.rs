@@ -32,8 +32,8 @@ use crate::{
 const PAGE_SIZE: usize = 1_000;
 
 /// The fields of a query that the links of this page keep.
-const FILTER_FIELDS: [&str; 7] =
-    ["words", "action", "workspace", "person", "until", REQUESTER, ON_BEHALF_OF];
+const FILTER_FIELDS: [&str; 8] =
+    ["words", "action", "workspace", "person", "since", "until", REQUESTER, ON_BEHALF_OF];
 
 #[derive(Template)]
 #[template(path = "waiting.html")]

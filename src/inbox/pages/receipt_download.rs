@@ -1,4 +1,4 @@
-//! The receipt of an approval, to download.
+//! The receipt of an approval or a budget use, to download.
 
 use std::sync::Arc;
 
@@ -10,7 +10,10 @@ use axum::{
 };
 use uuid::Uuid;
 
-use crate::inbox::{Inbox, auth::session::CurrentUser, view::layout::Problem};
+use crate::{
+    auth::permissions::Rpc,
+    inbox::{Inbox, auth::session::CurrentUser, view::layout::Problem},
+};
 
 pub(in crate::inbox) async fn download(
     State(inbox): State<Arc<Inbox>>,
@@ -41,14 +44,19 @@ pub(in crate::inbox) async fn download(
 impl Inbox {
     /// The receipt of an approval, if the person can see all that it names.
     async fn receipt(&self, user: &CurrentUser, id: Uuid) -> Result<Option<Receipt>, Error> {
-        let (_, details) = self.read(user, id).await?;
-        if !details.has_receipt {
-            return Ok(None);
+        let lister = user.caller.calling(Rpc::ListApprovals);
+        // A use names no workspace but its own.
+        let mut visible_workspaces = None;
+        if !self.service.has_visible_use(&lister, &user.namespace, id).await? {
+            let (_, details) = self.read(user, id).await?;
+            if !details.has_receipt {
+                return Ok(None);
+            }
+            visible_workspaces = details.visible_workspaces;
         }
         let store = self.service.store.for_reader(&user.caller.principal);
         match store.trees(Some(&user.namespace)).await?.first() {
             Some(tree) => {
-                let visible_workspaces = details.visible_workspaces;
                 let named = |workspace: &str| {
                     visible_workspaces.as_ref().is_none_or(|visible_workspaces| {
                         visible_workspaces.iter().any(|one| one.as_str() == workspace)

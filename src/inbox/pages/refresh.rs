@@ -1,13 +1,9 @@
 //! Tells open pages how much has changed, by server-sent events. The page then fetches itself
 //! again, or offers to do so. So nothing is shown here.
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, PoisonError, Weak},
-    time::Duration,
-};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use approval_api::{names::Principal, proto::WatchApprovalsRequest};
+use approval_api::proto::WatchApprovalsRequest;
 use axum::{
     body::Body,
     extract::State,
@@ -15,7 +11,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{FutureExt, stream};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -25,7 +20,7 @@ use crate::{
 };
 
 /// Most open pages of one person that listen. Hidden pages do not.
-const MAX_STREAMS_PER_PERSON: usize = 10;
+pub(in crate::inbox) const MAX_STREAMS_PER_PERSON: usize = 10;
 
 /// The shortest interval between two messages. Changes within it are reported together.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +39,7 @@ pub(in crate::inbox) async fn stream(
 ) -> Response {
     let service = &inbox.service;
     let caller = user.caller.calling(Rpc::WatchApprovals);
-    let Ok(permit) = inbox.refresh_streams(&caller.principal).try_acquire_owned() else {
+    let Some(permit) = inbox.refresh_streams.try_acquire(&caller.principal) else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
@@ -68,20 +63,6 @@ pub(in crate::inbox) async fn stream(
     });
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     (kind, Body::from_stream(messages)).into_response()
-}
-
-impl Inbox {
-    /// The semaphore that limits a person's open streams.
-    fn refresh_streams(&self, principal: &Principal) -> Arc<Semaphore> {
-        let mut all = self.refresh_streams.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, permits| permits.strong_count() > 0);
-        let known = all.get(principal).and_then(Weak::upgrade);
-        known.unwrap_or_else(|| {
-            let permits = Arc::new(Semaphore::new(MAX_STREAMS_PER_PERSON));
-            all.insert(principal.clone(), Arc::downgrade(&permits));
-            permits
-        })
-    }
 }
 
 /// The next message. None if the subscription has ended, for example because the person has no role

@@ -1,5 +1,6 @@
 //! The parts that several pages show.
 
+pub(super) mod budget_use;
 pub(super) mod buttons;
 pub(super) mod card;
 pub(super) mod change;

@@ -96,7 +96,7 @@ impl ApprovalService {
             return Ok(true);
         }
         let workspaces = Selection::These(vec![workspace.clone()]);
-        let filter = Filter { workspaces, states: Vec::new(), actions: Vec::new(), person: None };
+        let filter = Filter { workspaces, ..Filter::default() };
         Ok(!store.approvals(namespace, &filter, None, 1).await?.approvals.is_empty()
             || store.has_budget_use(namespace, |_, _, id| id == Some(workspace.as_str())).await?)
     }

@@ -119,7 +119,7 @@ impl Update {
                     Message::WorkspaceEvent(convert::workspace_event(logged.revision, event))
                 }
                 Entry::Allowed(event) => {
-                    Message::AllowedEvent(convert::allowed_event(logged.revision, event))
+                    Message::AllowedEvent(convert::allowed_event(logged.revision, event, policy)?)
                 }
                 Entry::Stop(event) => {
                     Message::StopEvent(convert::stop_event(logged.revision, event))
@@ -188,14 +188,19 @@ impl EventFilter {
         scope.covers(&logged.path) && scope.covers(&logged.origin)
     }
 
-    /// Whether the subscriber has requested the approval. It does not learn before which other
-    /// workspaces it was brought.
+    /// Whether the subscriber has requested the approval or used the budget. It does not learn
+    /// before which other workspaces an approval was brought.
     fn is_own(&self, logged: &LoggedEvent) -> bool {
-        logged.approval_event().is_some_and(|event| {
-            let operation = &event.approval.request.operation;
-            self.read_scope.requested_by.as_ref() == Some(&operation.requested_by)
-                && event.workspace_id == operation.workspace_id
-        })
+        let subscriber = self.read_scope.requested_by.as_ref();
+        match &logged.entry {
+            Entry::Approval(event) => {
+                let operation = &event.approval.request.operation;
+                subscriber == Some(&operation.requested_by)
+                    && event.workspace_id == operation.workspace_id
+            }
+            Entry::Allowed(event) => subscriber == Some(&event.actor),
+            Entry::Workspace(_) | Entry::Stop(_) => false,
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Erases what a closed approval says about people. Its leaves and their hashes stay.
+//! Erases what a closed approval or a budget use says about people. The leaves stay.
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{leaf::Texts, tree::Hash};
@@ -8,14 +8,14 @@ use uuid::Uuid;
 use super::columns;
 use crate::store::{
     Store, StoreError,
-    client::rows::Columns,
-    evidence::leaves::{self, APPROVALS, EVENTS},
+    client::{rows::Columns, transaction::Transaction},
+    evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},
 };
 
 /// Why nothing was erased.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotErased {
-    /// There is no such approval.
+    /// There is no such approval or budget use.
     Missing,
     /// It is open, or its denial still refuses the same request.
     InForce,
@@ -70,9 +70,28 @@ const ERASE_RUN: &str =
 UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
 WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
 
+const LOCK_USE: &str = "-- lock_use_to_erase(): and whether it was erased
+SELECT u.request_hash = decode(repeat('00', 32), 'hex')
+FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2 FOR UPDATE";
+
+/// A run does not name its use, so it is found by its hash. All parts see the use as it was.
+const ERASE_USE: &str = "-- erase_use(): the principal, the amount and the key stay, so the budget still counts it
+WITH used AS (
+    SELECT u.revision, u.request_hash FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
+), erased_event AS (
+    UPDATE approval_authority.events AS e SET salt = NULL, private_hash = $3, requester = NULL, note = NULL,
+        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32))
+    FROM used WHERE e.namespace = $1 AND e.revision = used.revision
+), erased_run AS (
+    UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title' FROM used
+    WHERE s.namespace = $1 AND s.last_run ->> 'approval_id' IS NULL AND s.last_run ->> 'operation' = encode(used.request_hash, 'hex')
+)
+UPDATE approval_authority.budget_uses AS u SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
+WHERE u.namespace = $1 AND u.id = $2";
+
 impl Store {
-    /// Erases the names, the reasons and the context of a closed approval. For the schema's owner:
-    /// the service may not do this.
+    /// Erases the names, the reasons and the context of a closed approval, or the person, the
+    /// reason and the context of a budget use. Only the schema's owner may do this.
     pub async fn erase(
         &self,
         namespace: &Namespace,
@@ -82,7 +101,7 @@ impl Store {
         let name = namespace.as_str();
         let locked = tx.rows(LOCK, &[&name, &id]).await?;
         let refusal = match locked.first().map(|row| (row.get(0), row.get(1))) {
-            None => Some(NotErased::Missing),
+            None => return erase_use(tx, name, id).await,
             Some((true, _)) => Some(NotErased::InForce),
             Some((false, true)) => Some(NotErased::Already),
             Some((false, false)) => None,
@@ -114,11 +133,41 @@ impl Store {
     }
 }
 
+async fn erase_use(
+    tx: Transaction,
+    namespace: &str,
+    id: Uuid,
+) -> Result<Result<(), NotErased>, StoreError> {
+    let locked = tx.rows(LOCK_USE, &[&namespace, &id]).await?;
+    let refusal = match locked.first().map(|row| row.get(0)) {
+        None => Some(NotErased::Missing),
+        Some(true) => Some(NotErased::Already),
+        Some(false) => None,
+    };
+    if let Some(refusal) = refusal {
+        tx.rollback().await?;
+        return Ok(Err(refusal));
+    }
+    // Retention deletes the event first if the budget's window is longer.
+    let rows = tx.rows(USE_EVENT, &[&namespace, &id]).await?;
+    let event = rows.first().map(leaves::plain_event).transpose()?;
+    let sealed = event.and_then(|event| Some((event.use_texts(), event.leaf_hash?)));
+    let hash = sealed.map(|(texts, leaf_hash)| private_hash(texts.ok_or_else(altered)?, leaf_hash));
+    let hash = hash.transpose()?;
+    tx.with_timeout(tx.execute(ERASE_USE, &[&namespace, &id, &hash])).await?;
+    tx.commit().await?;
+    Ok(Ok(()))
+}
+
+fn altered() -> StoreError {
+    StoreError::corrupt("an event was altered; run `approval-authority audit`")
+}
+
 /// The hash that a leaf has of its private part. Nothing is erased that was altered: the proof of
 /// it would be gone.
 fn private_hash(texts: Texts, leaf_hash: Hash) -> Result<Vec<u8>, StoreError> {
     if texts.hash() != leaf_hash {
-        return Err(StoreError::corrupt("an event was altered; run `approval-authority audit`"));
+        return Err(altered());
     }
     Ok(texts.private_hash.to_vec())
 }

@@ -1,12 +1,19 @@
-//! Lists of approvals, in pages.
+//! Lists of approvals and budget uses, in pages.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+};
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
-use approval_core::approval::{Approval, ApprovalKey, State, case_fold::fold};
+use approval_core::approval::{Approval, ApprovalKey, State, case_fold::fold, period::Period};
+use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::newest::{ListSource, ListedApproval, newest};
+use super::{
+    newest::{ListSource, ListedApproval, newest, newest_that_ran},
+    uses::{self, LoggedUse},
+};
 use crate::store::{
     Lease, Store, StoreError, approvals,
     log::{self, Log},
@@ -14,18 +21,30 @@ use crate::store::{
 };
 
 /// Selects approvals. An empty list selects all.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Filter {
     pub workspaces: Selection,
     pub states: Vec<State>,
     pub actions: Vec<Action>,
     /// A part of the name of somebody who requested or decided it.
     pub person: Option<OnBehalfOf>,
+    pub period: Period,
+    pub budget_uses: BudgetUses,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Whether a list has budget uses. They have no state, so [`Filter::states`] does not apply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BudgetUses {
+    #[default]
+    Excluded,
+    Included,
+    Only,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Selection {
     /// All, also those that are not in the tree.
+    #[default]
     All,
     These(Vec<WorkspaceId>),
     /// These, and all below them.
@@ -48,10 +67,14 @@ pub struct Page {
     /// The approvals, newest first. There can be more even if the page is short or empty: see
     /// `rest`.
     pub approvals: Vec<Approval>,
-    /// The list continues with approvals older than this. None: it ends.
+    /// The budget uses in the same range of ids, newest first.
+    pub uses: Vec<LoggedUse>,
+    /// The list continues with ids below this one. None: it ends.
     pub rest: Option<Uuid>,
     /// The log at the time of reading. Later changes are after its head.
     pub log: Log,
+    /// Set if retention has deleted part of the period: records up to this time can be missing.
+    pub deleted_until: Option<Timestamp>,
 }
 
 /// Up to this many workspaces, the approvals of each are read through its own index range.
@@ -68,7 +91,7 @@ const MAX_SCANNED_APPROVALS: usize = 10_000;
 const MAX_PAGE_CONTEXT_BYTES: i32 = 1024 * 1024;
 
 impl Store {
-    /// At most `size` approvals older than `before`, newest first.
+    /// At most `size` approvals and budget uses older than `before`, newest first.
     pub async fn approvals(
         &self,
         namespace: &Namespace,
@@ -77,10 +100,9 @@ impl Store {
         size: usize,
     ) -> Result<Page, StoreError> {
         let tx = self.begin_snapshot().await?;
-        let log = log::read(&tx, namespace).await?;
-        let (approvals, rest) = page(&tx, namespace, filter, before, size).await?;
+        let page = page(&tx, namespace, filter, before, size).await?;
         tx.rollback().await?;
-        Ok(Page { approvals, rest, log })
+        Ok(page)
     }
 }
 
@@ -90,17 +112,30 @@ async fn page(
     filter: &Filter,
     before: Option<Uuid>,
     size: usize,
-) -> Result<(Vec<Approval>, Option<Uuid>), StoreError> {
-    let before = before.unwrap_or(Uuid::max());
+) -> Result<Page, StoreError> {
+    let log = log::read(on, namespace).await?;
+    // Ids have whole milliseconds, so the one in which the period ends is searched too.
+    let end = filter.period.until.map_or(Uuid::max(), |time| first_id(time.as_millisecond() + 1));
+    let before = before.map_or(end, |before| before.min(end));
     // One approval more than the page tells whether the list continues.
     let search = PageScan { on, namespace, filter };
-    let ScanResult { listed, searched_to } = search.find(before, size + 1).await?;
+    let ScanResult { mut listed, searched_to } = search.find(before, size + 1).await?;
     let count = count_within_byte_limit(&listed).min(size);
-    let keys: Vec<ApprovalKey> =
-        listed.iter().take(count).map(|one| (namespace.clone(), one.id)).collect();
+    let continues = count < listed.len();
+    listed.truncate(count);
+    let rest = if continues { listed.last().map(|last| last.id) } else { searched_to };
+    let (approvals, uses): (Vec<_>, Vec<_>) = listed.iter().partition(|one| one.state.is_some());
+    let keys: Vec<ApprovalKey> = approvals.iter().map(|one| (namespace.clone(), one.id)).collect();
+    let use_ids: Vec<Uuid> = uses.iter().map(|one| one.id).collect();
     let approvals = approvals::find(on, &keys).await?.into_values().rev().collect();
-    let rest = if count < listed.len() { keys.last().map(|(_, id)| *id) } else { searched_to };
-    Ok((approvals, rest))
+    let uses = uses::find(on, namespace, &use_ids).await?;
+    let deleted_until = log.floor_time.filter(|time| filter.period.is_cut_by(*time));
+    Ok(Page { approvals, uses, rest, log, deleted_until })
+}
+
+/// The smallest id of a millisecond since 1970: ids begin with it (RFC 9562, section 5.7).
+fn first_id(millisecond: i64) -> Uuid {
+    Uuid::from_u128(u128::try_from(millisecond).unwrap_or(0) << 80)
 }
 
 /// How many approvals fit on a page with their contexts; at least one.
@@ -135,28 +170,65 @@ impl PageScan<'_> {
         let mut is_selected: HashMap<WorkspaceId, bool> = HashMap::new();
         let (mut listed, mut searched, mut size) = (Vec::new(), 0, wanted.min(MAX_WINDOW_SIZE));
         while searched < MAX_SCANNED_APPROVALS {
-            let (on, namespace, with_names) = (self.on, self.namespace, person.is_some());
-            let window = newest(on, namespace, &source, before, size, with_names).await?;
+            let (window, next) = self.window(&source, before, size).await?;
             let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
             let unknown: HashSet<WorkspaceId> = unknown.map(|one| one.workspace.clone()).collect();
             is_selected.extend(self.selected(Vec::from_iter(unknown)).await?);
-            let (is_full, last) = (window.len() == size, window.last().map(|last| last.id));
             listed.extend(window.into_iter().filter(|one| {
-                let Filter { states, actions, .. } = self.filter;
+                let Filter { states, actions, period, .. } = self.filter;
                 let is_about = |person: &String| fold(&one.names).contains(person);
                 is_selected.get(&one.workspace) == Some(&true)
-                    && (states.is_empty() || states.contains(&one.state))
+                    && (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
+                    && period.includes(one.request_time, one.run_time)
                     && (actions.is_empty() || actions.contains(&one.action))
                     && person.as_ref().is_none_or(is_about)
             }));
-            match last {
-                Some(last) if is_full && listed.len() < wanted => before = last,
+            match next {
+                Some(next) if listed.len() < wanted => before = next,
                 Some(_) | None => return Ok(ScanResult { listed, searched_to: None }),
             }
             searched += size;
             size = (4 * size).min(MAX_WINDOW_SIZE);
         }
         Ok(ScanResult { listed, searched_to: Some(before) })
+    }
+
+    /// At most `size` candidates older than `before`, newest first, and the id below which there
+    /// may be more.
+    ///
+    /// What was requested in the period is a range of ids. Below that range are the approvals that
+    /// were requested earlier and ran in the period.
+    async fn window(
+        &self,
+        source: &ListSource,
+        before: Uuid,
+        size: usize,
+    ) -> Result<(Vec<ListedApproval>, Option<Uuid>), StoreError> {
+        let Self { on, namespace, filter } = *self;
+        let Filter { states, person, period, budget_uses, .. } = filter;
+        let with_names = person.is_some();
+        let last_if_full = |window: &[ListedApproval]| window.get(size - 1).map(|last| last.id);
+        let start = period.since.map_or(Uuid::nil(), |time| first_id(time.as_millisecond()));
+        let lists_earlier_requests = !start.is_nil()
+            && *budget_uses != BudgetUses::Only
+            && (states.is_empty() || states.contains(&State::Consumed));
+        if lists_earlier_requests && before <= start {
+            let window = newest_that_ran(on, namespace, *period, before, size, with_names).await?;
+            let next = last_if_full(&window);
+            return Ok((window, next));
+        }
+        let mut window = Vec::new();
+        if *budget_uses != BudgetUses::Only {
+            window = newest(on, namespace, source, start..before, size, with_names).await?;
+        }
+        if *budget_uses != BudgetUses::Excluded {
+            let ids = last_if_full(&window).unwrap_or(start)..before;
+            window.extend(uses::newest(on, namespace, source, ids, size, with_names).await?);
+            window.sort_by_key(|one| Reverse(one.id));
+            window.truncate(size);
+        }
+        let next = last_if_full(&window).or(lists_earlier_requests.then_some(start));
+        Ok((window, next))
     }
 
     /// The smallest source that has all selected approvals.

@@ -20,6 +20,7 @@ pub mod erase;
 pub mod listing;
 pub(super) mod newest;
 pub(super) mod pending;
+pub mod uses;
 
 /// Approvals that are read at once.
 const CHUNK_SIZE: i64 = 1_000;

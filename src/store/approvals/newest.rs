@@ -1,12 +1,13 @@
 //! The newest approvals of a namespace: of all, of the open ones, or of those in some workspaces.
 //!
-//! Ids are UUIDv7, and so in order of time. There are four statements because each reads another
+//! Ids are UUIDv7, and so in order of time. There are several statements because each reads another
 //! index, and names all its columns.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::{Action, Namespace, WorkspaceId};
-use approval_core::approval::State;
+use approval_core::approval::{State, period::Period};
+use jiff::Timestamp;
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
@@ -21,7 +22,7 @@ use crate::store::{
 macro_rules! listed {
     ($with_names:literal) => {
         concat!(
-            "a.id, a.workspace_id, a.action, a.state, ",
+            "a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, ",
  columns::text_bytes!(),
  " AS text_bytes, CASE WHEN ",
             $with_names,
@@ -37,14 +38,14 @@ const OF_ALL: &str = concat!(
 SELECT ",
     listed!("$4"),
     " FROM approval_authority.approvals AS a
-WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT $3"
+WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a.id DESC LIMIT $3"
 );
 
 const OF_OPEN: &str = concat!(
     "-- newest_open_approvals()
-SELECT a.id, a.workspace_id, a.action, a.state, a.text_bytes, a.names FROM (
+SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = $1 AND o.approval_id < $2 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
+    WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
 ) AS o
 CROSS JOIN LATERAL (
     SELECT ",
@@ -58,13 +59,13 @@ ORDER BY a.id DESC"
 /// `max_pending` keeps them few.
 const OPEN_OF_WORKSPACES: &str = concat!(
     "-- newest_open_approvals_of_workspaces()
-SELECT a.id, a.workspace_id, a.action, a.state, a.text_bytes, a.names FROM (
+SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
         SELECT o.approval_id FROM approval_authority.open_approvals AS o
         WHERE o.namespace = $1 AND o.workspace_id = w.workspace_id OFFSET 0
     ) AS o
-    WHERE o.approval_id < $2 ORDER BY o.approval_id DESC LIMIT $3
+    WHERE o.approval_id < $2 AND o.approval_id >= $6 ORDER BY o.approval_id DESC LIMIT $3
 ) AS o
 CROSS JOIN LATERAL (
     SELECT ",
@@ -88,10 +89,9 @@ WITH heads AS MATERIALIZED (
     ) AS c
     ORDER BY c.id DESC LIMIT $3
 ), oldest AS MATERIALIZED (
-    SELECT coalesce((SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $3 - 1 LIMIT 1),
-        '00000000-0000-0000-0000-000000000000') AS id
+    SELECT greatest((SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $3 - 1 LIMIT 1), $6::uuid) AS id
 )
-SELECT c.id, c.workspace_id, c.action, c.state, c.text_bytes, c.names FROM heads AS h
+SELECT c.id, c.workspace_id, c.action, c.state, c.create_time, c.consume_time, c.text_bytes, c.names FROM heads AS h
 CROSS JOIN oldest AS o
 CROSS JOIN LATERAL (
     SELECT ",
@@ -103,12 +103,34 @@ CROSS JOIN LATERAL (
 ORDER BY c.id DESC LIMIT $3"
 );
 
-/// An approval in a list.
+/// This passes over the index entry of each run in the period, but reads no other table for them.
+const RAN_IN: &str = concat!(
+    "-- newest_approvals_that_ran(): in a period
+SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+    SELECT e.approval_id FROM (
+        SELECT e.approval_id FROM approval_authority.events AS e
+        WHERE e.namespace = $1 AND e.type = 'CONSUMED' AND e.consume_time >= coalesce($5::timestamptz, '-infinity')
+            AND e.consume_time < coalesce($6::timestamptz, 'infinity') AND e.approval_id < $2
+        ORDER BY e.namespace, e.consume_time OFFSET 0
+    ) AS e ORDER BY e.approval_id DESC LIMIT $3
+) AS e
+CROSS JOIN LATERAL (
+    SELECT ",
+    listed!("$4"),
+    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = e.approval_id OFFSET 0
+) AS a
+ORDER BY a.id DESC"
+);
+
+/// An approval or a budget use in a list.
 pub(in crate::store) struct ListedApproval {
     pub id: Uuid,
     pub workspace: WorkspaceId,
     pub action: Action,
-    pub state: State,
+    /// `None`: it is a budget use.
+    pub state: Option<State>,
+    pub request_time: Timestamp,
+    pub run_time: Option<Timestamp>,
     pub text_bytes: i32,
     /// Those who requested and decided it, one on each line, if they were asked for.
     pub names: String,
@@ -126,39 +148,63 @@ pub(in crate::store) enum ListSource {
     OpenOf(Vec<WorkspaceId>),
 }
 
-/// At most `limit` approvals that are older than `before`, newest first.
+/// At most `limit` approvals with ids in a range, newest first.
 pub(in crate::store) async fn newest(
     on: &Lease,
     namespace: &Namespace,
     source: &ListSource,
-    before: Uuid,
+    ids: Range<Uuid>,
     limit: usize,
     with_names: bool,
 ) -> Result<Vec<ListedApproval>, StoreError> {
     let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
+    let Range { start, end: before } = ids;
+    let of_all: [&(dyn ToSql + Sync); 5] = [&namespace, &before, &limit, &with_names, &start];
     let rows = match source {
-        ListSource::All => on.rows(OF_ALL, &[&namespace, &before, &limit, &with_names]).await?,
-        ListSource::Open => on.rows(OF_OPEN, &[&namespace, &before, &limit, &with_names]).await?,
+        ListSource::All => on.rows(OF_ALL, &of_all).await?,
+        ListSource::Open => on.rows(OF_OPEN, &of_all).await?,
         ListSource::Of(workspaces) | ListSource::OpenOf(workspaces) => {
             let is_open = matches!(source, ListSource::OpenOf(_));
             // Duplicates would be listed twice.
             let workspaces = BTreeSet::from_iter(workspaces.iter().map(WorkspaceId::as_str));
             let workspaces = Vec::from_iter(workspaces);
-            let parameters: [&(dyn ToSql + Sync); 5] =
-                [&namespace, &before, &limit, &workspaces, &with_names];
+            let parameters: [&(dyn ToSql + Sync); 6] =
+                [&namespace, &before, &limit, &workspaces, &with_names, &start];
             on.rows(if is_open { OPEN_OF_WORKSPACES } else { OF_WORKSPACES }, &parameters).await?
         }
     };
     rows.iter().map(listed).collect()
 }
 
-fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
+/// At most `limit` approvals older than `before` that were consumed in a period, newest first.
+pub(super) async fn newest_that_ran(
+    on: &Lease,
+    namespace: &Namespace,
+    period: Period,
+    before: Uuid,
+    limit: usize,
+    with_names: bool,
+) -> Result<Vec<ListedApproval>, StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 6] = [
+        &namespace.as_str(),
+        &before,
+        &sql_limit(limit),
+        &with_names,
+        &period.since,
+        &period.until,
+    ];
+    on.rows(RAN_IN, &parameters).await?.iter().map(listed).collect()
+}
+
+pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
     let mut columns = Columns::of(row);
     Ok(ListedApproval {
         id: columns.next()?,
         workspace: columns.name(WorkspaceId::parse)?,
         action: columns.name(Action::parse)?,
-        state: columns.name(State::parse)?,
+        state: columns.optional_name(State::parse)?,
+        request_time: columns.next()?,
+        run_time: columns.next()?,
         text_bytes: columns.next()?,
         names: columns.next()?,
     })

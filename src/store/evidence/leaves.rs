@@ -26,12 +26,33 @@ FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
 ORDER BY e.namespace, e.approval_id, e.version";
 
-/// The events without an approval. The same index finds them.
-pub(super) const PLAIN_EVENTS: &str = "-- plain_events_to_check()
-SELECT e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.note, e.event_time, e.actor, e.batch_id, e.leaf_hash,
+/// The columns of `events AS e` that `plain_event` reads.
+macro_rules! plain_columns {
+    () => {
+        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.note, e.event_time, e.actor, e.batch_id,
+    e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
-        e.replace_time, e.salt, e.private_hash)
-FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL";
+        e.replace_time)"
+    };
+}
+
+/// The events without an approval. The same index finds them.
+pub(super) const PLAIN_EVENTS: &str = concat!(
+    "-- plain_events_to_check()
+SELECT ",
+    plain_columns!(),
+    "
+FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL"
+);
+
+pub(in crate::store) const USE_EVENT: &str = concat!(
+    "-- event_of_use()
+SELECT ",
+    plain_columns!(),
+    "
+FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
+    SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2)"
+);
 
 /// Approvals from an id on.
 pub(in crate::store) const APPROVALS: &str = concat!(
@@ -178,8 +199,8 @@ pub(in crate::store) fn event<'a>(
     Ok(StoredEvent { revision, leaf, private, private_hash, leaf_hash })
 }
 
-/// Reads a row of `PLAIN_EVENTS`.
-pub(super) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
+/// Reads a row of `PLAIN_EVENTS` or `USE_EVENT`.
+pub(in crate::store) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
     let columns = &mut Columns::of(row);
     let revision = columns.next::<i64>()?.cast_unsigned();
     let leaf = PlainLeaf {
@@ -195,9 +216,9 @@ pub(super) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         actor: columns.next()?,
         batch_id: columns.next()?,
     };
-    let leaf_hash = hash(columns)?;
+    let (salt, private_hash, leaf_hash) = (hash(columns)?, hash(columns)?, hash(columns)?);
     match columns.next::<i32>()? {
-        0 => Ok(StoredPlainEvent { revision, leaf, leaf_hash }),
+        0 => Ok(StoredPlainEvent { revision, leaf, salt, private_hash, leaf_hash }),
         _ => Err(StoreError::corrupt("columns of an approval in the event of a workspace")),
     }
 }

@@ -1,7 +1,7 @@
 //! Reads what proves events: all of a log for an audit, or the events of one approval for a
 //! receipt.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{
@@ -9,17 +9,18 @@ use approval_core::evidence::{
     audit::{Audit, Log},
     checkpoint::{Checkpoint, InclusionProof},
     counts::Counts,
+    leaf::Texts,
     receipt::Receipt,
     tree::{Hash, Tiles, root_from_proof},
 };
-use futures_util::future::try_join_all;
+use futures_util::{TryStreamExt, future::try_join_all};
 use tokio::sync::Mutex;
 use tokio_postgres::{Client, Row, types::ToSql};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::{
-    leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS},
+    leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT},
     trees::Tree,
 };
 use crate::store::{Store, StoreError};
@@ -97,7 +98,9 @@ impl Store {
         for part in try_join_all(readers).await? {
             audit.add(part);
         }
-        for row in &client.query(PLAIN_EVENTS, &[&name]).await? {
+        // One by one, because budget uses can be many and have contexts.
+        let mut plain_events = pin!(client.query_raw(PLAIN_EVENTS, [name]).await?);
+        while let Some(row) = &plain_events.try_next().await? {
             match leaves::plain_event(row) {
                 Ok(event) => audit.check_plain_event(&event),
                 Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
@@ -106,8 +109,9 @@ impl Store {
         Ok(audit.end(checkpoints))
     }
 
-    /// The receipt of an approval below the last signed checkpoint. None: it has no events there,
-    /// retention has deleted the first one, or it names a workspace that `may_disclose` rejects.
+    /// The receipt of an approval or a budget use below the last signed checkpoint. None: it has no
+    /// events there, retention has deleted the first one, or it names a workspace that
+    /// `may_disclose` rejects.
     pub async fn receipt(
         &self,
         tree: &Tree,
@@ -121,17 +125,27 @@ impl Store {
         let name = tree.namespace.as_str();
         let approvals = lease.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
         let events = lease.rows(EVENTS, &[&name, &id, &id]).await?;
+        let uses = lease.rows(USE_EVENT, &[&name, &id]).await?;
         drop(lease);
+        if let Some(row) = uses.first() {
+            let event = leaves::plain_event(row)?;
+            let is_signed = event.leaf_hash.is_some() && event.revision <= checkpoint.size;
+            if !is_signed || !may_disclose(event.leaf.workspace_id) {
+                return Ok(None);
+            }
+            let texts = event.use_texts().ok_or_else(|| altered(event.revision))?;
+            let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
+            return Ok(Some(Receipt::new([(texts, proof)])));
+        }
         let Some(row) = approvals.first() else { return Ok(None) };
         let approval = leaves::approval(row)?;
         let mut entries = Vec::new();
         for row in &events {
             let mut event = leaves::event(row, Some(&approval))?;
-            let (index, size) = (event.revision - 1, checkpoint.size);
             if approval.id() != id
                 || event.leaf_hash.is_none()
                 || event.leaf.version as usize != entries.len() + 1
-                || index >= size
+                || event.revision > checkpoint.size
             {
                 break;
             }
@@ -139,21 +153,36 @@ impl Store {
             if !paths.chain([&event.leaf.workspace_id]).all(|workspace| may_disclose(workspace)) {
                 return Ok(None);
             }
-            let tiles = self.tiles(tree, &Tiles::for_proof(index, size)).await?;
-            let path = tiles
-                .proof(index, size)
-                .ok_or_else(|| StoreError::corrupt("tiles of a tree are missing"))?;
             let texts = event.texts().map_err(StoreError::corrupt)?;
-            if root_from_proof(texts.hash(), index, size, &path) != Some(checkpoint.root) {
-                return Err(StoreError::corrupt(format!(
-                    "revision {} was altered; run `approval-authority audit`",
-                    event.revision
-                )));
-            }
-            entries.push((texts, InclusionProof { index, path, checkpoint: note.clone() }));
+            let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
+            entries.push((texts, proof));
         }
         Ok((!entries.is_empty()).then(|| Receipt::new(entries)))
     }
+
+    /// Proves that an event is below a checkpoint, whose signed form is `note`.
+    async fn prove(
+        &self,
+        tree: &Tree,
+        checkpoint: &Checkpoint,
+        note: &str,
+        revision: u64,
+        texts: &Texts,
+    ) -> Result<InclusionProof, StoreError> {
+        let (index, size) = (revision - 1, checkpoint.size);
+        let tiles = self.tiles(tree, &Tiles::for_proof(index, size)).await?;
+        let path = tiles
+            .proof(index, size)
+            .ok_or_else(|| StoreError::corrupt("tiles of a tree are missing"))?;
+        if root_from_proof(texts.hash(), index, size, &path) != Some(checkpoint.root) {
+            return Err(altered(revision));
+        }
+        Ok(InclusionProof { index, path, checkpoint: note.to_owned() })
+    }
+}
+
+fn altered(revision: u64) -> StoreError {
+    StoreError::corrupt(format!("revision {revision} was altered; run `approval-authority audit`"))
 }
 
 /// The hashes of a level of a tree.

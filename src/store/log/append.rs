@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Entry, OperationResult},
-    evidence::leaf::{PlainLeaf, Seal},
+    evidence::{leaf::PlainLeaf, seal::Seal},
 };
 use jiff::Timestamp;
 use tokio_postgres::{

@@ -51,9 +51,13 @@ impl LoggedEvent {
         self.entry.of_approval()
     }
 
-    /// The length of its approval's texts.
+    /// The length of the texts that a requester or an approver chose.
     pub fn text_bytes(&self) -> usize {
-        self.approval_event().map_or(0, |event| event.approval.text_bytes())
+        match &self.entry {
+            Entry::Approval(event) => event.approval.text_bytes(),
+            Entry::Allowed(event) => event.text_bytes(),
+            Entry::Workspace(_) | Entry::Stop(_) => 0,
+        }
     }
 
     /// About how much memory the event uses.
@@ -281,7 +285,8 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 return Err(StoreError::corrupt("ALLOWED without its use or its actor"));
             };
             let on_behalf_of = requester.map(OnBehalfOf::stored);
-            Entry::Allowed(AllowedEvent { workspace_id, actor, on_behalf_of, time, used })
+            let reason = note.unwrap_or_else(Text::empty);
+            Entry::Allowed(AllowedEvent { workspace_id, actor, on_behalf_of, reason, time, used })
         }
         (None, None) => {
             let kind = EventKind::parse(event_type).map_err(StoreError::corrupt)?;

@@ -29,6 +29,8 @@ pub struct Log {
     pub floor: i64,
     /// The tag of that event.
     pub floor_tag: i64,
+    /// The time of that event.
+    pub floor_time: Option<jiff::Timestamp>,
     /// The newest revision, or the floor if there are no events.
     pub head: i64,
     /// The tag of that event.
@@ -90,11 +92,11 @@ impl Log {
     /// The log of a namespace in which nothing was ever written. Its cursors stand before the first
     /// event.
     pub const NONE: Self =
-        Self { epoch: Uuid::nil(), floor: 0, floor_tag: 0, head: 0, head_tag: 0 };
+        Self { epoch: Uuid::nil(), floor: 0, floor_tag: 0, floor_time: None, head: 0, head_tag: 0 };
 }
 
 const LOG: &str = "-- log(): a log's epoch and its two ends
-SELECT l.epoch, l.floor_revision, l.floor_tag, e.revision, e.batch_id
+SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id
 FROM approval_authority.logs AS l
 LEFT JOIN LATERAL (
     SELECT t.revision, t.batch_id FROM approval_authority.events AS t
@@ -312,12 +314,14 @@ impl Store {
 fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
     let mut columns = Columns::of(row);
     let (epoch, floor, floor_tag) = (columns.next()?, columns.next()?, columns.next()?);
+    let floor_time = columns.next()?;
     let head: Option<i64> = columns.next()?;
     let head_batch: Option<Uuid> = columns.next()?;
     Ok(Log {
         epoch,
         floor,
         floor_tag,
+        floor_time,
         head: head.unwrap_or(floor),
         head_tag: head_batch.map_or(floor_tag, tag),
     })
@@ -332,14 +336,28 @@ mod tests {
     fn begins_at_ignores_later_appends() {
         let at = |revision, tag| Position { revision, tag };
         for head in [4, 5, 900] {
-            let log = Log { epoch: Uuid::nil(), floor: 4, floor_tag: 44, head, head_tag: 1 };
+            let log = Log {
+                epoch: Uuid::nil(),
+                floor: 4,
+                floor_tag: 44,
+                floor_time: None,
+                head,
+                head_tag: 1,
+            };
             assert_eq!(log.begins_at(at(4, 44)), Ok(()));
             assert_eq!(log.begins_at(at(3, 33)), Err(Error::CursorExpired));
             assert_eq!(log.begins_at(at(0, 0)), Err(Error::CursorExpired));
             assert_eq!(log.begins_at(at(4, 45)), Err(Error::HistoryChanged));
             assert_eq!(log.begins_at(at(5, 1)), Err(Error::HistoryChanged));
         }
-        let whole = Log { epoch: Uuid::nil(), floor: 0, floor_tag: 0, head: 3, head_tag: 1 };
+        let whole = Log {
+            epoch: Uuid::nil(),
+            floor: 0,
+            floor_tag: 0,
+            floor_time: None,
+            head: 3,
+            head_tag: 1,
+        };
         assert_eq!(whole.begins_at(at(0, 0)), Ok(()));
     }
 }

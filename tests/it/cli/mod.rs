@@ -24,6 +24,7 @@ use crate::{
 mod deciding;
 pub mod dev;
 mod exits;
+pub mod export;
 mod helping;
 mod hook;
 mod hook_install;

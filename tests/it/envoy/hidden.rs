@@ -54,3 +54,41 @@ async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
         assert_eq!(database.count(&query).await, rows, "{text} in {table}");
     }
 }
+
+/// No case allows a request with a hidden value, because its condition cannot read it.
+#[tokio::test]
+async fn budget_use_records_no_hidden_or_ignored_value() {
+    const REFUNDS: &str = r#"
+[actions.refund]
+members = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount <= 20"
+allow = true
+budget = { name = "refunds", calls = 9, within = "1h" }
+
+[[routes]]
+request = "POST /refunds/{workspace_id}"
+action = "refund"
+context = { amount = "body:/amount" }
+hide = ["body:/card"]
+ignore = ["header:x-shop-token"]
+"#;
+    let database = Database::new().await;
+    let key = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&key, "k".repeat(32)).expect("written");
+    let config = CONFIG.replace("[proxy]", &format!("[proxy]\nhiding_key_file = {:?}", key.path()));
+    let server = Process::with_config(&database.url, &(policy() + REFUNDS), &config).await;
+    let backend = Backend::start().await;
+    let envoy = Envoy::start(server.address, backend.address).await;
+    let headers = [("content-type", "application/json"), ("x-shop-token", "hunter2")];
+    let response = envoy.send("POST /refunds/w1", &headers, r#"{"amount": 5}"#).await;
+    assert_eq!(response.status, 200, "{}", response.body);
+    let with_card = r#"{"amount": 5, "card": "hunter3"}"#;
+    assert_ne!(envoy.send("POST /refunds/w1", &headers, with_card).await.status, 200);
+    for (text, rows) in [("/refunds/w1", 1), ("hunter", 0)] {
+        let query = format!(
+            "SELECT count(*) FROM approval_authority.events t WHERE type = 'ALLOWED' AND t::text LIKE '%{text}%'"
+        );
+        assert_eq!(database.count(&query).await, rows, "{text}");
+    }
+}

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Runs `erase` as the owner. Returns the exit code and the errors.
-async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) {
+pub(super) async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &site.database.owner_url, CONFIG);
     let mut erase = program();

@@ -1,6 +1,7 @@
 //! Proofs of events: receipts, audits, and servers that notice a restored database.
 
 mod alterations;
+mod budget_uses;
 mod limits;
 mod owner_commands;
 mod receipts;

@@ -2,6 +2,7 @@
 
 mod attacks;
 pub mod browser;
+mod history;
 mod night;
 mod openid;
 mod pages;

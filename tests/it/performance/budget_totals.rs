@@ -12,7 +12,7 @@ const STEPS: usize = 150;
 /// Some uses in one statement, as a batch writes them.
 const APPEND_USES: &str = "
     INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
-    SELECT 'default', $1::bigint + n.ordinal, 'ALLOWED', 'w1', $2, jsonb_build_object('budget', 'refunds', 'amount', n.amount,
+    SELECT 'default', $1::bigint + n.ordinal, 'ALLOWED', 'w1', $2, jsonb_build_object('id', gen_random_uuid(), 'budget', 'refunds', 'amount', n.amount,
         'end_time', $3::timestamptz, 'request_hash', '00'), approval_authority.clock(), gen_random_uuid()
     FROM unnest($4::text[]) WITH ORDINALITY AS n (amount, ordinal)";
 

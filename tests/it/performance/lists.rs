@@ -331,7 +331,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
         };
         expected.insert(0, approval.id());
     }
-    let all = Filter { workspaces: Selection::All, states: vec![], actions: vec![], person: None };
+    let all = Filter { workspaces: Selection::All, ..Filter::default() };
     let namespace = Namespace::default_namespace();
     let (mut listed, mut pages, mut before) = (Vec::new(), Vec::new(), None);
     loop {

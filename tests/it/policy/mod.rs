@@ -1,6 +1,7 @@
 //! The policy does what it says: mistakes are reported, changes take effect, and terms are kept.
 
 mod budget_blocks;
+pub mod budget_uses;
 pub mod budgets;
 mod cases;
 mod check;

@@ -139,12 +139,16 @@ pub(crate) fn abbreviate(reason: &str) -> String {
     if reason.is_empty() {
         return String::new();
     }
-    let mut seen = Visible(reason).to_string();
-    if let Some((end, _)) = seen.char_indices().nth(MAX_REASON_CHARS) {
-        seen.truncate(end);
-        seen.push('…');
+    format!("\"{}\"", shorten(Visible(reason).to_string()).replace('"', "\\\""))
+}
+
+/// Cuts a text to the length that it may have in a list.
+pub(crate) fn shorten(mut text: String) -> String {
+    if let Some((end, _)) = text.char_indices().nth(MAX_REASON_CHARS) {
+        text.truncate(end);
+        text.push('…');
     }
-    format!("\"{}\"", seen.replace('"', "\\\""))
+    text
 }
 
 /// Checks that the hash, which the decision is bound to, matches the text that is shown.

@@ -15,9 +15,11 @@ use crate::{
 pub mod block;
 pub mod comparison;
 mod diff;
+pub mod export;
 mod highlight;
 pub mod notices;
 pub mod parameters;
+pub mod record;
 mod tree;
 
 /// Most open approvals that are counted for a stop.

@@ -20,6 +20,7 @@ pub mod deadlines;
 mod event;
 pub mod gate;
 pub mod people;
+pub mod period;
 pub mod quorum;
 pub mod series;
 pub mod stop;

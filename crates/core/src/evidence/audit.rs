@@ -11,8 +11,9 @@ use super::{
     VerifyError,
     checkpoint::Checkpoint,
     counts::Counts,
-    leaf::{Leaf, PlainLeaf, Private, StoredVerdict, Texts},
+    leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
     tree::{self, Hash, TILE_WIDTH, root_of},
+    use_leaf,
 };
 use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
 
@@ -45,8 +46,27 @@ impl StoredEvent<'_> {
 pub struct StoredPlainEvent<'a> {
     pub revision: u64,
     pub leaf: PlainLeaf<'a>,
+    /// The random bytes in the private part of a budget use.
+    pub salt: Option<Salt>,
+    /// The hash of that part, if it was erased.
+    pub private_hash: Option<Hash>,
     /// The hash that was stored with it. None: the event was written without `[evidence]`.
     pub leaf_hash: Option<Hash>,
+}
+
+impl StoredPlainEvent<'_> {
+    /// The texts of a budget use. `None` for other events, and for columns that nobody writes.
+    pub fn use_texts(&self) -> Option<Texts> {
+        use_leaf::texts(&self.leaf, self.salt, self.private_hash)
+    }
+
+    fn hash(&self) -> Option<Hash> {
+        match (&self.leaf.budget_use, self.salt.or(self.private_hash)) {
+            (Some(_), _) => self.use_texts().map(|texts| texts.hash()),
+            (None, None) => self.leaf.hash().ok(),
+            (None, Some(_)) => None,
+        }
+    }
 }
 
 /// Events that are not signed after this time are late. Also the most by which the database's clock
@@ -173,15 +193,16 @@ impl Audit {
 
     /// Checks an event without an approval.
     pub fn check_plain_event(&mut self, event: &StoredPlainEvent<'_>) {
-        let StoredPlainEvent { revision, leaf, leaf_hash } = event;
+        let StoredPlainEvent { revision, leaf, leaf_hash, .. } = event;
         let name = || format!("revision {revision}, {}", leaf.r#type);
         self.check_hash(
             *revision,
             name,
             leaf.event_time.as_microsecond(),
-            leaf.hash().ok(),
+            event.hash(),
             *leaf_hash,
         );
+        self.counts.erased += u64::from(event.private_hash.is_some());
     }
 
     fn check_leaf(&mut self, event: &mut StoredEvent<'_>) {

@@ -200,7 +200,8 @@ pub struct PrivateRequest<'a> {
 }
 
 /// The leaf of an event without an approval. It has no private part: nobody can erase that
-/// they moved a workspace, stopped something, or used a budget.
+/// they moved a workspace or stopped something. For a budget use, these are only the columns from
+/// which [`super::use_leaf`] makes the leaf.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[allow(missing_docs)] // As the columns of `events`.
 pub struct PlainLeaf<'a> {
@@ -248,6 +249,7 @@ impl<'a> PlainLeaf<'a> {
             Entry::Allowed(event) => Self {
                 requester: event.on_behalf_of.as_ref().map(OnBehalfOf::as_str),
                 budget_use: Some(Box::new(event.used.clone())),
+                note: Some(event.reason.as_str()).filter(|reason| !reason.is_empty()),
                 ..plain(AllowedEvent::TYPE_NAME, Some(&event.actor), event.time)
             },
             Entry::Stop(event) => Self {
@@ -261,40 +263,6 @@ impl<'a> PlainLeaf<'a> {
 
     pub fn hash(&self) -> Result<Hash, serde_json::Error> {
         Ok(leaf_hash(serde_json::to_string(self)?.as_bytes()))
-    }
-}
-
-/// What is stored with a new event.
-#[derive(Clone, Copy, Debug)]
-pub struct Seal {
-    /// The random bytes of its private part, if it has one.
-    pub salt: Option<Salt>,
-    /// The hash of its leaf.
-    pub leaf_hash: Hash,
-}
-
-impl Seal {
-    /// The seals of the events that one transaction writes.
-    pub fn all<'a>(
-        entries: impl ExactSizeIterator<Item = &'a Entry>,
-        batch_id: Uuid,
-    ) -> Result<Vec<Self>, String> {
-        let mut salts = vec![[0; 32]; entries.len()];
-        aws_lc_rs::rand::fill(salts.as_flattened_mut())
-            .map_err(|_| "cannot generate random numbers")?;
-        let seal = |(entry, salt): (&Entry, Salt)| {
-            Ok(match entry.of_approval() {
-                Some(event) => {
-                    Self { salt: Some(salt), leaf_hash: Texts::of(event, batch_id, &salt)?.hash() }
-                }
-                None => Self { salt: None, leaf_hash: PlainLeaf::of(entry, batch_id).hash()? },
-            })
-        };
-        entries
-            .zip(salts)
-            .map(seal)
-            .collect::<serde_json::Result<_>>()
-            .map_err(|why| why.to_string())
     }
 }
 

@@ -19,7 +19,9 @@ pub mod note;
 pub mod receipt;
 mod receipt_text;
 pub mod replay;
+pub mod seal;
 pub mod tree;
+pub mod use_leaf;
 
 /// Why something is not verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,17 +1,19 @@
-//! Receipts: everything that one approval's events say, with a proof for each. A file that anybody
-//! can check offline.
+//! Receipts: the events of one approval, or one budget use, each with a proof. Anybody can check
+//! the file offline.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
 use super::{
     VerifyError,
     checkpoint::{Checkpoint, InclusionProof},
-    leaf::{Leaf, Private, Texts},
+    leaf::{Hex, Leaf, Private, Texts},
     note::PublicKey,
     replay::Replay,
     tree::leaf_hash,
+    use_leaf::VerifiedUse,
 };
+use crate::approval::budget::AllowedEvent;
 
 /// The first member of a receipt.
 const FORMAT: &str = "approval-authority-receipt/1";
@@ -49,6 +51,8 @@ pub struct VerifiedReceipt {
     pub checkpoint: Checkpoint,
     /// The events. The private part is None if the file lacks it.
     pub events: Vec<(Leaf<'static>, Option<Private<'static>>)>,
+    /// Set if the receipt is for a budget use. Then `events` is empty.
+    pub budget_use: Option<VerifiedUse>,
 }
 
 impl Receipt {
@@ -83,6 +87,13 @@ impl Receipt {
         if receipt.limits != LIMITS {
             return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
         }
+        if let [entry] = receipt.events.as_slice()
+            && entry.header().is_ok_and(|header| header.r#type == AllowedEvent::TYPE_NAME)
+        {
+            let (checkpoint, _, leaf, private) = entry.check(keys)?;
+            let budget_use = Some(VerifiedUse { leaf, private });
+            return Ok(VerifiedReceipt { checkpoint, events: Vec::new(), budget_use });
+        }
         let mut checkpoint: Option<Checkpoint> = None;
         let mut replay = Replay::default();
         let mut events = Vec::new();
@@ -98,25 +109,37 @@ impl Receipt {
         }
         let checkpoint = checkpoint
             .ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
-        Ok(VerifiedReceipt { checkpoint, events })
+        Ok(VerifiedReceipt { checkpoint, events, budget_use: None })
     }
 }
 
+/// The fields that the leaves of approvals and of budget uses have in common.
+#[derive(Deserialize)]
+struct LeafHeader {
+    r#type: String,
+    private: Hex,
+}
+
 impl ReceiptEvent {
-    #[allow(clippy::type_complexity)]
-    fn check(
+    fn header(&self) -> serde_json::Result<LeafHeader> {
+        serde_json::from_str(&self.leaf)
+    }
+
+    /// Returns the checkpoint, the event's index in the log, its leaf and its private part.
+    fn check<L: DeserializeOwned, P: DeserializeOwned>(
         &self,
         keys: &[PublicKey],
-    ) -> Result<(Checkpoint, u64, Leaf<'static>, Option<Private<'static>>), VerifyError> {
+    ) -> Result<(Checkpoint, u64, L, Option<P>), VerifyError> {
         let proof = InclusionProof::parse(&self.proof)
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
         let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
         let unreadable =
             |why| VerifyError::CannotVerify(format!("an event has a newer format: {why}"));
-        let leaf: Leaf<'static> = serde_json::from_str(&self.leaf).map_err(unreadable)?;
+        let leaf = serde_json::from_str(&self.leaf).map_err(unreadable)?;
+        let header = self.header().map_err(unreadable)?;
         let private = match &self.private {
-            Some(text) if *Sha256::digest(text) != leaf.private.0 => {
-                let event = leaf.r#type.as_str();
+            Some(text) if *Sha256::digest(text) != header.private.0 => {
+                let event = header.r#type;
                 return Err(VerifyError::Altered(format!(
                     "the private part of the event {event} was changed"
                 )));

@@ -24,6 +24,10 @@ impl fmt::Display for VerifiedReceipt {
         for (leaf, private) in &self.events {
             writeln!(f, "{}  {}", time(leaf.event_time), describe(leaf, private.as_ref()))?;
         }
+        if let Some(used) = &self.budget_use {
+            let lines = used.lines().join(&format!("\n{:25}", ""));
+            writeln!(f, "{}  {lines}", time(used.leaf.event_time))?;
+        }
         writeln!(f)?;
         LIMITS.iter().try_for_each(|limit| writeln!(f, "{limit}"))
     }

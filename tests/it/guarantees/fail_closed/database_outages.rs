@@ -287,7 +287,7 @@ async fn each_statement_of_a_list_has_its_own_timeout() {
         transaction.batch_execute(&lock).await.expect("locked");
         held.push(transaction);
     }
-    let all = Filter { workspaces: Selection::All, states: vec![], actions: vec![], person: None };
+    let all = Filter { workspaces: Selection::All, ..Filter::default() };
     let namespace = Namespace::default_namespace();
     let list = service.store.approvals(&namespace, &all, None, 10);
     let releases = async {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
 use approval_authority::store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
 use approval_client::proto::{
-    ApprovalState, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
+    ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
     ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
     WatchApprovalsRequest, WithdrawApprovalRequest,
 };
@@ -68,6 +68,10 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     execute(&backend, &alice, deploy("api", 1)).await;
     execute(&backend, &alice, deploy("api", 2)).await;
     lists(&viewer).await;
+    periods(&viewer).await;
+    // After a restore, no budget allows anything, so no list has read a use.
+    let (default, unknown) = (Namespace::default_namespace(), uuid::Uuid::nil());
+    database.store().budget_use(&default, unknown).await.expect("looked up");
     streams(&viewer, of_subtree).await;
 
     admin.put_workspace("new", "w3").await.expect("put");
@@ -238,6 +242,21 @@ async fn lists(viewer: &Caller) {
         assert!(!first.approvals.is_empty() || goes_on);
         let page_token = first.next_page_token;
         viewer.list(ListApprovalsRequest { page_token, ..list }).await.expect("another");
+    }
+}
+
+/// Reads the last ten minutes to their end, with budget uses.
+async fn periods(viewer: &Caller) {
+    let since_time = Some((std::time::SystemTime::now() - Duration::from_mins(10)).into());
+    for workspace_ids in [vec![], vec!["w1".to_owned()]] {
+        let list = ListApprovalsRequest {
+            workspace_ids,
+            since_time,
+            budget_uses: BudgetUses::Included.into(),
+            page_size: 500,
+            ..Default::default()
+        };
+        viewer.list(list).await.expect("a page");
     }
 }
 

@@ -1,11 +1,15 @@
 //! Budgets: a case allows operations up to a total, and approvers are asked beyond it.
 
-use approval_api::names::{Action, IdempotencyKey, OnBehalfOf, Principal, WorkspaceId};
+use approval_api::{
+    digest::Context,
+    names::{Action, IdempotencyKey, OnBehalfOf, Principal, Text, WorkspaceId},
+};
 use jiff::{SignedDuration, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use uuid::Uuid;
 
 pub use self::amount::Amount;
-use super::{Event, EventKind, transition::after};
+use super::{Event, EventKind, Operation, transition::after};
 
 mod amount;
 
@@ -89,6 +93,7 @@ pub struct AllowedEvent {
     pub actor: Principal,
     /// The person or agent that it acted for.
     pub on_behalf_of: Option<OnBehalfOf>,
+    pub reason: Text,
     pub time: Timestamp,
     pub used: Use,
 }
@@ -97,16 +102,31 @@ pub struct AllowedEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Use {
+    /// UUIDv7, made like the id of an approval. No approval has the same.
+    pub id: Uuid,
     pub budget: String,
     /// As in [`Charge`].
     pub amount: Amount,
     pub action: Action,
+    /// A string in the JSON form, because `jsonb` would not keep the bytes that were hashed.
+    #[serde(serialize_with = "serialize_context", deserialize_with = "deserialize_context")]
+    pub context: Context,
     /// The request hash of the operation, in hex.
     pub request_hash: String,
     /// The attempt, if the caller named it.
     pub key: Option<IdempotencyKey>,
     /// When the use stops counting.
     pub end_time: Timestamp,
+    /// SHA-256 (hex) of the policy that allowed it.
+    pub policy_digest: String,
+}
+
+fn serialize_context<S: Serializer>(context: &Context, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(context.as_str())
+}
+
+fn deserialize_context<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Context, D::Error> {
+    String::deserialize(deserializer).map(|text| Context::from_canonical(&text))
 }
 
 /// An attempt that has used a budget.
@@ -120,6 +140,22 @@ pub struct EarlierUse {
 impl AllowedEvent {
     /// The name of its type in the database and in its leaf.
     pub const TYPE_NAME: &str = "ALLOWED";
+
+    /// The operation, for its title. After `erase`, its hash is not the recorded one.
+    pub fn operation(&self) -> Operation {
+        Operation::new(
+            self.workspace_id.clone(),
+            self.used.action.clone(),
+            self.used.context.clone(),
+            self.actor.clone(),
+            self.on_behalf_of.clone(),
+        )
+    }
+
+    /// The length of the context and the reason, in bytes.
+    pub fn text_bytes(&self) -> usize {
+        self.used.context.as_str().len() + self.reason.as_str().len()
+    }
 }
 
 impl Usage {

@@ -1,6 +1,7 @@
 //! The gate for operations that a budget can allow.
 
 use jiff::Timestamp;
+use uuid::Uuid;
 
 use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, concerns};
 use crate::{
@@ -48,6 +49,7 @@ pub(super) fn allow(
     call: &Require,
     inputs: &RequireInputs,
     events: &[Event],
+    new_id: Uuid,
     now: Timestamp,
 ) -> Option<Allowance> {
     if obstacle(call, inputs, events, now).is_some() {
@@ -64,14 +66,18 @@ pub(super) fn allow(
             workspace_id: operation.workspace_id.clone(),
             actor: operation.requested_by.clone(),
             on_behalf_of: operation.on_behalf_of.clone(),
+            reason: call.reason.clone(),
             time: now,
             used: Use {
+                id: new_id,
                 budget: budget.name.clone(),
                 amount: amount.clone(),
                 action: operation.action.clone(),
+                context: operation.context.clone(),
                 request_hash: operation.request_hash.to_string(),
                 key: call.key.clone(),
                 end_time: after(now, budget.within),
+                policy_digest: call.terms.policy_digest.to_string(),
             },
         }))),
     }

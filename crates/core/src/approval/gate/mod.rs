@@ -34,7 +34,7 @@ pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 /// Most reasons that are recorded for one request. Models write a new one with each attempt.
 const MAX_REASONS: usize = 5;
 
-/// Consumes, joins or creates. `new_id` is the id of the approval that is created, if one is.
+/// Consumes, joins or creates. `new_id` is the id of a new approval or of a budget use.
 ///
 /// Verdicts are counted again before an approval is consumed: since it was given, the policy may
 /// have said that two principals are one person, or that an approver is distrusted.
@@ -97,7 +97,7 @@ pub fn require(
         let ended = events.last().map_or(State::Expired, |event| event.approval.state());
         return Outcome { events, answer: Err(Error::NotApproved(ended)) };
     }
-    if let Some(allowance) = allowance::allow(call, inputs, &events, now) {
+    if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
         return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
     }
     if inputs.pending >= call.terms.max_pending {

@@ -106,7 +106,12 @@ impl World {
                         None => self.approvals.push(new),
                     }
                 }
-                Entry::Allowed(event) => self.uses.push(event.clone()),
+                Entry::Allowed(event) => {
+                    // No rule reads the id, and it would multiply the states.
+                    let mut event = event.clone();
+                    event.used.id = Uuid::nil();
+                    self.uses.push(event);
+                }
                 Entry::Workspace(_) | Entry::Stop(_) => unreachable!("not written by a batch"),
             }
         }

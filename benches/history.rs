@@ -1,0 +1,194 @@
+//! Measures exports and `stats` in a long history: `make bench ARGS="-- history"`.
+//!
+//! One database holds a week with 10,000 rows. The other holds the same week among a million closed
+//! approvals, or as many as `BENCH_APPROVALS` says. The targets:
+//!
+//! - The week costs at most twice as much processor time in the long history.
+//! - Exporting everything adds at most 50 MiB to the server and to the client.
+
+use std::{
+    net::TcpListener,
+    path::Path,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use jiff::{SignedDuration, Timestamp};
+use nix::sys::{
+    resource::{UsageWho, getrusage},
+    time::TimeValLike,
+};
+use tokio::{io::AsyncReadExt, process::Command};
+
+mod bench;
+
+use bench::{Bench, CURRENT_BINARY, Deployment, is_selected, percentile, place::Place};
+
+const CLOSED_APPROVALS: usize = 1_000_000;
+
+/// With the budget uses, that makes 10,000 rows.
+const APPROVALS_IN_WEEK: usize = 9_000;
+const ROWS_IN_WEEK: usize = 10_000;
+
+/// Those of `bench/history.sql`.
+const WORKSPACES: usize = 100;
+
+const ROUNDS: usize = 5;
+
+const INSERT_SESSION: &str =
+    "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, use_time)
+    VALUES (sha256('bench'), 'tokens:viewer', '[]', true, now())";
+
+/// A server with its database and its inbox page.
+struct Site {
+    bench: Bench,
+    inbox_url: String,
+}
+
+/// What a command has printed and used.
+#[derive(Default)]
+struct Run {
+    lines: usize,
+    /// Of the client, the server and the database together.
+    cpu: Duration,
+    client_peak_kib: i64,
+}
+
+#[tokio::main]
+async fn main() {
+    if !is_selected("history") {
+        return;
+    }
+    let approvals = std::env::var("BENCH_APPROVALS")
+        .map_or(CLOSED_APPROVALS, |count| count.parse().expect("a number"));
+    // All of it is within the default retention.
+    let now = Timestamp::now();
+    let days_ago = |days: i64| now - SignedDuration::from_hours(24 * days);
+    let (since, until) = (days_ago(47), days_ago(40));
+    let hour = SignedDuration::from_hours(1);
+    // The first approvals of the week were requested before it, and ran in it.
+    let week = (since - SignedDuration::from_mins(10), until, APPROVALS_IN_WEEK);
+    let half = approvals.saturating_sub(APPROVALS_IN_WEEK).max(2) / 2;
+    let short = Site::filled(&[week]).await;
+    let mut long =
+        Site::filled(&[(days_ago(80), since - hour, half), week, (until, days_ago(1), half)]).await;
+
+    println!("{approvals} closed approvals. Processor time for a week, median of {ROUNDS} rounds");
+    println!("{:24} {:>12} {:>12} {:>6}", "", "alone ms", "among all ms", "ratio");
+    let (since, until) = (since.to_string(), until.to_string());
+    let period = ["--since", &since, "--until", &until];
+    let subtree = ["--workspace", "root", "--descendants"];
+    let export = ["list", "--output", "csv"];
+    for (name, command) in [
+        ("export", [&export[..], &period].concat()),
+        ("export of a subtree", [&export[..], &period, &subtree].concat()),
+        ("stats", [&["stats"][..], &period].concat()),
+        ("stats of a subtree", [&["stats"][..], &period, &subtree].concat()),
+    ] {
+        let mut times = [Vec::new(), Vec::new()];
+        for _ in 0..ROUNDS {
+            let runs = [short.run(&command).await, long.run(&command).await];
+            assert_eq!(runs[0].lines, runs[1].lines);
+            assert!(command[0] == "stats" || runs[0].lines.abs_diff(ROWS_IN_WEEK) < 10);
+            times.iter_mut().zip(runs).for_each(|(times, run)| times.push(run.cpu));
+        }
+        let [alone, among] = times.map(|mut times| percentile(&mut times, 50).as_secs_f64() * 1e3);
+        println!("{name:24} {alone:>12.0} {among:>12.0} {:>6.2}", among / alone);
+    }
+
+    println!("\nExport of everything");
+    for from_page in [false, true] {
+        // A new process, whose peak is not that of an earlier export.
+        long.bench.restart_server().await;
+        let (idle_kib, started) = (long.bench.server_kib(), Instant::now());
+        let run = if from_page { long.download().await } else { long.run(&export).await };
+        assert!(run.lines > approvals);
+        let server = long.bench.server_pid().as_raw().cast_unsigned();
+        let added = (peak_kib(server).expect("a server") - idle_kib) / 1024;
+        let client = match from_page {
+            true => "from the page".to_owned(),
+            false => format!("the whole client peaks at {} MiB", run.client_peak_kib / 1024),
+        };
+        let (rows, seconds) = (run.lines - 1, started.elapsed().as_secs_f64());
+        println!("{rows} rows in {seconds:.0} s: the server grows by {added} MiB; {client}");
+    }
+}
+
+impl Site {
+    /// Each part has its start, its end and its number of approvals.
+    async fn filled(parts: &[(Timestamp, Timestamp, usize)]) -> Self {
+        let free = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
+        let address = free.expect("a free port");
+        let inbox_url = format!("http://localhost:{}", address.port());
+        let mut deployment = Deployment::default();
+        deployment.config += &format!(
+            "[inbox]\nlisten = \"{address}\"\npublic_url = \"{inbox_url}\"\nlogin = \"passkeys\"\n"
+        );
+        let bench = Bench::deploy(Path::new(CURRENT_BINARY), &deployment).await;
+        Place::begin(&bench, &["default".to_owned()], WORKSPACES).await;
+        let (owner, mut revision) = (bench.connect().await, 0);
+        for (start, end, rows) in parts {
+            let fill = format!(
+                include_str!("bench/history.sql"),
+                start = start,
+                end = end,
+                rows = rows,
+                revision = revision
+            );
+            owner.batch_execute(&fill).await.expect("filled");
+            revision += rows * 10 / 9;
+        }
+        for statement in ["VACUUM ANALYZE", "CHECKPOINT"] {
+            owner.batch_execute(statement).await.expect("done");
+        }
+        Self { bench, inbox_url }
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Run {
+        let cpu = || {
+            let clients = getrusage(UsageWho::RUSAGE_CHILDREN).expect("the usage");
+            let micros = (clients.user_time() + clients.system_time()).num_microseconds();
+            let clients = Duration::from_micros(micros.cast_unsigned());
+            clients + self.bench.server_cpu() + self.bench.database_cpu()
+        };
+        let (before, mut run) = (cpu(), Run::default());
+        let mut client = Command::new(CURRENT_BINARY)
+            .args(arguments)
+            .args(["--server", &self.bench.servers[0].address])
+            .env("APPROVAL_AUTHORITY_TOKEN", "viewer-token-for-benches")
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the binary");
+        let pid = client.id().expect("running");
+        let (mut output, mut buffer) = (client.stdout.take().expect("piped"), vec![0; 1 << 16]);
+        while let count @ 1.. = output.read(&mut buffer).await.expect("output") {
+            run.lines += count_lines(&buffer[..count]);
+            run.client_peak_kib = peak_kib(pid).unwrap_or(run.client_peak_kib);
+        }
+        assert!(client.wait().await.expect("an exit code").success());
+        Run { cpu: cpu().saturating_sub(before), ..run }
+    }
+
+    async fn download(&self) -> Run {
+        self.bench.connect().await.batch_execute(INSERT_SESSION).await.expect("a session");
+        let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
+        let request = browser.get(format!("{}/history.csv", self.inbox_url));
+        let response = request.header("cookie", "session=bench").send().await;
+        let (mut response, mut run) = (response.expect("a response"), Run::default());
+        while let Some(chunk) = response.chunk().await.expect("a complete file") {
+            run.lines += count_lines(&chunk);
+        }
+        run
+    }
+}
+
+fn count_lines(bytes: &[u8]) -> usize {
+    bytes.iter().filter(|byte| **byte == b'\n').count()
+}
+
+/// The largest resident size of a process so far. `None` once it has ended.
+fn peak_kib(pid: u32) -> Option<i64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
+    line.split_whitespace().nth(1)?.parse().ok()
+}

@@ -1,0 +1,46 @@
+//! The salt and the leaf hash that are stored with each new event.
+
+use uuid::Uuid;
+
+use super::{
+    leaf::{PlainLeaf, Salt, Texts},
+    tree::Hash,
+    use_leaf,
+};
+use crate::approval::Entry;
+
+/// What is stored with a new event.
+#[derive(Clone, Copy, Debug)]
+pub struct Seal {
+    /// The random bytes of its private part, if it has one.
+    pub salt: Option<Salt>,
+    /// The hash of its leaf.
+    pub leaf_hash: Hash,
+}
+
+impl Seal {
+    /// The seals of the events that one transaction writes.
+    pub fn all<'a>(
+        entries: impl ExactSizeIterator<Item = &'a Entry>,
+        batch_id: Uuid,
+    ) -> Result<Vec<Self>, String> {
+        let mut salts = vec![[0; 32]; entries.len()];
+        aws_lc_rs::rand::fill(salts.as_flattened_mut())
+            .map_err(|_| "cannot generate random numbers")?;
+        let seal = |(entry, salt): (&Entry, Salt)| {
+            let plain = || PlainLeaf::of(entry, batch_id);
+            let (salt, leaf_hash) = match entry {
+                Entry::Approval(event) => {
+                    (Some(salt), Texts::of(event, batch_id, &salt).ok()?.hash())
+                }
+                Entry::Allowed(_) => {
+                    (Some(salt), use_leaf::texts(&plain(), Some(salt), None)?.hash())
+                }
+                Entry::Workspace(_) | Entry::Stop(_) => (None, plain().hash().ok()?),
+            };
+            Some(Self { salt, leaf_hash })
+        };
+        let seals: Option<Vec<Self>> = entries.zip(salts).map(seal).collect();
+        seals.ok_or_else(|| "cannot serialize the leaf of an event".to_owned())
+    }
+}

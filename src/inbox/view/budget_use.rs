@@ -1,0 +1,53 @@
+//! A budget use in the history. It has no page of its own, so its row shows everything.
+
+use approval_api::{
+    display::{Line, record},
+    escape::Sentence,
+    names::Namespace,
+};
+use approval_core::{error::Error, policy::Policy};
+
+use super::text::{self, Html};
+use crate::{
+    proto::{convert, links::link},
+    store::approvals::uses::LoggedUse,
+};
+
+pub(in crate::inbox) struct BudgetUseRow {
+    pub(in crate::inbox) id: String,
+    pub(in crate::inbox) heading: Html,
+    pub(in crate::inbox) requester: Html,
+    /// When which budget allowed it, and the requester's reason.
+    pub(in crate::inbox) line: Line,
+    /// JSON with its invisible characters escaped.
+    pub(in crate::inbox) context: String,
+    /// `None` without `[evidence]`.
+    pub(in crate::inbox) receipt_link: Option<String>,
+}
+
+impl BudgetUseRow {
+    pub(in crate::inbox) fn new(
+        logged: &LoggedUse,
+        namespace: &Namespace,
+        policy: &Policy,
+        has_receipt: bool,
+    ) -> Result<Self, Error> {
+        let LoggedUse { revision, event } = logged;
+        let used = convert::allowed_event(*revision, event, policy)?;
+        let receipt_path = format!("/approvals/{}/receipt", used.id);
+        Ok(Self {
+            heading: text::sentence(&policy.title_with(&event.operation(), text::name)),
+            requester: text::sentence(&record::budget_user(&used, text::name)),
+            context: Sentence(event.used.context.as_str()).to_string(),
+            receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
+            line: Line {
+                word: "allowed",
+                by: String::new(),
+                time: used.time,
+                note: record::budget_share(&used, text::name),
+                reason: used.reason,
+            },
+            id: used.id,
+        })
+    }
+}

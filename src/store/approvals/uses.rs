@@ -1,0 +1,139 @@
+//! Reads budget uses for lists. `budget_uses` has the indexes, and the use's event has the rest.
+//!
+//! A use is listed until retention deletes its event, like an approval.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
+use approval_core::approval::budget::AllowedEvent;
+use tokio_postgres::{
+    Row,
+    types::{Json, ToSql},
+};
+use uuid::Uuid;
+
+use super::newest::{ListSource, ListedApproval, listed};
+use crate::store::{
+    Lease, Store, StoreError,
+    client::rows::{Columns, sql_limit},
+};
+
+/// The columns of `listed`, for the uses that a subquery selects.
+macro_rules! listed_uses {
+    ($label:literal, $uses:literal) => {
+        concat!(
+            $label,
+            "
+SELECT u.id, e.workspace_id, e.budget_use ->> 'action', NULL::text, e.event_time, e.event_time,
+    octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0),
+    CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END
+FROM (",
+            $uses,
+            ") AS u
+CROSS JOIN LATERAL (
+    SELECT e.workspace_id, e.budget_use, e.event_time, e.note, e.actor, e.requester FROM approval_authority.events AS e
+    WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
+) AS e
+ORDER BY u.id DESC"
+        )
+    };
+}
+
+const OF_ALL: &str = listed_uses!(
+    "-- newest_uses()",
+    "SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3 ORDER BY u.namespace DESC, u.id DESC LIMIT $4"
+);
+
+const OF_WORKSPACES: &str = listed_uses!(
+    "-- newest_uses_of_workspaces()",
+    "SELECT u.id, u.revision FROM unnest($6::text[]) AS w (workspace_id)
+    CROSS JOIN LATERAL (
+        SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
+        WHERE u.namespace = $1 AND u.workspace_id = w.workspace_id AND u.id >= $2 AND u.id < $3
+        ORDER BY u.namespace DESC, u.workspace_id DESC, u.id DESC LIMIT $4
+    ) AS u
+    ORDER BY u.id DESC LIMIT $4"
+);
+
+const READ: &str = "-- read_uses()
+SELECT e.revision, e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
+FROM unnest($2::uuid[]) AS q (id)
+CROSS JOIN LATERAL (
+    SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = q.id OFFSET 0
+) AS u
+CROSS JOIN LATERAL (
+    SELECT e.revision, e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use FROM approval_authority.events AS e
+    WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
+) AS e
+ORDER BY q.id DESC";
+
+/// A budget use and its position in the log.
+#[derive(Clone, Debug)]
+pub struct LoggedUse {
+    pub revision: i64,
+    pub event: AllowedEvent,
+}
+
+impl Store {
+    /// `None` if there is no such use, or retention has deleted its event.
+    pub async fn budget_use(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<Option<LoggedUse>, StoreError> {
+        let lease = self.reading_connection().await?;
+        Ok(find(&lease, namespace, &[id]).await?.pop())
+    }
+}
+
+/// At most `limit` uses with ids in a range, newest first.
+pub(super) async fn newest(
+    on: &Lease,
+    namespace: &Namespace,
+    source: &ListSource,
+    ids: Range<Uuid>,
+    limit: usize,
+    with_names: bool,
+) -> Result<Vec<ListedApproval>, StoreError> {
+    let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
+    let of_all: [&(dyn ToSql + Sync); 5] = [&namespace, &ids.start, &ids.end, &limit, &with_names];
+    let rows = match source {
+        ListSource::All | ListSource::Open => on.rows(OF_ALL, &of_all).await?,
+        ListSource::Of(workspaces) | ListSource::OpenOf(workspaces) => {
+            // Duplicates would be listed twice.
+            let workspaces = BTreeSet::from_iter(workspaces.iter().map(WorkspaceId::as_str));
+            let workspaces = Vec::from_iter(workspaces);
+            let mut parameters = of_all.to_vec();
+            parameters.push(&workspaces);
+            on.rows(OF_WORKSPACES, &parameters).await?
+        }
+    };
+    rows.iter().map(listed).collect()
+}
+
+/// The uses with these ids, newest first.
+pub(super) async fn find(
+    on: &Lease,
+    namespace: &Namespace,
+    ids: &[Uuid],
+) -> Result<Vec<LoggedUse>, StoreError> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    on.rows(READ, &[&namespace.as_str(), &ids]).await?.iter().map(logged_use).collect()
+}
+
+fn logged_use(row: &Row) -> Result<LoggedUse, StoreError> {
+    let mut columns = Columns::of(row);
+    let revision = columns.next()?;
+    let event = AllowedEvent {
+        workspace_id: columns.name(WorkspaceId::parse)?,
+        actor: columns.name(Principal::parse)?,
+        on_behalf_of: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),
+        reason: columns.optional_name(Text::parse)?.unwrap_or_else(Text::empty),
+        time: columns.next()?,
+        used: columns.next::<Json<_>>()?.0,
+    };
+    Ok(LoggedUse { revision, event })
+}

@@ -1,0 +1,237 @@
+//! `list --since --until --output csv`, and the period of `ListApprovals` behind it.
+
+use std::collections::BTreeMap;
+
+use approval_api::{display::record::Record, names::Namespace};
+use approval_client::proto::{
+    BudgetUses, DecideRequest, Decision, ListApprovalsRequest, ReportResultRequest,
+    RequireApprovalRequest, Result as Reported,
+};
+use jiff::{SignedDuration, Timestamp};
+use prost_types::Timestamp as ProtoTimestamp;
+use tokio::process::Command;
+
+use super::{Person, Terminal};
+use crate::{
+    database::Database,
+    harness::{Caller, id, refusal},
+    policy::budget_uses::{refund, start, use_budget},
+};
+
+/// The rows of an export, each by column name.
+pub fn rows(csv: &str) -> Vec<BTreeMap<String, String>> {
+    let mut reader = csv::Reader::from_reader(csv.as_bytes());
+    reader.deserialize().map(|row| row.expect("a row")).collect()
+}
+
+fn order(title: &str) -> String {
+    title.split(' ').nth(2).expect("an order number").to_owned()
+}
+
+/// The order number of each row.
+pub fn orders(csv: &str) -> Vec<String> {
+    rows(csv).iter().map(|row| order(&row["title"])).collect()
+}
+
+/// Stops the database's clock at a time.
+async fn set_clock(database: &Database, time: &str) {
+    let clock = format!(
+        "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz
+        LANGUAGE sql VOLATILE AS $$ SELECT timestamptz '{time}Z' $$"
+    );
+    database.connect().await.batch_execute(&clock).await.expect("another clock");
+}
+
+async fn hold(backend: &Caller, workspace: &str, order: &str) -> String {
+    id(&backend.ask(refund(workspace, order, 500)).await.expect("held"))
+}
+
+#[tokio::test]
+async fn row_says_what_ran_and_who_allowed_it() {
+    let (database, server, backend) = start().await;
+    let alice = server.caller("alice").await;
+    set_clock(&database, "2100-03-01 09:00:00").await;
+    let approval_id = hold(&backend, "w1", "A-1").await;
+    set_clock(&database, "2100-03-01 09:01:00").await;
+    let approve = DecideRequest {
+        approval_id: approval_id.clone(),
+        decision: Decision::Approve.into(),
+        reason: "saw the photo".to_owned(),
+        ..Default::default()
+    };
+    let approval = alice.approvals.clone().decide(approve).await.expect("approved");
+    let approval = approval.into_inner().approval.expect("an approval");
+    set_clock(&database, "2100-03-01 09:02:00").await;
+    backend.ask(refund("w1", "A-1", 500)).await.expect("consumed");
+    let result = Reported::Failed.into();
+    let report = ReportResultRequest { approval_id, result, ..Default::default() };
+    backend.approvals.clone().report_result(report).await.expect("reported");
+    alice.deny(&hold(&backend, "w1", "A-2").await).await;
+    set_clock(&database, "2100-03-01 09:03:00").await;
+    let formulas = RequireApprovalRequest {
+        on_behalf_of: "@sam".to_owned(),
+        reason: "=1+1\n=2+2".to_owned(),
+        ..refund("+w", "A-3", 15)
+    };
+    use_budget(&backend, formulas).await;
+
+    let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
+    assert_eq!((export.code, export.err.as_str()), (Some(0), ""));
+    let [used, denied, consumed] = &rows(&export.out)[..] else { panic!("{}", export.out) };
+    for (column, expected) in [
+        ("id", approval.id.as_str()),
+        ("requested_utc", "2100-03-01 09:00:00"),
+        ("decided_utc", "2100-03-01 09:01:00"),
+        ("ran_utc", "2100-03-01 09:02:00"),
+        ("workspace", "w1"),
+        ("action", "refund"),
+        ("title", "Refund order A-1 in w1"),
+        ("context", r#"{"amount":500,"order":"A-1"}"#),
+        ("requester", "tokens:backend"),
+        ("person", "sam"),
+        ("reason", "arrived broken"),
+        ("approvers", "tokens:alice"),
+        ("approver_reasons", r#"tokens:alice: "saw the photo""#),
+        ("outcome", "consumed"),
+        ("result", "failed"),
+        ("request_hash", &approval.request_hash),
+        ("policy_digest", &approval.policy_digest),
+    ] {
+        assert_eq!(consumed[column], expected, "{column}");
+    }
+    let cells = ["outcome", "approvers", "closed_by", "ran_utc"].map(|name| &denied[name]);
+    assert_eq!(cells, ["denied", "", "tokens:alice", ""]);
+    let cells = ["outcome", "budget", "amount", "ran_utc", "context"].map(|name| &used[name]);
+    let context = r#"{"amount":15,"order":"A-3"}"#;
+    assert_eq!(cells, ["allowed", "refunds", "15", "2100-03-01 09:03:00", context]);
+    let cells = ["workspace", "person", "reason"].map(|name| &used[name]);
+    assert_eq!(cells, ["'+w", "'@sam", r"'=1+1\n=2+2"]);
+}
+
+#[tokio::test]
+async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
+    let (database, server, backend) = start().await;
+    let alice = server.caller("alice").await;
+    server.caller("admin").await.put_workspace("tree", "").await.expect("a root");
+    let run = async |workspace, order| backend.ask(refund(workspace, order, 500)).await;
+    // Each step has a millisecond of its own, so the order of the ids is known.
+    for (time, step, workspace, order) in [
+        ("03-31 23:50:00", "approve", "tree", "ran-before"),
+        ("03-31 23:51:00", "approve", "tree", "ran-in-1"),
+        ("03-31 23:52:00", "approve", "w1", "ran-in-2"),
+        ("03-31 23:53:00", "approve", "tree", "ran-after"),
+        ("03-31 23:54:00", "approve", "tree", "never-ran"),
+        ("03-31 23:55:00", "run", "tree", "ran-before"),
+        ("03-31 23:59:59.999999", "use", "tree", "use-before"),
+        ("04-01 00:00:00", "use", "tree", "use-at-start"),
+        ("04-01 00:00:00", "run", "w1", "ran-in-2"),
+        ("04-01 00:01:00", "run", "tree", "ran-in-1"),
+        ("04-01 00:02:00", "approve", "tree", "requested-in"),
+        ("04-01 00:03:00", "use", "w1", "use-in"),
+        ("04-01 00:29:59.999999", "approve", "w1", "requested-last"),
+        ("04-01 00:30:00", "run", "tree", "ran-after"),
+        ("04-01 00:30:00", "run", "tree", "requested-in"),
+        ("04-01 00:30:00", "use", "tree", "use-at-end"),
+        ("04-01 00:30:00", "approve", "tree", "requested-at-end"),
+    ] {
+        set_clock(&database, &format!("2100-{time}")).await;
+        match step {
+            "approve" => drop(alice.approve(&hold(&backend, workspace, order).await).await),
+            "run" => drop(run(workspace, order).await.expect("consumed")),
+            _ => use_budget(&backend, refund(workspace, order, 1)).await,
+        }
+    }
+    let all = ["requested-last", "use-in", "requested-in", "use-at-start", "ran-in-2", "ran-in-1"];
+    let (since, until) = ("2100-04-01", "2100-04-01T02:30:00+02:00");
+    let list = ["list", "--output", "csv", "--since", since, "--until", until];
+    for (subject, more, expected) in [
+        ("viewer", &[][..], &all[..]),
+        ("viewer", &["--limit", "2"], &all[..2]),
+        ("viewer", &["--state", "consumed"], &["requested-in", "ran-in-2", "ran-in-1"]),
+        ("tree-approver", &[], &["requested-in", "use-at-start", "ran-in-1"]),
+        ("tree-approver", &["--workspace", "w1"], &[]),
+    ] {
+        let export = Person::of(subject, server.address).runs(&[&list[..], more].concat()).await;
+        assert_eq!((export.code, export.err.as_str()), (Some(0), ""), "{subject} {more:?}");
+        assert_eq!(orders(&export.out), expected, "{subject} {more:?}");
+    }
+    let refused = Person::of("backend", server.address).runs(&list).await;
+    assert!(refused.code != Some(0) && refused.out.is_empty(), "{refused:?}");
+
+    let time = |text: &str| {
+        let seconds = text.parse::<Timestamp>().expect("a time").as_second();
+        Some(ProtoTimestamp { seconds, nanos: 0 })
+    };
+    let period = ListApprovalsRequest {
+        since_time: time("2100-04-01T00:00:00Z"),
+        until_time: time(until),
+        budget_uses: BudgetUses::Included.into(),
+        ..Default::default()
+    };
+    for page_size in 1..=5 {
+        let (mut request, mut titles) =
+            (ListApprovalsRequest { page_size, ..period.clone() }, Vec::new());
+        loop {
+            let page = alice.list(request.clone()).await.expect("a page");
+            titles.extend(Record::all(&page).iter().map(|record| match record {
+                Record::Approval(approval) => order(&approval.title),
+                Record::BudgetUse(used) => order(&used.title),
+            }));
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                break;
+            }
+        }
+        assert_eq!(titles, all, "pages of {page_size}");
+    }
+    for since_time in [period.until_time, Some(ProtoTimestamp { seconds: i64::MIN, nanos: -1 })] {
+        let refused = alice.list(ListApprovalsRequest { since_time, ..period.clone() }).await;
+        assert_eq!(refusal(&refused.expect_err("no period")).1, "FIELD_INVALID");
+    }
+}
+
+#[tokio::test]
+async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
+    let (database, server, backend) = start().await;
+    for (time, order) in [("2100-03-01 12:00:00", "deleted"), ("2100-03-05 12:00:00", "kept")] {
+        set_clock(&database, time).await;
+        use_budget(&backend, refund("w1", order, 1)).await;
+    }
+    let day = SignedDuration::from_hours(24);
+    database.store().cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    let warning =
+        "This period is incomplete: retention has deleted records up to 2100-03-01 12:00:00 UTC.\n";
+    for (period, expected) in [
+        (&[][..], warning),
+        (&["--since", "2100-03-01"], warning),
+        (&["--since", "2100-03-02"], ""),
+    ] {
+        let list = [&["list", "--output", "csv"], period].concat();
+        let export = Person::of("viewer", server.address).runs(&list).await;
+        assert_eq!((export.code, export.err.as_str()), (Some(0), expected), "{period:?}");
+        assert_eq!(orders(&export.out), ["kept"]);
+    }
+}
+
+/// Large contexts make several pages out of a few rows.
+#[tokio::test]
+async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() {
+    let (_database, server, backend) = start().await;
+    for n in 0..20 {
+        let amount = [1, 500][n % 2];
+        let order = format!("{n}-{}", "x".repeat(60_000));
+        backend.ask(refund("w1", &order, amount)).await.expect("a response");
+    }
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let viewer = Person::of("viewer", server.address);
+    let list = viewer.command(&["list", "--output", "csv"]);
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#""$@" > "$0""#]).arg(file.path());
+    shell.arg(list.as_std().get_program()).args(list.as_std().get_args());
+    let (code, screen) = Terminal::start(shell).ends().await;
+    assert_eq!(code, Some(0), "{screen}");
+    assert!(screen.matches("rows exported").count() > 1, "{screen}");
+    assert!(screen.trim_end().ends_with("rows exported: 20"), "{screen}");
+    let rows = rows(&std::fs::read_to_string(&file).expect("an export"));
+    assert!(rows.len() == 20 && rows.is_sorted_by(|newer, older| newer["id"] > older["id"]));
+}

@@ -1,0 +1,105 @@
+//! Receipts, erasure and audits of budget uses.
+
+use approval_client::proto::{Outcome, RequireApprovalRequest};
+use approval_core::evidence::VerifyError;
+
+use super::{Site, limits::erase};
+use crate::{
+    harness::refusal,
+    policy::budget_uses::{REFUNDS, refund, use_budget, uses},
+    server::policy_text,
+};
+
+const PRIVATE_TEXTS: [&str; 3] = ["A-17", "sam", "arrived broken"];
+
+/// Writes a receipt and checks it. Returns what the check prints.
+async fn receipt(site: &Site, id: &str, file: &str) -> String {
+    let written = site.run(&["receipt", id, "--output", file]).await;
+    assert!(written.status.success(), "{written:?}");
+    let checked = site.run(&["receipt", "check", file, "--key", &site.key]).await;
+    assert!(checked.status.success(), "{checked:?}");
+    let mut python = tokio::process::Command::new("python3");
+    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py"));
+    let example = python.arg(site.file(file)).arg(&site.key).output().await.expect("python3");
+    assert!(String::from_utf8_lossy(&example.stdout).contains("amount: '20'"), "{example:?}");
+    String::from_utf8(checked.stdout).expect("text")
+}
+
+#[tokio::test]
+async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
+    let site = Site::new().await;
+    let server = site.server_with(&(policy_text() + REFUNDS)).await;
+    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let keyed =
+        RequireApprovalRequest { idempotency_key: "key-1".to_owned(), ..refund("w1", "A-17", 20) };
+    use_budget(&backend, keyed.clone()).await;
+    let used = uses(&viewer).await.remove(0);
+    let tree = site.until_signed().await;
+
+    let before = receipt(&site, &used.id, "before.json").await;
+    let public = ["budget refunds allowed refund in w1", "amount 20", "key-1", &used.policy_digest];
+    assert!(PRIVATE_TEXTS.iter().chain(&public).all(|text| before.contains(text)), "{before}");
+    let file = std::fs::read_to_string(site.file("before.json")).expect("a receipt");
+    for (old, new) in [("A-17", "A-18"), ("refunds", "rebates")] {
+        std::fs::write(site.file("forged.json"), file.replace(old, new)).expect("written");
+        let checked = site.run(&["receipt", "check", "forged.json", "--key", &site.key]).await;
+        assert_eq!(checked.status.code(), Some(1), "{checked:?}");
+    }
+
+    assert_eq!(erase(&site, &used.id).await, (Some(0), String::new()));
+    assert!(erase(&site, &used.id).await.1.contains("already erased"));
+    let pattern = format!("{}|{}", PRIVATE_TEXTS.join("|"), used.request_hash);
+    for rows in [
+        "t::text FROM approval_authority.events",
+        "t::text FROM approval_authority.budget_uses",
+        "last_run ->> 'title' FROM approval_authority.series",
+    ] {
+        let left = format!(
+            "SELECT count(*) FROM (SELECT {rows} AS t) AS r (row) WHERE r.row ~ '{pattern}'"
+        );
+        assert_eq!(site.database.count(&left).await, 0, "{rows}");
+    }
+    let after = receipt(&site, &used.id, "after.json").await;
+    assert!(public.iter().all(|text| after.contains(text)), "{after}");
+    assert!(after.contains("not in this file") && !after.contains("A-17"), "{after}");
+    let counts = site.audit(&site.database.store(), &tree).await.expect("verified");
+    assert_eq!((counts.verified, counts.erased), (1, 1));
+    assert_eq!(uses(&viewer).await[0].amount, "20");
+
+    assert_eq!(refusal(&backend.ask(keyed).await.expect_err("used")).1, "IDEMPOTENCY_KEY_REUSED");
+    use_budget(&backend, refund("w1", "B-1", 20)).await;
+    let over = backend.ask(refund("w1", "B-2", 20)).await.expect("held");
+    assert_eq!(over.outcome(), Outcome::Pending);
+
+    // Revision 1 is erased, and revision 2 is not.
+    let (tree, store) = (site.until_signed().await, site.database.store());
+    let owner = site.database.connect().await;
+    let save = "CREATE TABLE saved AS SELECT * FROM approval_authority.events";
+    owner.batch_execute(save).await.expect("saved");
+    let columns = "budget_use, note, requester, salt, private_hash, parent_id";
+    let restore = format!(
+        "UPDATE approval_authority.events AS e SET ({columns}) = (SELECT {columns} FROM saved AS s WHERE s.revision = e.revision)"
+    );
+    for change in [
+        r#"budget_use = budget_use || '{"context": "{\"order\":1}"}'"#,
+        r#"budget_use = budget_use || '{"policy_digest": "00"}'"#,
+        r#"budget_use = budget_use || '{"request_hash": "0f"}'"#,
+        "budget_use = budget_use || jsonb_build_object('id', gen_random_uuid())",
+        "note = 'x'",
+        "requester = 'x'",
+        "salt = sha256('x')",
+        "private_hash = sha256('x')",
+        "parent_id = 'x'",
+    ] {
+        for revision in [1, 2] {
+            let alter = format!(
+                "UPDATE approval_authority.events SET {change} WHERE revision = {revision}"
+            );
+            owner.batch_execute(&alter).await.expect("altered");
+            let found = site.audit(&store, &tree).await;
+            assert!(matches!(found, Err(VerifyError::Altered(_))), "{alter}: {found:?}");
+            owner.batch_execute(&restore).await.expect("restored");
+        }
+    }
+    site.audit(&store, &tree).await.expect("verified again");
+}

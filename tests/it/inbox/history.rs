@@ -1,0 +1,92 @@
+//! Budget uses in the history, and its export.
+
+use approval_api::names::Namespace;
+use jiff::{SignedDuration, Timestamp, ToSpan, tz::TimeZone};
+use reqwest::StatusCode;
+
+use super::{
+    Site,
+    browser::{Browser, PHONE},
+    reading::{Reader, check},
+};
+use crate::{
+    cli::{Person, export::orders},
+    harness::id,
+    policy::budget_uses::{REFUNDS, refund, use_budget, uses},
+    poll,
+};
+
+const CAROL: &str = r#"
+[[bindings]]
+role = "viewer"
+principals = ["corp:carol"]
+workspaces = ["w2"]
+"#;
+
+#[tokio::test]
+async fn history_and_export_show_the_uses_that_the_person_may_see() {
+    let keys = tempfile::tempdir().expect("a directory");
+    crate::evidence::new_key(keys.path()).await;
+    let config = format!("[evidence]\nkey_file = {:?}\n", keys.path().join("evidence.key"));
+    let site = Site::with(&format!("{REFUNDS}{CAROL}"), &config).await;
+    let approver = site.process.caller("alice").await;
+    use_budget(&site.backend, refund("w1", "<A-1>", 15)).await;
+    approver.deny(&id(&site.ask(refund("w1", "A-2", 500)).await)).await;
+    use_budget(&site.backend, refund("w2", "A-3", 5)).await;
+    site.ask(refund("w1", "A-4", 500)).await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let carol = Reader::new(&site, "carol", &[]).await;
+
+    let shown = ["A-3", "within the budget", "arrived broken", "A-2", "A-1"];
+    check(&alice.read("/history").await, &shown, &["A-4", "<A-1>", "incomplete"]);
+    let link = "/history.csv?state=ALLOWED";
+    check(&alice.read("/history?state=ALLOWED").await, &[link, "A-3", "A-1"], &["A-2"]);
+    check(&alice.read("/history?state=DENIED").await, &["A-2"], &["A-1", "A-3"]);
+    check(&carol.read("/history").await, &["A-3"], &["A-1", "A-2"]);
+
+    let terminal = Person::of("alice", site.process.address).runs(&["list", "-o", "csv"]).await;
+    assert_eq!(orders(&terminal.out), ["A-4", "A-3", "A-2", "<A-1>"]);
+    assert_eq!(alice.read("/history.csv").await.trim_start_matches('\u{feff}'), terminal.out);
+    assert_eq!(orders(&alice.read(link).await), ["A-3", "<A-1>"]);
+    assert_eq!(orders(&carol.read("/history.csv").await), ["A-3"]);
+    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+    let later = today + 2.days();
+    assert_eq!(orders(&alice.read(&format!("/history.csv?since={later}")).await), [""; 0]);
+
+    let receipt = site.url(&format!("/approvals/{}/receipt", uses(&approver).await[1].id));
+    while alice.send(alice.client.get(&receipt)).await.0 != StatusCode::OK {
+        poll::pause().await;
+    }
+    assert_eq!(carol.send(carol.client.get(&receipt)).await.0, StatusCode::NOT_FOUND);
+
+    site.database.move_clock("3 days").await;
+    let day = SignedDuration::from_hours(24);
+    site.database.store().cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    site.database.move_clock("0 days").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    check(&alice.read("/history").await, &["This period is incomplete"], &["A-1"]);
+    check(&alice.read(&format!("/history?since={later}")).await, &[], &["incomplete"]);
+    check(&alice.read("/history.csv").await, &["A-4"], &["incomplete"]);
+}
+
+/// Large contexts make several pages out of a few rows.
+#[tokio::test]
+async fn browser_downloads_an_export_of_several_pages() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::with_policy(REFUNDS).await;
+    for n in 0..20 {
+        use_budget(&site.backend, refund("w1", &format!("{n}-{}", "x".repeat(60_000)), 1)).await;
+    }
+    use_budget(&site.backend, refund("w1", "A-17", 15)).await;
+    site.log_in(&mut phone, "alice", "/history").await;
+    phone.run("await page.getByText('Context and id').first().click()").await;
+    phone.see("\"amount\":15").await;
+    phone.picture("history-with-budget-uses").await;
+    let download = "
+        const started = page.waitForEvent('download');
+        await page.getByRole('link', { name: 'Export as CSV' }).click();
+        let text = '';
+        for await (const chunk of await (await started).createReadStream()) text += chunk;
+        return text.trimEnd().split('\\n').length";
+    assert_eq!(phone.run(download).await, 22);
+}
