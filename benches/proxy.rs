@@ -1,19 +1,24 @@
 //! Measures the service for proxies with requests that need no approval: beside an empty call, and
 //! through a real Envoy with and without its filter. Compare only ratios of one run.
 //!
+//! The part `builtin` compares the processor time and the memory of `approval-authority proxy` with
+//! those of Envoy.
+//!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 
-use std::{path::Path, process::Stdio};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use approval_authority::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
 };
 use approval_client::proto::Struct;
 use http::uri::PathAndQuery;
+use http_body_util::BodyExt;
+use nix::unistd::Pid;
 use prost::Message;
 use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    net::TcpListener,
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
     process::{Child, Command},
 };
 use tonic::{client::Grpc, metadata::MetadataValue, transport::Endpoint};
@@ -23,8 +28,9 @@ use tonic_prost::ProstCodec;
 mod bench;
 
 use bench::{
-    Bench,
+    Bench, CURRENT_BINARY, all_selected, is_selected,
     measure::{Figures, head, measure},
+    resources::{counter, cpu_time},
 };
 
 const CALLERS: [usize; 3] = [1, 16, 64];
@@ -34,6 +40,8 @@ const ROUNDS: usize = 5;
 
 /// Callers on one connection: fewer than may ask for health there at once.
 const CALLERS_PER_CONNECTION: usize = 12;
+
+const UPLOAD_MIB: usize = 1024;
 
 /// The headers that a browser sends, and Envoy adds.
 const HEADERS: [(&str, &str); 14] = [
@@ -59,6 +67,12 @@ async fn main() {
     println!("{}", head());
     if let Some(baseline) = std::env::var_os("BASELINE") {
         return compare(&bench, &Bench::start_build(Path::new(&baseline)).await).await;
+    }
+    if is_selected("builtin") {
+        beside_envoy(&bench).await;
+    }
+    if !all_selected() {
+        return;
     }
     for callers in CALLERS {
         let mut ratios = Vec::new();
@@ -179,7 +193,12 @@ async fn check(bench: &Bench, count: usize) -> Figures {
 async fn backend() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
-    let app = axum::Router::new().fallback(async || "done");
+    let app = axum::Router::new().fallback(async |mut body: axum::body::Body| {
+        while let Some(frame) = body.frame().await {
+            frame.expect("a body");
+        }
+        "done"
+    });
     tokio::spawn(async move { axum::serve(listener, app).await });
     port
 }
@@ -215,12 +234,12 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool) -> (Child, String) {
         }
     }
     tokio::spawn(async move { while let Ok(Some(_)) = log.next_line().await {} });
-    (child, format!("http://127.0.0.1:{port}/workspaces/w1/files?page=2"))
+    (child, format!("127.0.0.1:{port}"))
 }
 
-async fn through(what: &str, url: &str, count: usize) -> Figures {
+async fn through(what: &str, address: &str, count: usize) -> Figures {
     let client = reqwest::Client::new();
-    let url = url.to_owned();
+    let url = format!("http://{address}/workspaces/w1/files?page=2");
     measure(what, vec![client; count], usize::MAX, move |client, _| {
         let request = client.get(&url);
         async move {
@@ -229,4 +248,79 @@ async fn through(what: &str, url: &str, count: usize) -> Figures {
         }
     })
     .await
+}
+
+/// `approval-authority proxy`, with its token in a file as in a deployment.
+async fn builtin(bench: &Bench, backend: u16, token: &Path) -> (Child, String) {
+    let mut command = Command::new(CURRENT_BINARY);
+    command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]);
+    command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
+    command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);
+    let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a proxy");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    let line = lines.next_line().await.expect("output").expect("a line");
+    (child, line.strip_prefix("listening on ").expect("an address").to_owned())
+}
+
+/// Gives both proxies the same work by turns. Each has one thread for requests.
+async fn beside_envoy(bench: &Bench) {
+    let (backend, token) = (backend().await, tempfile::NamedTempFile::new().expect("a file"));
+    std::fs::write(&token, "backend-token-for-benches").expect("written");
+    // New processes for each row, because a peak never falls.
+    let start =
+        async || [builtin(bench, backend, token.path()).await, envoy(bench, backend, true).await];
+    for callers in CALLERS {
+        let (proxies, mut turns) = (start().await, Vec::new());
+        for _ in 0..ROUNDS {
+            let mut micros = [0.0; 2];
+            for (micros, (child, address)) in micros.iter_mut().zip(&proxies) {
+                let (figures, cpu) = with_cpu(child, through("", address, callers)).await;
+                *micros = cpu.as_secs_f64() * 1e6 / figures.calls as f64;
+            }
+            turns.push(micros);
+        }
+        turns.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
+        let what = format!("{callers} callers");
+        print_ratio(&what, "µs of processor time a request", turns[ROUNDS / 2], ", target 0.7");
+        print_peaks(&what, &proxies);
+    }
+    let (proxies, mut seconds) = (start().await, [0.0; 2]);
+    for (seconds, (child, address)) in seconds.iter_mut().zip(&proxies) {
+        *seconds = with_cpu(child, upload(address)).await.1.as_secs_f64();
+    }
+    print_ratio("1 GiB upload", "s of processor time", seconds, "");
+    print_peaks("1 GiB upload", &proxies);
+}
+
+fn pid(child: &Child) -> Pid {
+    Pid::from_raw(child.id().expect("running").cast_signed())
+}
+
+/// Also returns the processor time that a process has used meanwhile.
+async fn with_cpu<T>(child: &Child, work: impl Future<Output = T>) -> (T, Duration) {
+    let used = || cpu_time(pid(child)).expect("running");
+    let before = used();
+    (work.await, used() - before)
+}
+
+fn print_peaks(what: &str, proxies: &[(Child, String); 2]) {
+    let kib = proxies.each_ref().map(|(child, _)| counter(pid(child), "status", "VmHWM:"));
+    print_ratio(what, "MiB of peak RSS", kib.map(|kib| kib as f64 / 1024.0), ", target 0.5");
+}
+
+fn print_ratio(what: &str, unit: &str, [ours, envoy]: [f64; 2], target: &str) {
+    println!("{what}: proxy / envoy = {:.2}{target} ({ours:.1} / {envoy:.1} {unit})", ours / envoy);
+}
+
+async fn upload(address: &str) {
+    let mut connection = TcpStream::connect(address).await.expect("a proxy");
+    let mib = vec![b'x'; 1024 * 1024];
+    let length = UPLOAD_MIB * mib.len();
+    let head = format!("PUT /uploads/a HTTP/1.1\r\nhost: api\r\ncontent-length: {length}\r\n\r\n");
+    connection.write_all(head.as_bytes()).await.expect("sent");
+    for _ in 0..UPLOAD_MIB {
+        connection.write_all(&mib).await.expect("sent");
+    }
+    let status = BufReader::new(connection).lines().next_line().await.expect("a response");
+    assert_eq!(status.as_deref(), Some("HTTP/1.1 200 OK"));
 }

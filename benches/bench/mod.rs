@@ -69,6 +69,10 @@ request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 
 [[routes]]
+request = "PUT /uploads/{name}"
+allow = true
+
+[[routes]]
 request = "GET /{rest...}"
 allow = true
 "#;
@@ -93,7 +97,7 @@ impl Default for Deployment {
 pub mod calls;
 pub mod measure;
 pub mod place;
-mod resources;
+pub mod resources;
 pub mod simple;
 
 /// Whether a part was asked for: `make bench ARGS="-- catch-up"` runs that alone; without a name

@@ -15,19 +15,12 @@ impl Bench {
     }
 
     pub fn server_kib(&self) -> i64 {
-        self.server_counter("status", "VmRSS:")
+        counter(self.server_pid(), "status", "VmRSS:")
     }
 
     /// The number of calls to `write` and its relatives so far.
     pub fn server_writes(&self) -> i64 {
-        self.server_counter("io", "syscw:")
-    }
-
-    fn server_counter(&self, file: &str, name: &str) -> i64 {
-        let text = fs::read_to_string(format!("/proc/{}/{file}", self.server_pid()));
-        let text = text.expect("a process");
-        let line = text.lines().find(|line| line.starts_with(name)).expect("the counter");
-        line.split_whitespace().nth(1).and_then(|count| count.parse().ok()).expect("a number")
+        counter(self.server_pid(), "io", "syscw:")
     }
 
     pub fn server_cpu(&self) -> Duration {
@@ -68,7 +61,14 @@ impl Bench {
     }
 }
 
+/// The number after a name in a file of `/proc/PID`.
+pub fn counter(pid: Pid, file: &str, name: &str) -> i64 {
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).expect("a process");
+    let line = text.lines().find(|line| line.starts_with(name)).expect("the counter");
+    line.split_whitespace().nth(1).and_then(|count| count.parse().ok()).expect("a number")
+}
+
 /// `None`: the process has ended.
-fn cpu_time(pid: Pid) -> Option<Duration> {
+pub fn cpu_time(pid: Pid) -> Option<Duration> {
     clock_getcpuclockid(pid).and_then(|clock| clock.now()).ok().map(Duration::from)
 }
