@@ -106,17 +106,25 @@ async fn compare(ours: &Bench, other: &Bench) {
     let mut turns = Vec::new();
     for _ in 0..ROUNDS {
         let all = [
-            check(other, 64).await,
-            check(ours, 64).await,
+            other.with_costs(check(other, 64)).await,
+            ours.with_costs(check(ours, 64)).await,
             policy(ours, 64).await,
             rpc(ours, 64).await,
         ];
         all.iter().for_each(|figures| println!("{}", figures.line()));
+        // Unlike the rate, this leaves out the time of the callers.
+        let cpu = all[1].database.server_cpu.div_duration_f64(all[0].database.server_cpu);
         let [old, check, policy, rpc] = all.map(|figures| figures.per_second);
-        turns.push([check / old, check / policy, policy / rpc]);
+        turns.push([check / old, cpu, check / policy, policy / rpc]);
     }
-    for (place, name) in
-        ["check, new / old", "check / get policy", "get policy / rpc"].iter().enumerate()
+    for (place, name) in [
+        "check, new / old",
+        "server CPU of a check, new / old",
+        "check / get policy",
+        "get policy / rpc",
+    ]
+    .iter()
+    .enumerate()
     {
         turns.sort_by(|one, two| one[place].total_cmp(&two[place]));
         println!("{name}: {:.2}, the median of {ROUNDS} turns", turns[ROUNDS / 2][place]);

@@ -628,6 +628,40 @@ COMMENT ON TABLE approval_authority.used_aliases IS
 COMMENT ON COLUMN approval_authority.used_aliases.name IS 'The name in lower case; or its part up to the @, for any domain';
 COMMENT ON COLUMN approval_authority.used_aliases.principal IS 'The principal that has used it';
 
+CREATE TABLE approval_authority.request_groups (
+    namespace     text COLLATE "C" NOT NULL,
+    backend       text COLLATE "C" NOT NULL,
+    key           bytea       NOT NULL,
+    outcome       text        NOT NULL,
+    rule          text,
+    method        text        NOT NULL,
+    route         text        NOT NULL,
+    action        text        NOT NULL,
+    target        text        NOT NULL,
+    names         jsonb       NOT NULL,
+    request_count bigint      NOT NULL CONSTRAINT request_groups_count CHECK (request_count > 0),
+    first_time    timestamptz NOT NULL,
+    last_time     timestamptz NOT NULL,
+    CONSTRAINT request_groups_pkey PRIMARY KEY (namespace, backend, key)
+);
+-- For retention.
+CREATE INDEX request_groups_by_time ON approval_authority.request_groups (last_time);
+COMMENT ON TABLE approval_authority.request_groups IS
+    'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. No decision depends on them';
+COMMENT ON COLUMN approval_authority.request_groups.namespace IS 'The namespace of the backend';
+COMMENT ON COLUMN approval_authority.request_groups.backend IS 'Its name; empty for the top-level routes and tools';
+COMMENT ON COLUMN approval_authority.request_groups.key IS 'SHA-256 of the next six columns, which can be too long for an index';
+COMMENT ON COLUMN approval_authority.request_groups.outcome IS 'Such as allowed, held or would_refuse';
+COMMENT ON COLUMN approval_authority.request_groups.rule IS 'The rule that refuses the requests, if one does';
+COMMENT ON COLUMN approval_authority.request_groups.method IS 'The HTTP method, or tools/call; empty if the group sums up others';
+COMMENT ON COLUMN approval_authority.request_groups.route IS 'The route or tool that matched; empty if none did';
+COMMENT ON COLUMN approval_authority.request_groups.action IS 'Its action; empty unless it is gated';
+COMMENT ON COLUMN approval_authority.request_groups.target IS 'The template of the path, or the name of the tool; often empty';
+COMMENT ON COLUMN approval_authority.request_groups.names IS 'Two lists: the names of the headers and of the query fields of a recent request';
+COMMENT ON COLUMN approval_authority.request_groups.request_count IS 'The requests from first_time to last_time, on all servers';
+COMMENT ON COLUMN approval_authority.request_groups.first_time IS 'The first request, by the clock of its server';
+COMMENT ON COLUMN approval_authority.request_groups.last_time IS 'The last request, by the clock of its server';
+
 CREATE TABLE approval_authority.stops (
     namespace    text COLLATE "C" NOT NULL,
     id           uuid        NOT NULL,

@@ -42,6 +42,8 @@ GRANT SELECT, INSERT, UPDATE (parent_id, display_name), DELETE ON approval_autho
 GRANT SELECT, INSERT (id, namespace, workspace_id, requester, aliases, reason, stopped_by, stop_time), UPDATE (resume_time, is_swept)
     ON approval_authority.stops TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.used_aliases TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (names, request_count, first_time, last_time), DELETE ON approval_authority.request_groups
+    TO approval_authority_service;
 
 GRANT SELECT, INSERT (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey, use_time), UPDATE (use_time), DELETE
     ON approval_authority.sessions TO approval_authority_service;

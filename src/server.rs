@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     auth::Access,
-    background::{BackgroundJobs, revoke_distrusted, stops::Stops},
+    background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::Feed,
     proto::{
@@ -46,6 +46,9 @@ const HEALTH_CALL_BYTES: usize = 16 * 1024;
 
 /// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
 const REFLECTION_CALL_BYTES: usize = 96 * 1024;
+
+/// How long a draining server tries to store its last counts of requests.
+const LAST_COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a server.
 pub struct Server {
@@ -102,6 +105,7 @@ impl Server {
             has_passkeys,
             &draining,
         );
+        let traffic = Traffic::new(self.store.clone());
         let approvals = Arc::new(ApprovalService {
             store: self.store.clone(),
             executor: executor.clone(),
@@ -111,6 +115,7 @@ impl Server {
             draining: draining.clone(),
             inbox: public_url.cloned(),
             stops: stops.clone(),
+            traffic: traffic.clone(),
         });
         let call_limits = CallLimits::new(self.limits);
         let auth_layer =
@@ -140,6 +145,8 @@ impl Server {
         let notifications = AbortOnDropHandle::new(tokio::spawn(notifier.run()));
         let serving = async {
             calls.await;
+            // The counts are not worth a slow shutdown if the database is unavailable.
+            let _ = tokio::time::timeout(LAST_COUNTS_TIMEOUT, traffic.store()).await;
             if let Err(failure) = notifications.await {
                 tracing::error!(%failure, "the notification task exited early");
             }
@@ -149,6 +156,7 @@ impl Server {
         let mut background = JoinSet::new();
         background.spawn(feed.run());
         background.spawn(jobs.run());
+        background.spawn(traffic.clone().run());
         background.spawn(stops.follow(executor.clone(), self.access.clone()));
         background.spawn(revoke_distrusted(self.store, executor, self.access));
         background.spawn(call_limits.unread().clone().close_overdue());

@@ -13,6 +13,7 @@ DROP TABLE approval_authority.budget_uses;
 DROP TABLE approval_authority.restores;
 DROP TABLE approval_authority.stops;
 DROP TABLE approval_authority.used_aliases;
+DROP TABLE approval_authority.request_groups;
 DROP TABLE approval_authority.first_requests;
 DROP TABLE approval_authority.series;
 DROP TABLE approval_authority.budget_blocks;

@@ -72,6 +72,7 @@ rpcs! {
         ListStops: READERS,
         GetPolicy: ANYBODY,
         GetStatus: ANYBODY,
+        GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],
     }
     "approvals.v1.WorkspaceService" {
         PutWorkspace: &[(Admin, Workspaces)],

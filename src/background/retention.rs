@@ -57,7 +57,7 @@ async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, 
             }
         }
     }
-    done
+    store.delete_old_request_groups(age).await.and(done)
 }
 
 async fn cut(

@@ -110,8 +110,11 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
     let hiding_key = config.proxy.hiding_key_file.as_ref();
     let hiding_key = hiding_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
     let settings = config.proxy.settings_with_key(&config.mcp, hiding_key);
-    let (gating, _) = backend.routes.gating(&request, &settings);
-    print_line!("{}", describe(&policy, &gating, &budgets).await?);
+    let decision = backend.decide(&request, &settings);
+    if decision.is_waived {
+        print_line!("pass: the backend is only observed. If it were enforced:");
+    }
+    print_line!("{}", describe(&policy, &decision.treatment, &budgets).await?);
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use anyhow::Result;
 use approval_core::{
     parse::document::FileError,
     policy::{
-        UnlistedActions,
+        Policy, UnlistedActions,
         file::{self, BUILT_IN},
     },
 };
@@ -30,7 +30,7 @@ use crate::{
         tokens::Tokens,
     },
     config::{self, Config, JwksSource, JwtConfig, McpConfig, ProxyConfig},
-    telemetry::outage::failing,
+    telemetry::{metrics::METRICS, outage::failing},
 };
 
 /// All errors of the files, each on a line: `FILE: line N: message`.
@@ -215,11 +215,22 @@ impl AccessFiles {
                         "the policy does not list some built-in actions"
                     );
                 }
+                announce_observed(&policy);
                 let policy = Arc::new(policy);
                 Ok(Access { tokens, mtls: self.mtls, issuers, policy, commits: Commits::default() })
             }
             _ => Err(FileErrors(errors)),
         }
+    }
+}
+
+/// Names the backends in observe mode in the log and the metrics, so that nobody takes them for
+/// protected.
+fn announce_observed(policy: &Policy) {
+    METRICS.backend_observed.reset();
+    for backend in policy.backends().observed() {
+        METRICS.backend_observed.with_label_values(&[backend.label()]).set(1);
+        tracing::warn!("{}", backend.observed_warning());
     }
 }
 

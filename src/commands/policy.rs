@@ -7,7 +7,7 @@ use approval_api::names::{Action, Principal};
 use approval_cli::table::Table;
 use approval_core::policy::{
     Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
-    backend::Backend,
+    backend::{Backend, Mode},
     file,
     routes::{ClosedPath, GateRule, Routes},
     severity::Severity,
@@ -55,7 +55,8 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
          that must be hidden, such as ?token= or X-Shop-Token"
             .to_owned()
     });
-    for warning in warnings.chain(unread).chain(no_key) {
+    let observed = policy.backends().observed().map(Backend::observed_warning);
+    for warning in warnings.chain(unread).chain(no_key).chain(observed) {
         printed += &format!("\nwarning: {warning}\n");
     }
     Ok(std::io::stdout().write_all(printed.as_bytes())?)
@@ -151,9 +152,13 @@ fn tight_quorums(policy: &Policy) -> String {
 }
 
 fn backend(backend: &Backend) -> String {
-    let Backend { name, namespace, principals, routes } = backend;
+    let Backend { name, mode, namespace, principals, routes, .. } = backend;
+    let mode = if *mode == Mode::Observe { ", only observed" } else { "" };
     let heading = name.as_ref().map(|name| {
-        format!("\nbackend {name}: namespace {namespace}, principals {}", selector(principals))
+        format!(
+            "\nbackend {name}: namespace {namespace}, principals {}{mode}",
+            selector(principals)
+        )
     });
     heading.unwrap_or_default() + &requests(routes)
 }
@@ -209,7 +214,8 @@ fn gate_options(gate: &GateRule) -> impl Iterator<Item = String> {
     let reason = gate.reason.iter().map(|source| format!("reason={}", name(source)));
     let ignored = gate.ignore.iter().map(|source| format!("ignore={}", name(source)));
     let hidden = gate.hide.iter().map(|source| format!("hide={}", name(source)));
-    reason.chain(ignored).chain(hidden).chain(gate.idempotent.then(|| "idempotent".to_owned()))
+    let flags = [gate.idempotent.then_some("idempotent"), gate.enforce.then_some("enforce")];
+    reason.chain(ignored).chain(hidden).chain(flags.into_iter().flatten().map(str::to_owned))
 }
 
 fn rule_row(name: &str, rule: &Rule) -> [String; 9] {

@@ -15,7 +15,7 @@ use std::{
 
 use approval_api::{
     digest::sha256_hex,
-    names::{IdempotencyKey, Namespace, OnBehalfOf},
+    names::{IdempotencyKey, Namespace},
     proto::{Namespaced, Outcome},
 };
 use approval_core::{
@@ -26,6 +26,7 @@ use approval_core::{
         routes::{
             BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Transport, Treatment,
             Wait,
+            observe::{Decision, Outcome as Counted},
         },
     },
 };
@@ -33,14 +34,15 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
     extensions::Extensions,
+    observe::{Observed, gate_outcome},
     other_headers::other_headers,
     response::{Hints, Rejection, ResponseFormat},
-    user::{names, user},
+    user::user,
     wait::Waiters,
 };
 use crate::{
     auth::Caller,
-    background::stops::StopSubject,
+    background::traffic::CheckedRequest,
     config::{PendingStatus, ProxyConfig, UserSource},
     proto::{
         envoy::{
@@ -58,8 +60,10 @@ use crate::{
 
 pub(crate) mod extensions;
 pub(crate) mod forward_auth;
+mod observe;
 mod other_headers;
 pub(crate) mod response;
+mod stops;
 mod user;
 mod wait;
 
@@ -109,6 +113,8 @@ struct ProxyCheck {
 /// What to do after a request was matched with the policy.
 enum Step {
     Respond(CheckResponse),
+    /// Let it pass although it is gated or refused, unless it is stopped.
+    Observe(Box<Observed>),
     /// Ask the gate for an approval.
     Ask {
         call: Box<ParsedRequire>,
@@ -162,20 +168,28 @@ impl AuthorizationService {
         let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
         self.approvals.store.use_aliases(&caller.actor());
         let stops = self.approvals.stops.in_force().await;
-        let step = self.first_step(&check, &caller, stops)?;
+        let (step, mut counted) = self.first_step(&check, &caller, stops)?;
         // The body can be large, and the database slow.
         drop(check);
         let response = match step {
             Step::Respond(response) => response,
+            Step::Observe(observed) => {
+                Box::pin(self.observe(*observed, &caller, counted.as_mut())).await?
+            }
             Step::Ask { call, wait, idempotent, has_proxy_key, format, removed, unnamed } => {
                 let policy = caller.policy.clone();
                 let (namespace, held) = (call.namespace.clone(), call.operation.clone());
-                let may_consume = call.consumes.may_consume();
-                let names_approval = call.consumes.named().is_some();
+                let (consumes, may_consume) = (call.consumes, call.consumes.may_consume());
                 let answer =
                     self.waiters.ask(&self.approvals, wait, deadline, &slot, caller, *call);
                 // Boxed, so that other requests need no memory for it.
-                match Box::pin(answer).await {
+                let answer = Box::pin(answer).await;
+                let outcome = gate_outcome(&answer, consumes, idempotent || has_proxy_key);
+                counted = counted.zip(outcome).map(|(mut counted, (outcome, rule))| {
+                    counted.set_outcome(outcome, rule);
+                    counted
+                });
+                match answer {
                     Ok(answer) if !may_consume && response::would_pass(&answer) => {
                         Rejection::ready(&answer).response(&format)
                     }
@@ -193,13 +207,16 @@ impl AuthorizationService {
                     Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
                         Rejection::from(Error::Stopped { by, reason }).response(&format)
                     }
-                    Err(Error::NotApproved(state)) if !names_approval => {
+                    Err(Error::NotApproved(state)) if consumes.named().is_none() => {
                         wait::ended(state).response(&format)
                     }
                     Err(error) => Rejection::from(error).response(&format),
                 }
             }
         };
+        if let Some(counted) = counted {
+            self.approvals.traffic.count(counted);
+        }
         slot.complete();
         Ok(response)
     }
@@ -214,12 +231,13 @@ impl AuthorizationService {
         names
     }
 
+    /// Also returns the request for counting, unless the proxy may not use the backend.
     fn first_step(
         &self,
         check: &ProxyCheck,
         caller: &Caller,
         stops: Result<Arc<[Stop]>, Error>,
-    ) -> Result<Step, Error> {
+    ) -> Result<(Step, Option<CheckedRequest>), Error> {
         let ProxyCheck { attributes, metadata, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
         let http = http.ok_or_else(|| Error::invalid("attributes.request.http", "is missing"))?;
@@ -234,7 +252,7 @@ impl AuthorizationService {
             Ok(backend) => backend,
             Err(refusal) => {
                 let format = self.format(&request);
-                return Ok(Step::Respond(Rejection::from(refusal).response(&format)));
+                return Ok((Step::Respond(Rejection::from(refusal).response(&format)), None));
             }
         };
         let mut settings = Cow::Borrowed(&self.proxy.requests);
@@ -245,17 +263,35 @@ impl AuthorizationService {
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
-        let (gating, client) = backend.routes.gating(&request, &settings);
+        let Decision { treatment, client, is_waived, group } = backend.decide(&request, &settings);
+        let mut counted = CheckedRequest::new(backend, group, &request);
         let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
         let consumes = Consumes::new(named, extensions.consumes.may_consume());
         let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
         let removed = || response::removed(&request);
-        Ok(match gating {
+        // An approval that the check names must not stay unused: it could permit the same later.
+        let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
+        let step = match treatment {
+            _ if is_waived && !uses_approval => {
+                let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
+                let observed = Observed::new(backend, &treatment, stops, format, removed());
+                let call = match treatment {
+                    Treatment::Gated(gated) => {
+                        Some(self.gate_call(backend, *gated, &request, check, caller))
+                    }
+                    Treatment::Ungated | Treatment::Refused(_) => None,
+                };
+                Step::Observe(Box::new(Observed { call, ..observed }))
+            }
             Treatment::Ungated => {
                 caller.check_again()?;
-                match self.is_stopped(backend, &request, check, caller, &stops?) {
-                    true => Step::Respond(Rejection::stopped().response(&format)),
-                    false => Step::Respond(response::allow(None, removed())),
+                // An ungated request names no workspace.
+                let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
+                if stops.iter().any(Stop::is_everywhere) {
+                    counted.set_outcome(Counted::Stopped, None);
+                    Step::Respond(Rejection::stopped().response(&format))
+                } else {
+                    Step::Respond(response::allow(None, removed()))
                 }
             }
             Treatment::Refused(refusal) => {
@@ -289,10 +325,14 @@ impl AuthorizationService {
                             unnamed,
                         }
                     }
-                    Err(refused) => Step::Respond(refused.response(&format)),
+                    Err(refused) => {
+                        counted.set_outcome(Counted::Refused, Some(refused.rule()));
+                        Step::Respond(refused.response(&format))
+                    }
                 }
             }
-        })
+        };
+        Ok((step, Some(counted)))
     }
 
     /// The format of a response to anything but a tool call.
@@ -331,42 +371,6 @@ impl AuthorizationService {
         }
     }
 
-    /// Whether everything is stopped in a namespace of the backend in which the proxy is a
-    /// requester. An ungated request names no workspace.
-    fn is_stopped(
-        &self,
-        backend: &Backend,
-        request: &HttpRequest<'_>,
-        check: &ProxyCheck,
-        caller: &Caller,
-        stops: &[Stop],
-    ) -> bool {
-        let is_theirs = |stop: &&Stop| {
-            stop.is_everywhere()
-                && backend.serves(&stop.namespace)
-                && caller.scope(&stop.namespace).is_some()
-        };
-        let stops: Vec<&Stop> = stops.iter().filter(is_theirs).collect();
-        if stops.is_empty() {
-            return false;
-        }
-        let names = match &check.extensions.user {
-            Some(user) => vec![user.to_string()],
-            None => names(&self.proxy.on_behalf_of, request, &check.attributes),
-        };
-        let names = names.into_iter().filter(|name| !name.is_empty());
-        let Ok(mut names) = names.map(OnBehalfOf::parse).collect::<Result<Vec<_>, _>>() else {
-            // Nobody can say who this is.
-            return true;
-        };
-        let is_stopped = |on_behalf_of: Option<OnBehalfOf>| {
-            let (requester, people) = (caller.actor(), caller.policy.people());
-            let subject = StopSubject { requester, on_behalf_of: on_behalf_of.as_ref(), people };
-            stops.iter().any(|stop| subject.is_stopped_by(stop))
-        };
-        is_stopped(names.pop()) || names.into_iter().any(|name| is_stopped(Some(name)))
-    }
-
     /// The call to the gate for a request.
     fn gate_call(
         &self,
@@ -384,7 +388,7 @@ impl AuthorizationService {
         };
         // Users choose their keys independently, and for each backend.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
-        let owner = format!("{}\0{user}", backend.name.as_ref().map_or("", |name| name.as_str()));
+        let owner = format!("{}\0{user}", backend.label());
         let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);

@@ -118,6 +118,13 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         run_unary(self, request, Error::StoreUnavailable, ApprovalService::status).await
     }
 
+    async fn get_traffic(
+        &self,
+        request: Request<proto::GetTrafficRequest>,
+    ) -> Result<Response<proto::GetTrafficResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::traffic_report).await
+    }
+
     async fn get_policy(
         &self,
         request: Request<proto::GetPolicyRequest>,

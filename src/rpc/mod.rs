@@ -5,7 +5,11 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    auth::Access, background::stops::Stops, config::PublicUrl, executor::Executor, feed::Feed,
+    auth::Access,
+    background::{stops::Stops, traffic::Traffic},
+    config::PublicUrl,
+    executor::Executor,
+    feed::Feed,
     store::Store,
 };
 
@@ -20,6 +24,7 @@ pub(crate) mod require;
 mod scope;
 mod status;
 mod stop;
+mod traffic;
 pub mod wait;
 pub(crate) mod watch;
 pub mod workspaces;
@@ -41,4 +46,5 @@ pub struct ApprovalService {
     /// The address of the inbox page, if there is one.
     pub inbox: Option<PublicUrl>,
     pub stops: Stops,
+    pub traffic: Traffic,
 }

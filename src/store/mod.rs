@@ -25,6 +25,7 @@ mod error;
 pub mod evidence;
 pub mod log;
 pub mod passkeys;
+mod request_groups;
 pub mod schema;
 pub mod sessions;
 mod stops;

@@ -7,7 +7,7 @@
 
 use std::sync::LazyLock;
 
-use approval_core::approval::EventKind;
+use approval_core::{approval::EventKind, policy::routes::observe::Outcome};
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     TextEncoder, labels, opts, register_gauge, register_gauge_vec, register_histogram_vec,
@@ -48,6 +48,10 @@ pub struct Metrics {
     pub gate_repeated: IntCounter,
     pub gate_pending: IntCounter,
     pub gate_denied: IntCounter,
+    /// In the order of [`Outcome`].
+    pub proxy_requests: Vec<IntCounter>,
+    /// By the backend's name in the policy.
+    pub backend_observed: IntGaugeVec,
     /// In the order of [`EventKind`].
     pub events: Vec<IntCounter>,
     pub seconds_to_approve: Histogram,
@@ -113,6 +117,11 @@ impl Metrics {
             "Events written to the logs, by type",
             &["type"]
         )?;
+        let proxy_requests = register_int_counter_vec!(
+            "approval_authority_proxy_requests_total",
+            "Requests that proxies asked about, by outcome",
+            &["outcome"]
+        )?;
         let decision = register_histogram_vec!(
             "approval_authority_decision_seconds",
             "Time from a request to its final verdict",
@@ -164,6 +173,15 @@ impl Metrics {
             gate_repeated,
             gate_pending,
             gate_denied,
+            proxy_requests: Outcome::ALL
+                .iter()
+                .map(|outcome| proxy_requests.with_label_values(&[outcome.as_str()]))
+                .collect(),
+            backend_observed: register_int_gauge_vec!(
+                "approval_authority_backend_observed",
+                "1 for each backend in observe mode, whose requests pass without an approval",
+                &["backend"]
+            )?,
             events: EventKind::ALL
                 .iter()
                 .map(|kind| events.with_label_values(&[kind.as_str()]))

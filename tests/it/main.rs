@@ -15,6 +15,7 @@ mod harness;
 mod inbox;
 mod mcp;
 mod notify;
+mod observe;
 mod performance;
 mod permissions;
 mod plain_http;

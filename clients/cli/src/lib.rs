@@ -21,6 +21,7 @@ mod find;
 pub mod hook;
 mod list;
 mod login;
+mod observed;
 pub mod output;
 pub mod private_file;
 mod require;
@@ -61,6 +62,8 @@ pub enum Command {
     Stops(stop::Stops),
     /// Show events as they happen.
     Watch(watch::Watch),
+    /// Show a backend's requests, with TOML to paste for the refused ones.
+    Observed(observed::Observed),
     /// Ask for permission to execute an operation once.
     Require(require::Require),
     /// Gate a coding agent's commands and tool calls.
@@ -98,6 +101,7 @@ async fn run(command: Command) -> Result<(), CommandFailure> {
         Command::Resume(resume) => resume.run().await,
         Command::Stops(stops) => stops.run().await,
         Command::Watch(watch) => watch.run().await,
+        Command::Observed(observed) => observed.run().await,
         Command::Require(require) => require.run().await,
         Command::Hook(hook) => hook.run().await,
     }

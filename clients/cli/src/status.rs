@@ -90,6 +90,13 @@ fn describe(status: &GetStatusResponse, authority: &Authority, credential: &str)
             lines.add("stopped", "nothing");
         }
     }
+    if !status.observed_backends.is_empty() {
+        let names = list(&status.observed_backends);
+        lines.add(
+            "observed",
+            &format!("{names}: requests pass without an approval, unless enforced"),
+        );
+    }
     for warning in &status.warnings {
         lines.add("warning", &Sentence(warning).to_string());
     }

@@ -79,9 +79,15 @@ impl CurrentUser {
         let here_stopped =
             self.stops.iter().filter(|stop| stop.namespace == self.namespace.as_str());
         let stops = here_stopped.map(ActiveStop::new).collect();
+        let observed_backends = match self.caller.calling(Rpc::ListApprovals).scope(&self.namespace)
+        {
+            Some(_) => self.caller.policy.backends().observed_in(&self.namespace),
+            None => Vec::new(),
+        };
         Layout {
             stop,
             stops,
+            observed_backends,
             ..Layout::new(title.into(), current_path, self.name(), &self.namespace)
         }
     }

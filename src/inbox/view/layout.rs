@@ -29,6 +29,8 @@ pub(in crate::inbox) struct Layout {
     pub(in crate::inbox) stop: String,
     /// What is stopped.
     pub(in crate::inbox) stops: Vec<ActiveStop>,
+    /// The backends whose requests pass without an approval.
+    pub(in crate::inbox) observed_backends: Vec<String>,
     /// The namespace, if it is not the default.
     pub(in crate::inbox) namespace: String,
 }
@@ -68,6 +70,7 @@ impl Layout {
             current_path,
             stop: String::new(),
             stops: Vec::new(),
+            observed_backends: Vec::new(),
             namespace: if is_default { String::new() } else { namespace.to_string() },
         }
     }

@@ -9,7 +9,9 @@ use approval_api::{
 };
 use approval_core::{
     error::Error,
-    policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, HttpRequest, Refusal},
+    policy::routes::{
+        ClientRequest, ELICITATION_KEY_PREFIX, HttpRequest, Refusal, observe::RefusalRule,
+    },
 };
 use serde_json::{Map, Value, json};
 use tonic::Code;
@@ -279,6 +281,14 @@ impl Rejection {
     /// For a request whose user is not known.
     pub(super) fn unknown_user(why: String) -> Self {
         Self::plain(RejectionKind::Refused, why)
+    }
+
+    /// The rule, if this keeps a gated request from calling the gate.
+    pub(super) fn rule(&self) -> RefusalRule {
+        match self.kind {
+            RejectionKind::Refused => RefusalRule::UnknownUser,
+            _ => RefusalRule::InvalidOperation,
+        }
     }
 
     /// Refuses a request.

@@ -32,7 +32,7 @@ use crate::{
         jwt::Issuers,
         tokens::{self, Tokens},
     },
-    background::stops::Stops,
+    background::{stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::{Feed, cursor::Cursor},
     proto::{
@@ -132,6 +132,7 @@ impl Harness {
             draining: CancellationToken::new(),
             inbox: None,
             stops: Stops::new(&store, write_timeout),
+            traffic: Traffic::new(store.clone()),
         }));
         let workspaces = WorkspaceServiceServer::new(WorkspaceService { store });
         let (approvals, workspaces) = (auth.protect(approvals), auth.protect(workspaces));
@@ -282,8 +283,8 @@ fn valid_request(method: &str) -> Vec<u8> {
         "GetApproval" | "WithdrawApproval" => {
             proto::GetApprovalRequest { approval_id, ..Default::default() }.encode_to_vec()
         }
-        "GetPolicy" | "GetStatus" | "ListApprovals" | "ListStops" | "ListWorkspaces"
-        | "WatchApprovals" => Vec::new(),
+        "GetTraffic" | "GetPolicy" | "GetStatus" | "ListApprovals" | "ListStops"
+        | "ListWorkspaces" | "WatchApprovals" => Vec::new(),
         other => panic!("add a valid request for {other} here"),
     }
 }
@@ -370,7 +371,7 @@ impl FieldValue {
 #[test]
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let (harness, calls) = (Harness::new(), calls());
-    assert_eq!(calls.len(), 18);
+    assert_eq!(calls.len(), 19);
     for call in &calls {
         assert_eq!(
             harness.invalid_fields(&call.path, &call.valid_request).unwrap(),

@@ -119,7 +119,9 @@ const GRANTED: &str = "
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;
     passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;
-    register_passkey() EXECUTE; restores SELECT; schema USAGE;
+    register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
+    request_groups.first_time UPDATE; request_groups.last_time UPDATE; request_groups.names UPDATE; request_groups.request_count UPDATE;
+    restores SELECT; schema USAGE;
     schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE;
     sessions DELETE; sessions SELECT; sessions.alias INSERT; sessions.groups INSERT; sessions.key_hash INSERT;
     sessions.login_for INSERT; sessions.login_time INSERT; sessions.may_approve INSERT; sessions.passkey INSERT;

@@ -4,7 +4,9 @@ use std::{net::SocketAddr, path::Path};
 
 use tokio::process::{Child, Command};
 
-use super::{Envoy, Front, HELD, policy, send, walkthrough::until_it_listens, with_each_front};
+use super::{
+    Envoy, Front, HELD, observed, policy, send, walkthrough::until_it_listens, with_each_front,
+};
 use crate::{
     database::Database,
     harness::{Caller, TestServer},
@@ -49,21 +51,33 @@ async fn scene(
     (database, server, envoy)
 }
 
+/// The same with an observed backend, in which the gated routes are enforced. Nothing else needs a
+/// route there, and its tool stays observed, because an enforced tool would refuse more.
+async fn observed_scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, Envoy) {
+    let database = Database::new().await;
+    let allowed = allowed
+        .iter()
+        .map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
+    let policy = observed(&(policy() + &allowed.collect::<String>()));
+    let policy = policy.replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
+    let server = TestServer::with_policy(&database.url, &policy).await;
+    let envoy = Envoy::for_backend("api", server.address, backend).await;
+    (database, server, envoy)
+}
+
 /// Sends a gated request in many ways. The backend answers `deleted` and the workspace if it
 /// executes one.
 async fn executes_only_what_was_approved(backend: SocketAddr, allowed: &[&str]) {
     reads_an_untyped_form_only_in_a_post(backend).await;
     for front in [Front::Envoy, Front::Builtin] {
-        executes_only_what_was_approved_behind(front, backend, allowed).await;
+        let (_database, server, envoy) = scene(front, backend, allowed).await;
+        try_ways_around_the_gate(&server, &envoy).await;
     }
+    let (_database, server, envoy) = observed_scene(backend, allowed).await;
+    try_ways_around_the_gate(&server, &envoy).await;
 }
 
-async fn executes_only_what_was_approved_behind(
-    front: Front,
-    backend: SocketAddr,
-    allowed: &[&str],
-) {
-    let (_database, server, envoy) = scene(front, backend, allowed).await;
+async fn try_ways_around_the_gate(server: &TestServer, envoy: &Envoy) {
     let json = ("content-type", "application/json");
     for (line, headers, body) in [
         ("DELETE /workspaces/w1", &[][..], ""),
@@ -105,7 +119,7 @@ async fn executes_only_what_was_approved_behind(
         let answer = envoy.send(line, headers, body).await;
         assert!(!answer.body.contains("deleted"), "{line} {headers:?} {body}: {answer:?}");
     }
-    approved_once(&server.caller("alice").await, &envoy).await;
+    approved_once(&server.caller("alice").await, envoy).await;
 }
 
 /// The gate looks for fields in a body without a type only in a `POST`. Asks the backend directly

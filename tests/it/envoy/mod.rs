@@ -83,6 +83,15 @@ pub fn policy() -> String {
     policy_text() + ROUTES
 }
 
+/// A policy whose routes and tools are moved into the observed backend `api`. The gated ones are
+/// enforced, so no way around them may open.
+pub fn observed(policy: &str) -> String {
+    let moved = policy.replace("[[routes]]", "[[backends.api.routes]]");
+    let moved = moved.replace("[[tools]]", "[[backends.api.tools]]");
+    moved.replace("\naction = ", "\nenforce = true\naction = ")
+        + "\n[backends.api]\nmode = \"observe\"\n"
+}
+
 /// A backend that executes every request that reaches it, and records it.
 pub struct Backend {
     pub address: SocketAddr,
@@ -361,6 +370,14 @@ impl Scene {
         let envoy = Envoy::or_builtin(front, server.address, backend.address).await;
         let alice = server.caller("alice").await;
         Self { envoy, backend, server, alice, database }
+    }
+
+    /// The same gates in an [`observed`] backend.
+    pub async fn observed() -> Self {
+        let (from, to) = naming("api");
+        let scene = Self::with(&[(from, &to)], 0).await;
+        scene.server.reload(&observed(&policy()), &crate::server::tokens_text()).await;
+        scene
     }
 
     /// With parts of Envoy's configuration replaced, and a backend whose first responses are

@@ -1,9 +1,32 @@
 //! No spelling of a gated request reaches the backend without an approval.
 
-use super::{Front, Scene, with_each_front};
+use super::Scene;
 
-async fn no_spelling_of_a_path_reaches_the_backend(front: Front) {
-    let scene = Scene::behind(front).await;
+/// Makes three tests of each function: behind each proxy, and with an observed backend.
+macro_rules! in_each_scene {
+    ($($name:ident),+ $(,)?) => {$(
+        mod $name {
+            use crate::envoy::{Front, Scene};
+
+            #[tokio::test]
+            async fn envoy() {
+                super::$name(Scene::behind(Front::Envoy).await).await;
+            }
+
+            #[tokio::test]
+            async fn builtin() {
+                super::$name(Scene::behind(Front::Builtin).await).await;
+            }
+
+            #[tokio::test]
+            async fn observed() {
+                super::$name(Scene::observed().await).await;
+            }
+        }
+    )+};
+}
+
+async fn no_spelling_of_a_path_reaches_the_backend(scene: Scene) {
     for path in [
         "/workspaces/w1",
         "/workspaces/w1/",
@@ -42,8 +65,7 @@ async fn no_spelling_of_a_path_reaches_the_backend(front: Front) {
     }
 }
 
-async fn other_methods_cannot_bypass_a_gated_one(front: Front) {
-    let scene = Scene::behind(front).await;
+async fn other_methods_cannot_bypass_a_gated_one(scene: Scene) {
     let form = ("content-type", "application/x-www-form-urlencoded");
     for (line, headers, body) in [
         ("POST /workspaces/w1", &[("X-HTTP-Method-Override", "DELETE")][..], ""),
@@ -61,8 +83,7 @@ async fn other_methods_cannot_bypass_a_gated_one(front: Front) {
 }
 
 /// A request with such a header could run as another operation than the one that passed.
-async fn headers_that_replace_the_method_or_the_path_are_refused(front: Front) {
-    let scene = Scene::behind(front).await;
+async fn headers_that_replace_the_method_or_the_path_are_refused(scene: Scene) {
     for header in [
         ("X-HTTP-Method-Override", "DELETE"),
         ("X_HTTP_Method", "DELETE"),
@@ -80,7 +101,7 @@ async fn headers_that_replace_the_method_or_the_path_are_refused(front: Front) {
     }
 }
 
-with_each_front!(
+in_each_scene!(
     no_spelling_of_a_path_reaches_the_backend,
     other_methods_cannot_bypass_a_gated_one,
     headers_that_replace_the_method_or_the_path_are_refused,

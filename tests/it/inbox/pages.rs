@@ -55,6 +55,14 @@ async fn an_approver_decides_on_a_phone() {
 }
 
 #[tokio::test]
+async fn list_names_the_backends_that_are_only_observed() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
+    site.log_in(&mut phone, "alice", "/").await;
+    phone.see("Only observed: shop").await;
+}
+
+#[tokio::test]
 async fn several_are_decided_at_once_and_each_has_its_own_result() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let site = Site::new().await;

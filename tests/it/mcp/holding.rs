@@ -249,3 +249,33 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     assert!(text(&failed).contains("cannot be reached"), "{failed}");
     assert_eq!(failed["result"]["isError"], true);
 }
+
+#[tokio::test]
+async fn observed_calls_pass_at_once_and_an_enforced_tool_is_held() {
+    let backend = r#"
+[backends.files]
+mode = "observe"
+[[backends.files.tools]]
+tool = "delete"
+action = "delete_workspace"
+workspace_id = "w1"
+enforce = true
+[[backends.files.tools]]
+tool = "write"
+action = "secret_write"
+workspace_id = "w1"
+"#;
+    let scene = Scene::with_policy(&(policy_text() + backend)).await;
+    let mut client = scene.around_cat(&["--backend", "files"]);
+    client.passes(&write(1, "a.txt")).await;
+    client.passes(&read(2)).await;
+    assert_eq!(scene.approvals().await, []);
+    let delete = call(3, "delete", json!({ "path": "b.txt" }));
+    client.send(&delete).await;
+    scene.alice.approve(&scene.pending("b.txt").await.id).await;
+    assert_eq!(client.receive().await, delete);
+    // The wrapper checks a held call several times, which must not inflate the counts.
+    let traffic = crate::observe::traffic(&scene.server.caller("viewer").await).await;
+    let expected = ["1 approved", "1 held", "1 would_hold", "1 would_refuse unlisted_tool"];
+    assert_eq!(crate::observe::outcomes(&traffic), expected);
+}

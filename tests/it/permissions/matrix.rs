@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-const CALLS: [&str; 22] = [
+const CALLS: [&str; 23] = [
     "RequireApproval",
     "RequestApproval",
     "Decide",
@@ -46,6 +46,7 @@ const CALLS: [&str; 22] = [
     "ListStops",
     "GetPolicy",
     "GetStatus",
+    "GetTraffic",
     "PutWorkspace",
     "ListWorkspaces",
     "DeleteWorkspace",
@@ -99,6 +100,8 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
         },
         _ if bound == Nowhere => "ROLE_MISSING",
         "GetPolicy" | "GetStatus" => "ok",
+        // None of these bindings is for all workspaces.
+        "GetTraffic" => "ROLE_MISSING",
         "Resume" if role == "admin" && holds_in_the_namespace => "STOP_NOT_FOUND",
         "Resume" => "ROLE_MISSING",
         "ListStops" => ok_if(reads && holds_in_the_namespace, "ROLE_MISSING"),
@@ -277,6 +280,9 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
         "ListStops" => approvals.list_stops(ListStopsRequest::default()).await.map(|_| ok),
         "GetPolicy" => approvals.get_policy(GetPolicyRequest {}).await.map(|_| ok),
         "GetStatus" => approvals.get_status(proto::GetStatusRequest::default()).await.map(|_| ok),
+        "GetTraffic" => {
+            approvals.get_traffic(proto::GetTrafficRequest::default()).await.map(|_| ok)
+        }
         "WatchApprovals" => watched(&actor.caller).await,
         "ListApprovals" => {
             let all = ListApprovalsRequest { page_size: 500, ..Default::default() };

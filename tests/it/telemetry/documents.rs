@@ -11,7 +11,7 @@ use crate::{
     evidence::{CONFIG, new_key},
     harness::id,
     notify::Endpoint,
-    server::{Process, tokens_text, write_deployment},
+    server::{Process, policy_text, tokens_text, write_deployment},
     tool::tool,
 };
 
@@ -26,6 +26,9 @@ async fn used_page() -> String {
     // So does a token that expires.
     let tokens = tokens_text() + "expires = 2099-01-01T00:00:00Z\n";
     std::fs::write(dir.path().join("tokens.toml"), tokens).expect("written");
+    // And an observed backend.
+    let policy = policy_text() + "[backends.shop]\nmode = \"observe\"\n";
+    std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
     let mut process = Process::of(dir).await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);

@@ -281,6 +281,8 @@ pub struct Policy {
     people: Arc<People>,
     backends: Backends,
     link_hosts: Vec<String>,
+    /// Whether the file has `[actions]`. Otherwise `actions` are the built-in ones.
+    lists_actions: bool,
     digest: Arc<str>,
 }
 
@@ -319,6 +321,7 @@ impl Policy {
             people,
             backends,
             link_hosts,
+            lists_actions: true,
             digest,
         })
     }

@@ -9,7 +9,13 @@ use approval_client::proto::{
     ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
     WatchApprovalsRequest, WithdrawApprovalRequest,
 };
-use approval_core::{approval::people::Actor, policy::Selector};
+use approval_core::{
+    approval::people::Actor,
+    policy::{
+        Selector,
+        routes::observe::{Count, FieldNames, Group, Outcome},
+    },
+};
 
 use super::proofs::proofs;
 use crate::{
@@ -90,6 +96,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     notifications(&database.store()).await;
     proofs(&database.store(), held.parse().expect("an id")).await;
     sessions(database).await;
+    request_groups(&database.store()).await;
     passkeys(database).await;
 
     let lapsed = "-- the test's own
@@ -98,6 +105,14 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     while database.count(lapsed).await > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+async fn request_groups(store: &Store) {
+    let (namespace, now) = (Namespace::default_namespace(), jiff::Timestamp::now());
+    let counts = [(Group::overflow(Outcome::Allowed), Count::once(now, FieldNames::default()))];
+    store.add_request_groups(&namespace, "shop", &counts).await.expect("added");
+    store.request_groups(&namespace, "shop", now).await.expect("read");
+    store.delete_old_request_groups(crate::server::RETENTION).await.expect("deleted");
 }
 
 /// Stops nobody, so that the calls go on.

@@ -3,26 +3,53 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::{BackendName, Namespace, Principal};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     Selector,
     routes::{GateRule, Routes},
 };
 
+/// Whether a backend's decisions take effect.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    #[default]
+    Enforce,
+    /// Decisions are only counted, except for routes and tools with `enforce = true`.
+    Observe,
+}
+
+impl Mode {
+    fn is_enforce(&self) -> bool {
+        *self == Self::Enforce
+    }
+}
+
 /// A system behind a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Backend {
     /// `None`: the default backend, which has the top-level routes and tools.
     pub name: Option<BackendName>,
+    #[serde(skip_serializing_if = "Mode::is_enforce")]
+    pub mode: Mode,
     /// The namespace of the routes and tools that don't set their own.
     pub namespace: Namespace,
     /// The proxies that may name it.
     pub principals: Selector<Principal>,
     pub routes: Routes,
+    /// In observe mode, if anything is enforced: the same routes and tools, of which only the
+    /// enforced ones are gated.
+    #[serde(skip)]
+    pub(super) enforced: Option<Routes>,
 }
 
 impl Backend {
+    /// The name, or an empty string for the default backend.
+    pub fn label(&self) -> &str {
+        self.name.as_ref().map_or("", BackendName::as_str)
+    }
+
     /// Whether the stops of a namespace apply to its ungated requests. If a route sets another
     /// namespace than the backend's, an ungated request could belong to either.
     pub fn serves(&self, namespace: &Namespace) -> bool {
@@ -46,6 +73,17 @@ impl Backends {
     /// The backends that have routes or tools: the default one first, then the others by name.
     pub fn iter(&self) -> impl Iterator<Item = &Backend> {
         self.default().into_iter().chain(self.named.values())
+    }
+
+    /// The backends in observe mode. All of them have a name.
+    pub fn observed(&self) -> impl Iterator<Item = &Backend> {
+        self.named.values().filter(|backend| backend.mode == Mode::Observe)
+    }
+
+    /// The names of the observed backends that [serve](Backend::serves) a namespace.
+    pub fn observed_in(&self, namespace: &Namespace) -> Vec<String> {
+        let serving = self.observed().filter(|backend| backend.serves(namespace));
+        serving.map(|backend| backend.label().to_owned()).collect()
     }
 
     /// Whether the policy has no routes or tools at all.

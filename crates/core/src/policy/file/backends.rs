@@ -14,7 +14,7 @@ use crate::{
     parse::document::FileErrors,
     policy::{
         Selector,
-        backend::{Backend, Backends},
+        backend::{Backend, Backends, Mode},
         routes::{Source, Wait},
     },
 };
@@ -22,6 +22,7 @@ use crate::{
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct BackendTable {
+    mode: Mode,
     namespace: Option<Namespace>,
     principals: Option<Selector<Principal>>,
     ignore: Vec<Source>,
@@ -48,7 +49,8 @@ pub(super) fn backends(
             errors.add(&span, format!("ignore in the backend {name} can only list headers"));
         }
         // A `[[routes]]` below `[backends.NAME]` looks nested, but is a top-level table in TOML.
-        if table.routes.is_empty() && table.tools.is_empty() {
+        // An observed backend can start empty, and get its routes from `observed`.
+        if table.routes.is_empty() && table.tools.is_empty() && table.mode == Mode::Enforce {
             let message = format!(
                 "the backend {name} has no routes or tools: add [[backends.{name}.routes]] or \
                  [[backends.{name}.tools]]"
@@ -81,6 +83,7 @@ impl BackendTable {
             GateDefaults { backend: name.as_ref(), wait: self.wait, namespace: &namespace, ignore };
         let routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         let principals = self.principals.unwrap_or_else(Selector::all);
-        Backend { name, namespace, principals, routes }
+        let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
+        Backend { name, mode: self.mode, namespace, principals, routes, enforced }
     }
 }

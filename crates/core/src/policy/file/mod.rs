@@ -131,6 +131,7 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     if defaults.diff.is_some() || !defaults.money.is_empty() {
         errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
     }
+    let lists_actions = file.actions.is_some();
     let actions = rules(file.actions, &built_in, &defaults, &mut errors);
     budgets::check_shared(&actions, &mut errors);
     series::check_shared(&actions, &mut errors);
@@ -182,6 +183,7 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     errors.finish()?;
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
     Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts)
+        .map(|policy| Policy { lists_actions, ..policy })
         .map_err(|message| vec![FileError { line: 1, message }])
 }
 

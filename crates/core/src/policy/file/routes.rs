@@ -42,6 +42,8 @@ pub(super) struct GateTable {
     wait: Option<Wait>,
     #[serde(default)]
     idempotent: bool,
+    #[serde(default)]
+    enforce: bool,
 }
 
 /// The rules of the policy that a route's action needs.
@@ -141,10 +143,15 @@ impl GateTable {
             hide,
             wait,
             idempotent,
+            enforce,
             ..
         } = self;
         let action = match (action, allow) {
             (Some(action), false) => action,
+            (None, true) if enforce => {
+                errors.add(span, "enforce = true needs an action: allow = true gates nothing");
+                return None;
+            }
             (None, true) => return None,
             (Some(_), true) | (None, false) => {
                 errors.add(span, "set either an action or allow = true");
@@ -239,6 +246,7 @@ impl GateTable {
             hide,
             wait: wait.unwrap_or_default(),
             idempotent,
+            enforce,
         })
     }
 }

@@ -85,10 +85,15 @@ pub(super) fn closing_gate<'a>(
     route: &Template,
     path: &Path<'_>,
 ) -> Option<&'a Template> {
-    // Frameworks often run one handler for GET and POST, and seldom one for GET and DELETE.
-    let counts =
-        |gate: &Template| !route.is_for("GET") || gate.is_for("GET") || gate.is_for("POST");
-    gates.iter().copied().find(|gate| counts(gate) && gate.is_hidden_from(route, path))
+    let mut gates = gates.iter().copied();
+    gates.find(|gate| may_share_handler(gate, &route.method) && gate.is_hidden_from(route, path))
+}
+
+/// Whether a backend may run the handler of a gated route for a method. Frameworks often run one
+/// handler for GET and POST, and seldom one for GET and DELETE.
+pub(super) fn may_share_handler(gate: &Template, method: &str) -> bool {
+    let is_read = ["GET", "HEAD"].iter().any(|read| read.eq_ignore_ascii_case(method));
+    !is_read || gate.is_for("GET") || gate.is_for("POST")
 }
 
 /// A template for one path, with a field for each segment that a template cannot spell.

@@ -13,7 +13,10 @@ use super::{
     form_fields::{is_field, pairs},
     *,
 };
-use crate::{policy::file, test_util::fuzz};
+use crate::{
+    policy::{Policy, file},
+    test_util::fuzz,
+};
 
 const POLICY: &str = r#"
 [[routes]]
@@ -194,9 +197,39 @@ impl Backend {
     }
 }
 
+/// The gated route of [`POLICY`], enforced in an observed backend. Most requests are unlisted.
+const OBSERVED_POLICY: &str = r#"
+[backends.api]
+mode = "observe"
+[[backends.api.routes]]
+request = "DELETE /v1/workspaces/{workspace_id}"
+action = "delete_workspace"
+enforce = true
+[[backends.api.routes]]
+request = "POST /{rest...}"
+action = "secret_write"
+workspace_id = "w1"
+"#;
+
+/// The treatment under the policy's only backend. A request that passes counts as ungated.
+fn treatment(policy: &Policy, request: &HttpRequest<'_>) -> Treatment {
+    let backend = policy.backends().iter().next().expect("a backend");
+    let decision = backend.decide(request, &Settings::default());
+    if decision.is_waived { Treatment::Ungated } else { decision.treatment }
+}
+
 #[test]
 fn no_backend_deletes_an_unapproved_workspace() {
-    let policy = file::parse(POLICY).expect("a policy");
+    check_deletions(POLICY);
+}
+
+#[test]
+fn no_observed_backend_deletes_an_unapproved_workspace() {
+    check_deletions(OBSERVED_POLICY);
+}
+
+fn check_deletions(text: &str) {
+    let policy = file::parse(text).expect("a policy");
     let paths = vec(select(PIECES), 1..9).prop_map(|pieces| format!("/{}", pieces.concat()));
     let plain =
         select(&["/v1/workspaces/w1", "/v1/workspaces/w1/", "/en/v1/workspaces/w1", "/x"][..]);
@@ -224,7 +257,9 @@ fn no_backend_deletes_an_unapproved_workspace() {
                 ..HttpRequest::default()
             };
             let read = || backends().map(|backend| (backend, backend.deletes(&request)));
-            match policy.routes().gating(&request, &Settings::default()).0 {
+            match treatment(&policy, &request) {
+                // Approvers see the path of an observed route that resembles the enforced one.
+                Treatment::Gated(gated) if gated.action.as_str() == "secret_write" => Ok("held"),
                 Treatment::Ungated => {
                     for (backend, deleted) in read() {
                         prop_assert_eq!(
@@ -262,7 +297,9 @@ fn no_backend_deletes_an_unapproved_workspace() {
                     let (Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why)) =
                         refusal;
                     fuzz::check_displayable(&why)?;
-                    check_recommendation(POLICY, &request, &why)?;
+                    if text == POLICY {
+                        check_recommendation(POLICY, &request, &why)?;
+                    }
                     Ok("refused")
                 }
             }

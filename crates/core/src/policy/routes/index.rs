@@ -1,7 +1,7 @@
 //! Finds the few routes and tools that can matter for a request, so that its cost does not depend
 //! on the size of the policy. The index only rules routes out. The rules decide about the rest.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::Namespace;
 
@@ -27,6 +27,8 @@ pub(super) struct RouteIndex {
     pub(super) gated_methods: BTreeSet<String>,
     pub(super) has_gated_tools: bool,
     gated_namespaces: BTreeSet<Namespace>,
+    /// The fixed segments and suffixes of all routes, in lower case.
+    pub(super) words: HashSet<String>,
 }
 
 impl Routes {
@@ -41,6 +43,7 @@ impl Routes {
             }
             None => index.unindexed_routes.push(at),
         }
+        index.words.extend(route.request.words().map(str::to_ascii_lowercase));
         if let Some(gate) = &route.gate {
             index.gated_namespaces.insert(gate.namespace.clone());
             index.gated_methods.insert(route.request.method.clone());

@@ -47,6 +47,8 @@ mod form_fields;
 #[cfg(test)]
 mod fuzz_tests;
 mod index;
+mod longer_paths;
+pub mod observe;
 mod operation;
 mod path;
 mod request;
@@ -139,6 +141,9 @@ pub struct GateRule {
     pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
     pub idempotent: bool,
+    /// Whether it is gated even if its backend is only observed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub enforce: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -214,6 +219,16 @@ impl Routes {
         request: &HttpRequest<'_>,
         settings: &Settings,
     ) -> (Treatment, Option<ClientRequest>) {
+        let parsed = self.parse(request, settings);
+        let (treatment, _, call) = parsed.gating();
+        (treatment, call.map(|call| call.client))
+    }
+
+    fn parse<'a>(
+        &'a self,
+        request: &'a HttpRequest<'a>,
+        settings: &'a Settings,
+    ) -> ParsedRequest<'a> {
         let mcp: &[Template] = if self.tools.is_empty() { &[] } else { &settings.mcp };
         let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
         let (query, destination) =
@@ -223,7 +238,7 @@ impl Routes {
         let gated = routes.iter().filter(|route| route.gate.is_some());
         let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
-        let read = ParsedRequest {
+        ParsedRequest {
             policy: self,
             settings,
             routes,
@@ -234,16 +249,7 @@ impl Routes {
             destination,
             body,
             is_for_mcp,
-        };
-        let checked = match request.transport {
-            Transport::Http => read.check(),
-            Transport::McpStdio => read.check_stdio().map(|call| (None, call)),
-        };
-        let (treatment, call) = match checked {
-            Ok((route, call)) => (read.treatment(route, call.as_ref()), call),
-            Err(refusal) => (Err(refusal), None),
-        };
-        (treatment.unwrap_or_else(Treatment::Refused), call.map(|call| call.client))
+        }
     }
 }
 
@@ -264,20 +270,44 @@ struct ParsedRequest<'a> {
 }
 
 impl ParsedRequest<'_> {
+    /// The treatment, and the route and the tool call if the request has one meaning.
+    fn gating(&self) -> (Treatment, Option<&Route>, Option<ToolCall<'_>>) {
+        let checked = match self.request.transport {
+            Transport::Http => self.check(),
+            Transport::McpStdio => self.check_stdio().map(|call| (None, call)),
+        };
+        let (route, call) = match checked {
+            Ok(checked) => checked,
+            Err(refusal) => return (Treatment::Refused(refusal), None, None),
+        };
+        (self.treatment(route, call.as_ref()).unwrap_or_else(Treatment::Refused), route, call)
+    }
+
     /// Checks that the request has one meaning. Returns its route, and its call of a tool.
     fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
-        let Self { policy, request, body, .. } = self;
-        let is_transport = self.is_for_mcp
-            && request.is(&["GET", "POST", "DELETE"])
-            && self.path.escaped_segments().next().is_none();
-        let route = match self.route() {
-            // The transport of an MCP server needs no route.
-            Err(_) if is_transport => None,
-            route => Some(route?),
-        };
-        request.check_headers()?;
-        let is_on_gated_path = self.check_fields()?;
+        let route = self.route_unless_mcp()?;
+        self.request.check_headers()?;
+        Ok((route, self.check_body(route, self.check_fields()?)?))
+    }
 
+    /// The transport of an MCP server needs no route.
+    fn route_unless_mcp(&self) -> Result<Option<&Route>, Refusal> {
+        let is_transport = self.is_for_mcp
+            && self.request.is(&["GET", "POST", "DELETE"])
+            && self.path.escaped_segments().next().is_none();
+        match self.route() {
+            Err(_) if is_transport => Ok(None),
+            route => route.map(Some),
+        }
+    }
+
+    /// Checks the body as far as it can matter. Returns its call of a tool.
+    fn check_body(
+        &self,
+        route: Option<&Route>,
+        is_on_gated_path: bool,
+    ) -> Result<Option<ToolCall<'_>>, Refusal> {
+        let Self { policy, request, body, .. } = self;
         let (has_tools, is_post) = (!policy.tools.is_empty(), request.is(&["POST"]));
         let is_message = self.is_for_mcp && is_post;
         // Whether the body can name a method or call a tool. A tool can be called on any path.
@@ -299,7 +329,7 @@ impl ParsedRequest<'_> {
             Some(why) if is_read && !is_message => Err(why.to_owned()),
             _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
         };
-        Ok((route, call.map_err(|why| Refusal::Invalid(format!("the body {why}")))?))
+        call.map_err(|why| Refusal::Invalid(format!("the body {why}")))
     }
 
     /// Holds the request if its route or its tool is gated.
@@ -362,8 +392,10 @@ impl ParsedRequest<'_> {
         let route = self.find(path)?;
         let Route { request: template, gate } = route;
         let agrees = |plain: Path<'_>| {
-            self.find(&plain) == Ok(route)
-                && (gate.is_none() || template.fields(&plain) == template.fields(path))
+            self.find(&plain).is_ok_and(|found| {
+                (found == route || found.extends(route))
+                    && (gate.is_none() || found.request.fields(&plain) == template.fields(path))
+            })
         };
         let plain = path.with_plain_slashes(|at| template.has_slashes(at));
         let why =

@@ -121,9 +121,22 @@ impl<'a> HttpRequest<'a> {
         }
     }
 
+    /// Whether some backends take their path from one of the headers.
+    pub(super) fn has_path_header(&self) -> bool {
+        self.headers.iter().any(|&(name, value)| {
+            let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+            self.is_other_path(&letters, value)
+        })
+    }
+
+    /// `letters`: the letters and digits of a header's name.
+    fn is_other_path(&self, letters: &str, value: &str) -> bool {
+        PATH_HEADERS.iter().any(|word| letters.contains(word))
+            && ![self.target, self.path()].contains(&value)
+    }
+
     /// Refuses a header that some backends take for another method, path or header.
     pub(super) fn check_headers(&self) -> Result<(), Refusal> {
-        let is_own = |path| path == self.target || path == self.path();
         // One buffer for all names, because this runs for each request.
         let mut letters = String::with_capacity(64);
         for &(name, value) in self.headers.iter().filter(|(name, _)| !name.starts_with(':')) {
@@ -131,7 +144,7 @@ impl<'a> HttpRequest<'a> {
             letters.extend(name.chars().filter(char::is_ascii_alphanumeric));
             let has = |word: &str| letters.contains(word);
             let replaced = match value {
-                _ if PATH_HEADERS.into_iter().any(has) && !is_own(value) => "the path",
+                _ if self.is_other_path(&letters, value) => "the path",
                 _ if has("method") && names_method(name) && !self.is(&[value]) => "the method",
                 _ if GATE_HEADERS.iter().any(|own| is_cgi_alias(name, own)) => "another header",
                 _ => continue,

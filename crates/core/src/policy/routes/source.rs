@@ -198,6 +198,15 @@ impl Source {
         })
     }
 
+    /// The value, if it is the same for every request.
+    pub(super) fn constant(&self) -> Option<&str> {
+        let SourceKind::Text(pieces) = &self.kind else { return None };
+        match &pieces[..] {
+            [Piece::Plain(text)] => Some(text),
+            _ => None,
+        }
+    }
+
     /// The text with these fields of the path filled in. `None`: the value comes from elsewhere.
     pub(super) fn text(&self, path: &[Field]) -> Option<String> {
         let SourceKind::Text(pieces) = &self.kind else { return None };

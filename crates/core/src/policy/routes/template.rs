@@ -174,6 +174,36 @@ impl Template {
         (0..prefix.max(1)).map(move |start| &self.path[start..])
     }
 
+    /// Whether it ends with `{name...}`.
+    pub(super) fn is_wildcard(&self) -> bool {
+        has_rest(&self.path)
+    }
+
+    /// The fixed segments and the suffixes.
+    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+        literals(&self.path).chain(suffixes(&self.path))
+    }
+
+    /// The template with `{name...}` as its last segment, if that is a field.
+    pub(super) fn with_rest(&self) -> Option<Self> {
+        let is_field =
+            |last: &&Segment| matches!(last.kind, SegmentKind::Field | SegmentKind::Slashes);
+        let Segment { name, suffix, .. } = self.path.last().filter(is_field)?;
+        let (start, _) = self.text.rsplit_once("/{")?;
+        Self::try_from(format!("{start}/{{{name}...}}{suffix}")).ok()
+    }
+
+    /// Whether the other path is this one with more segments, whatever their methods.
+    pub(super) fn is_parent_of(&self, other: &Self) -> bool {
+        let is_like = |(own, other): (&Segment, &Segment)| match own.kind {
+            SegmentKind::Fixed => other.kind == own.kind && is_same(&own.name, &other.name),
+            SegmentKind::Field | SegmentKind::Slashes | SegmentKind::Rest => {
+                other.kind != SegmentKind::Fixed
+            }
+        };
+        self.path.len() < other.path.len() && self.path.iter().zip(&other.path).all(is_like)
+    }
+
     /// Whether the template has a field of this name.
     pub fn has(&self, field: &str) -> bool {
         self.path.iter().any(|part| part.kind != SegmentKind::Fixed && part.name == field)

@@ -1,0 +1,202 @@
+//! `observed`. Its text is valid TOML, in which everything but the suggestions is a comment.
+
+use approval_api::escape::Sentence;
+use approval_client::proto::{ActionTraffic, BackendTraffic, GetTrafficRequest, RequestGroup};
+use clap::Args;
+use jiff::{Span, SpanRelativeTo};
+
+use super::{
+    authority::CommonArgs,
+    exit::{CommandFailure, Exit},
+    output::{self, Output, describe::after, times},
+};
+
+/// The most unreached routes in the text. A drafted policy has hundreds.
+const MAX_UNREACHED_LINES: usize = 20;
+
+#[derive(Args)]
+#[command(after_help = "\
+Needs the role viewer or admin for all workspaces. The text is valid TOML: review it, and append it to the policy.
+
+Examples:
+  approval-authority observed --since 1d
+  approval-authority observed --backend gitea --output json")]
+pub struct Observed {
+    /// Leave out the kinds of requests that were last seen longer ago, such as 30m or 1d.
+    #[arg(long, value_name = "DURATION", value_parser = max_age)]
+    since: Option<prost_types::Duration>,
+    /// Show only this backend.
+    #[arg(long, value_name = "NAME")]
+    backend: Option<String>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+fn max_age(text: &str) -> Result<prost_types::Duration, &'static str> {
+    let span = text.parse::<Span>().ok();
+    let age = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    let age = age.filter(|age| age.is_positive()).ok_or("must be a duration, such as 30m or 1d")?;
+    Ok(prost_types::Duration { seconds: age.as_secs(), nanos: age.subsec_nanos() })
+}
+
+impl Observed {
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let authority = connection.open().await?;
+        let (namespace, backend) = (authority.namespace.clone(), self.backend.unwrap_or_default());
+        let request =
+            GetTrafficRequest { namespace, backend: backend.clone(), max_age: self.since };
+        let traffic = authority.call(request, async |mut api, it| api.get_traffic(it).await).await;
+        let traffic = traffic.map_err(|failure| match failure.exit {
+            Exit::Refused => {
+                failure.about("`observed` needs a viewer or an admin of all workspaces")
+            }
+            _ => failure,
+        })?;
+        if traffic.backends.is_empty() && !backend.is_empty() {
+            let why = format!("the policy has no backend {backend:?} in this namespace");
+            return Err(CommandFailure::new(Exit::Failure, why));
+        }
+        match output {
+            Output::Json => output.print(&traffic, String::new)?,
+            Output::Text if traffic.backends.is_empty() => {
+                output::plain("# The policy has no backends in this namespace.\n")?;
+            }
+            // Not wrapped to the terminal, which would break comments that are copied from it.
+            Output::Text => {
+                output::plain(&traffic.backends.iter().map(describe).collect::<String>())?
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A line that stays a comment, whatever the text holds.
+fn comment(text: &str) -> String {
+    format!("# {}\n", Sentence(text))
+}
+
+fn section(heading: &str, lines: impl Iterator<Item = String>) -> String {
+    let lines: String = lines.collect();
+    let none = if lines.is_empty() { ": none" } else { "" };
+    format!("\n{}{lines}", comment(&format!("{heading}{none}")))
+}
+
+fn describe(backend: &BackendTraffic) -> String {
+    let name = match backend.name.as_str() {
+        "" => "Top-level routes and tools".to_owned(),
+        name => format!("Backend {name}"),
+    };
+    let mode = if backend.observed { "only observed" } else { "enforced" };
+    // The first line break ends the last line of a file that this is appended to.
+    let mut text = "\n".to_owned();
+    text += &comment(&format!("==== {name}, {mode}: {} ====", requests(backend.request_count)));
+    if backend.ungrouped_count > 0 {
+        let count = requests(backend.ungrouped_count);
+        text += &comment(&format!("Missing below, because there were too many kinds: {count}."));
+    }
+    let has_toml = backend.refusals.iter().any(|group| !group.suggested_toml.is_empty());
+    let heading = match has_toml {
+        true => {
+            "Refusals. Their sender chose these paths, so review each suggestion before you paste it"
+        }
+        false => "Refusals",
+    };
+    text += &section(heading, backend.refusals.iter().map(refusal));
+    let asks = if backend.observed { "would have asked" } else { "asked" };
+    text += &section(
+        &format!("How often each action {asks} people"),
+        backend.actions.iter().map(action),
+    );
+    let writes = backend.wildcard_writes.iter().map(|group| {
+        comment(&format!("  {}, by {}: {}", request(group), group.route, frequency(group)))
+    });
+    text += &section("Writes that only a wildcard allowed", writes);
+    let unreached = &backend.unreached_routes;
+    let lines =
+        unreached.iter().take(MAX_UNREACHED_LINES).map(|route| comment(&format!("  {route}")));
+    let more = unreached.len().checked_sub(MAX_UNREACHED_LINES).filter(|more| *more > 0);
+    let more = more.map(|more| comment(&format!("  and {more} more; see --output json")));
+    text + &section("Gated routes and tools that nothing reached", lines.chain(more))
+}
+
+fn refusal(group: &RequestGroup) -> String {
+    let verb = if group.outcome == "would_refuse" { "would be refused" } else { "refused" };
+    let mut text = "\n".to_owned();
+    text += &comment(&format!("{}: {verb} ({}), {}", request(group), group.rule, frequency(group)));
+    text += &comment(&format!("  {}", group.advice));
+    if group.suggested_toml.is_empty() {
+        for (what, names) in [("Headers", &group.header_names), ("Query", &group.query_names)] {
+            text.extend(
+                (!names.is_empty()).then(|| comment(&format!("  {what}: {}", names.join(", ")))),
+            );
+        }
+    }
+    text.extend(group.suggested_toml.lines().map(|line| format!("{}\n", Sentence(line))));
+    text
+}
+
+fn action(action: &ActionTraffic) -> String {
+    let others = [
+        (action.budget_count, "only beyond a budget"),
+        (action.exempt_count, "allowed by a case"),
+        (action.approved_count, "passed with an approval"),
+        (action.denied_count, "denied"),
+    ];
+    let others = others.into_iter().filter(|(count, _)| *count > 0);
+    let others: Vec<String> = others.map(|(count, what)| format!("{count} {what}")).collect();
+    comment(&format!(
+        "{:>7}  {}{}",
+        action.asked_count,
+        action.action,
+        after("; ", &others.join(", "))
+    ))
+}
+
+fn request(group: &RequestGroup) -> String {
+    let RequestGroup { method, route, target, .. } = group;
+    match (method.as_str(), target.as_str()) {
+        ("tools/call", "") => format!("tool {route}"),
+        ("tools/call", _) => format!("tool {target}"),
+        (_, "") if !route.is_empty() => route.clone(),
+        _ => format!("{method}{}", after(" ", target)),
+    }
+}
+
+fn frequency(group: &RequestGroup) -> String {
+    let (first, last) = (times::date(group.first_time), times::date(group.last_time));
+    match first == last {
+        true => format!("{} on {last}", requests(group.request_count)),
+        false => format!("{} from {first} to {last}", requests(group.request_count)),
+    }
+}
+
+fn requests(count: i64) -> String {
+    format!("{count} request{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_strings_cannot_leave_their_comments() {
+        let hostile = || "x\n[[routes]]\r\u{1b}[2J\u{202e}".to_owned();
+        let group = RequestGroup {
+            method: hostile(),
+            route: hostile(),
+            target: hostile(),
+            rule: hostile(),
+            header_names: vec![hostile()],
+            ..Default::default()
+        };
+        let text = describe(&BackendTraffic {
+            refusals: vec![group.clone()],
+            wildcard_writes: vec![group],
+            actions: vec![ActionTraffic { action: hostile(), ..Default::default() }],
+            ..Default::default()
+        });
+        assert!(text.lines().all(|line| line.is_empty() || line.starts_with("# ")), "{text}");
+        assert!(!text.contains(['\r', '\u{1b}', '\u{202e}']), "{text}");
+    }
+}

@@ -1,0 +1,276 @@
+//! Requests that are counted together. A group holds no value that its sender chose, only words
+//! and names.
+
+use super::path_template::example_path;
+use crate::policy::routes::{
+    HttpRequest, ParsedRequest, Refusal, Route, Routes, Settings, Transport, Treatment,
+    form_fields::pairs, tool_call::ToolCall,
+};
+
+/// The method of a group of tool calls.
+pub(super) const TOOL_CALL: &str = "tools/call";
+
+/// The method of other lines of an MCP client.
+const MCP_MESSAGE: &str = "(mcp)";
+
+/// Stands for a method or a tool whose name is not kept.
+const OTHER: &str = "(other)";
+
+/// Methods that change nothing (RFC 9110, section 9.2.1).
+pub(super) const READS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
+
+const MAX_METHOD_BYTES: usize = 16;
+const MAX_NAME_BYTES: usize = 64;
+
+/// A name with more digits may be a token.
+const MAX_NAME_DIGITS: usize = 3;
+
+/// The most names of headers, and of query fields, that a group keeps.
+const MAX_NAMES: usize = 24;
+
+macro_rules! labels {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident: $label:literal,)+ }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)+
+        }
+
+        impl $name {
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// The label in the database, the API, the log and the metrics.
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $label,)+
+                }
+            }
+
+            pub fn parse(label: &str) -> Result<Self, String> {
+                let found = Self::ALL.iter().find(|one| one.as_str() == label);
+                found.copied().ok_or_else(|| format!("{label:?} is not a known label"))
+            }
+        }
+    };
+}
+
+labels! {
+    /// What happened to a request.
+    Outcome {
+        /// An `allow` route or tool let it pass.
+        Allowed: "allowed",
+        /// A case or a budget let it pass.
+        Exempt: "exempt",
+        Held: "held",
+        Approved: "approved",
+        Denied: "denied",
+        Refused: "refused",
+        Stopped: "stopped",
+        /// The authority could not decide, usually because the database was unavailable.
+        Failed: "failed",
+        WouldHold: "would_hold",
+        /// It would have been held only if its budgets were used up.
+        WouldUseBudget: "would_use_budget",
+        WouldRefuse: "would_refuse",
+    }
+}
+
+impl Outcome {
+    /// The outcome if the request passes all the same.
+    pub(super) fn waived(self) -> Self {
+        match self {
+            Self::Held => Self::WouldHold,
+            Self::Refused => Self::WouldRefuse,
+            other => other,
+        }
+    }
+}
+
+labels! {
+    /// The rule that refuses a request.
+    RefusalRule {
+        UnlistedRoute: "unlisted_route",
+        UnlistedTool: "unlisted_tool",
+        /// The path has an escape that its route does not take.
+        EncodedPath: "encoded_path",
+        /// The refusal depends on a segment that the template leaves out.
+        LookalikePath: "lookalike_path",
+        AmbiguousPath: "ambiguous_path",
+        OverridingHeader: "overriding_header",
+        OverridingField: "overriding_field",
+        IncompleteBody: "incomplete_body",
+        AmbiguousBody: "ambiguous_body",
+        /// The request lacks a value that its route or action needs, or has an invalid one.
+        InvalidOperation: "invalid_operation",
+        UnknownUser: "unknown_user",
+        /// The proxy is not a requester in the workspace.
+        RoleMissing: "role_missing",
+        /// Its idempotency key or the approval that it names was used before.
+        Repeated: "repeated",
+        TooManyPending: "too_many_pending",
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Group {
+    pub outcome: Outcome,
+    /// Set if the outcome is a refusal.
+    pub rule: Option<RefusalRule>,
+    /// An HTTP method, or `tools/call`. Empty in an [overflow](Self::overflow) group.
+    pub method: String,
+    /// The route or tool that matched, as the policy writes it. Empty if none did.
+    pub route: String,
+    /// Its action. Empty unless it is gated.
+    pub action: String,
+    /// The template of the path, or the tool's name. Only for refusals outside gated routes, and
+    /// for writes that a wildcard allowed.
+    pub target: String,
+}
+
+impl Group {
+    /// The group of all requests with an outcome for whose own group there is no room.
+    pub fn overflow(outcome: Outcome) -> Self {
+        let [method, route, action, target] = Default::default();
+        Self { outcome, rule: None, method, route, action, target }
+    }
+
+    pub fn is_overflow(&self) -> bool {
+        self.method.is_empty()
+    }
+}
+
+/// The names of a request's headers and query fields, without those that may be secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FieldNames {
+    pub headers: Vec<String>,
+    pub query: Vec<String>,
+}
+
+impl FieldNames {
+    pub fn of(request: &HttpRequest<'_>) -> Self {
+        if request.transport == Transport::McpStdio {
+            return Self::default();
+        }
+        let query = pairs(request.query().unwrap_or_default());
+        // In `?SECRET`, the name is the value.
+        let query = query.iter().filter(|(name, value)| !value.is_empty() || name.len() <= 12);
+        Self {
+            headers: names(request.headers.iter().map(|(name, _)| *name)),
+            query: names(query.map(|(name, _)| name.as_str())),
+        }
+    }
+}
+
+fn names<'a>(all: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut names: Vec<&str> = all.filter(|name| is_name(name)).collect();
+    names.sort_unstable();
+    names.dedup();
+    names.into_iter().take(MAX_NAMES).map(str::to_owned).collect()
+}
+
+pub(super) fn is_name(text: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte))
+        && text.bytes().filter(u8::is_ascii_digit).count() <= MAX_NAME_DIGITS
+}
+
+impl Routes {
+    /// Whether a request with this method and path would find a route.
+    pub(super) fn lists(&self, method: &str, target: &str) -> bool {
+        let (request, settings) =
+            (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
+        self.parse(&request, &settings).route().is_ok()
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// The group of the request, from the results of [`gating`](Self::gating).
+    pub(super) fn group(
+        &self,
+        treatment: &Treatment,
+        route: Option<&Route>,
+        call: Option<&ToolCall<'_>>,
+    ) -> Group {
+        let (outcome, rule, route) = match treatment {
+            Treatment::Ungated => (Outcome::Allowed, None, route),
+            Treatment::Gated(_) => (Outcome::Held, None, route),
+            Treatment::Refused(refusal) => {
+                let (rule, route) = self.refusing_rule(refusal);
+                (Outcome::Refused, Some(rule), route)
+            }
+        };
+        let mut group = Group { rule, ..Group::overflow(outcome) };
+        let gate = route.and_then(|route| route.gate.as_ref());
+        if let (Some(call), None) = (call, gate) {
+            let tool = self.policy.find_tool(&call.name);
+            group.method = TOOL_CALL.to_owned();
+            group.route = tool.map(|tool| tool.tool.clone()).unwrap_or_default();
+            match tool.and_then(|tool| tool.gate.as_ref()) {
+                Some(gate) => group.action = gate.action.to_string(),
+                None if tool.is_some_and(|tool| !tool.tool.contains('*')) => {}
+                None if is_name(&call.name) => group.target = call.name.clone(),
+                None => group.target = OTHER.to_owned(),
+            }
+        } else if self.request.transport == Transport::McpStdio {
+            group.method = MCP_MESSAGE.to_owned();
+        } else {
+            group.method = self.method();
+            group.route = route.map(|route| route.request.to_string()).unwrap_or_default();
+            let is_wildcard = route.is_some_and(|route| route.request.is_wildcard());
+            match gate {
+                Some(gate) => group.action = gate.action.to_string(),
+                None if rule.is_some() || is_wildcard && !self.request.is(&READS) => {
+                    group.target = self.policy.path_template(&self.path);
+                }
+                None => {}
+            }
+        }
+        // Otherwise the report would take the refusal for one that a newer policy has fixed.
+        if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
+            && self.policy.lists(&group.method, &example_path(&group.target))
+        {
+            group.rule = Some(RefusalRule::LookalikePath);
+        }
+        group
+    }
+
+    fn method(&self) -> String {
+        let method = self.request.method;
+        let is_word = method.bytes().all(|byte| byte.is_ascii_alphabetic());
+        match is_word && (1..=MAX_METHOD_BYTES).contains(&method.len()) {
+            true => method.to_ascii_uppercase(),
+            false => OTHER.to_owned(),
+        }
+    }
+
+    /// Repeats the checks to find the one that refused. Returns the route, too, if there is one.
+    fn refusing_rule(&self, refusal: &Refusal) -> (RefusalRule, Option<&Route>) {
+        let (route, body) = match self.request.transport {
+            Transport::McpStdio => (None, self.check_stdio()),
+            Transport::Http => {
+                let route = match self.route_unless_mcp() {
+                    Ok(route) => route,
+                    Err(_) if self.path.segments.is_none() => {
+                        return (RefusalRule::AmbiguousPath, None);
+                    }
+                    Err(Refusal::Unlisted(_)) => return (RefusalRule::UnlistedRoute, None),
+                    Err(_) => return (RefusalRule::EncodedPath, None),
+                };
+                if self.request.check_headers().is_err() {
+                    return (RefusalRule::OverridingHeader, route);
+                }
+                let Ok(is_on_gated_path) = self.check_fields() else {
+                    return (RefusalRule::OverridingField, route);
+                };
+                (route, self.check_body(route, is_on_gated_path))
+            }
+        };
+        let rule = match refusal {
+            Refusal::Incomplete(_) => RefusalRule::IncompleteBody,
+            Refusal::Unlisted(_) => RefusalRule::UnlistedTool,
+            Refusal::Invalid(_) if body.is_err() => RefusalRule::AmbiguousBody,
+            Refusal::Invalid(_) => RefusalRule::InvalidOperation,
+        };
+        (rule, route)
+    }
+}

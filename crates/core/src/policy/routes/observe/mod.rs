@@ -1,0 +1,79 @@
+//! Observe mode, and the counts of a backend's requests in both modes.
+//!
+//! An observed backend takes the same decision as any other. [`Backend::decide`] also says whether
+//! that decision takes effect, and under which [`Group`] it is counted.
+
+use approval_api::names::WorkspaceId;
+
+pub use self::{
+    advice::Advice,
+    group::{FieldNames, Group, Outcome, RefusalRule},
+    report::{ActionCount, Report, reports},
+    tally::{Count, MAX_GROUPS, MAX_NAMED_GROUPS, Tally},
+};
+use super::{ClientRequest, HttpRequest, Settings, Treatment};
+use crate::policy::backend::{Backend, Mode};
+
+mod advice;
+mod enforced;
+mod group;
+mod path_template;
+mod report;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+/// What a backend does with a request.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    /// The same in both modes.
+    pub treatment: Treatment,
+    /// The client's part, if the request calls a tool.
+    pub client: Option<ClientRequest>,
+    /// Whether the request passes although it is gated or refused, unless it is stopped.
+    pub is_waived: bool,
+    /// Its outcome is that of the treatment, until the gate or a stop changes it.
+    pub group: Group,
+}
+
+impl Backend {
+    /// Decides about a request. In observe mode, a request that any reading takes for an enforced
+    /// route or tool is treated as in enforce mode.
+    pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
+        let parsed = self.routes.parse(request, settings);
+        let (treatment, route, call) = parsed.gating();
+        let is_waived = match (self.mode, &treatment) {
+            (Mode::Enforce, _) | (Mode::Observe, Treatment::Ungated) => false,
+            (Mode::Observe, Treatment::Gated(_) | Treatment::Refused(_)) => {
+                let enforced = self.enforced.as_ref();
+                !enforced.is_some_and(|routes| routes.parse(request, settings).may_reach_gate())
+            }
+        };
+        let mut group = parsed.group(&treatment, route, call.as_ref());
+        if is_waived {
+            group.outcome = group.outcome.waived();
+        }
+        Decision { treatment, client: call.map(|call| call.client), is_waived, group }
+    }
+
+    /// The warning for the operator about a backend in observe mode.
+    pub fn observed_warning(&self) -> String {
+        let except = match self.routes.gate_rules().filter(|gate| gate.enforce).count() {
+            0 => String::new(),
+            count => format!(", except for the routes and tools with enforce = true ({count})"),
+        };
+        let name = self.label();
+        format!(
+            "the backend {name} is only observed: its requests pass without an approval{except}"
+        )
+    }
+
+    /// The workspace of all its gated routes and tools, or its name if it has none yet. `None`:
+    /// they have several, or take them from the request.
+    pub fn only_workspace(&self) -> Option<WorkspaceId> {
+        let mut workspaces = self.routes.gate_rules().map(|rule| rule.workspace_id.constant());
+        let first = workspaces.next().unwrap_or(Some(self.label()))?;
+        let is_shared = workspaces.all(|other| other == Some(first));
+        WorkspaceId::parse(first).ok().filter(|_| is_shared)
+    }
+}

@@ -1,0 +1,109 @@
+//! What an operator needs to know before enforcing a backend.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
+
+use super::{
+    Count, Group, Outcome,
+    advice::{Advice, Adviser},
+    group::{READS, TOOL_CALL},
+};
+use crate::policy::{Policy, backend::Backend};
+
+/// The counts of a backend, sorted for reading. Each list of groups has the most frequent first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// All counted requests.
+    pub requests: u64,
+    /// Those in overflow groups.
+    pub ungrouped_requests: u64,
+    /// Writes come before reads. Their TOML must be pasted in this order.
+    pub refusals: Vec<(Group, Count, Advice)>,
+    /// The actions that ask people most often come first.
+    pub actions: Vec<(String, ActionCount)>,
+    /// Writes and tool calls that only a wildcard allowed.
+    pub wildcard_writes: Vec<(Group, Count)>,
+    /// The gated routes and tools that no request matched, in the order of the policy.
+    pub unreached: Vec<String>,
+    /// The groups that are neither refusals nor wildcard writes.
+    pub other_groups: Vec<(Group, Count)>,
+}
+
+/// The requests for an action.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ActionCount {
+    /// Held, or would have been. Each repetition of a request counts.
+    pub asked: u64,
+    /// Would have been held only beyond a budget.
+    pub on_budget: u64,
+    /// Allowed by a case or a budget.
+    pub exempt: u64,
+    pub approved: u64,
+    pub denied: u64,
+}
+
+/// One report for each backend. The TOML of all of them can be appended to the policy together.
+pub fn reports(policy: &Policy, backends: Vec<(&Backend, Vec<(Group, Count)>)>) -> Vec<Report> {
+    let mut adviser = Adviser::new(policy);
+    backends.into_iter().map(|(backend, counts)| report(&mut adviser, backend, counts)).collect()
+}
+
+fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, Count)>) -> Report {
+    counts.sort_by_cached_key(|(group, count)| (Reverse(count.requests), group.clone()));
+    let mut report = Report { unreached: unreached(backend, &counts), ..Report::default() };
+    let (mut refusals, mut actions) = (Vec::new(), BTreeMap::<String, ActionCount>::new());
+    for (group, count) in counts {
+        report.requests = report.requests.saturating_add(count.requests);
+        if group.is_overflow() {
+            report.ungrouped_requests = report.ungrouped_requests.saturating_add(count.requests);
+        } else if group.rule.is_some() {
+            refusals.push((group, count));
+        } else if group.outcome == Outcome::Allowed && !group.target.is_empty() {
+            report.wildcard_writes.push((group, count));
+        } else {
+            if !group.action.is_empty() {
+                actions.entry(group.action.clone()).or_default().add(group.outcome, count.requests);
+            }
+            report.other_groups.push((group, count));
+        }
+    }
+    report.actions = actions.into_iter().collect();
+    report.actions.sort_by_key(|(_, count)| Reverse(count.asked));
+    // A new gated route can close the path of a read, so the reads are tried after it.
+    refusals.sort_by_key(|(group, _)| READS.contains(&&*group.method));
+    let mut routes = backend.routes.clone();
+    let advised = refusals.into_iter().map(|(group, count)| {
+        let advice = adviser.advise(backend, &mut routes, &group);
+        (group, count, advice)
+    });
+    Report { refusals: advised.collect(), ..report }
+}
+
+impl ActionCount {
+    fn add(&mut self, outcome: Outcome, requests: u64) {
+        let sum = match outcome {
+            Outcome::Held | Outcome::WouldHold => &mut self.asked,
+            Outcome::WouldUseBudget => &mut self.on_budget,
+            Outcome::Allowed | Outcome::Exempt => &mut self.exempt,
+            Outcome::Approved => &mut self.approved,
+            Outcome::Denied => &mut self.denied,
+            Outcome::Refused | Outcome::WouldRefuse | Outcome::Stopped | Outcome::Failed => return,
+        };
+        *sum = sum.saturating_add(requests);
+    }
+}
+
+fn unreached(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
+    let reached: HashSet<(bool, &str)> =
+        counts.iter().map(|(group, _)| (group.method == TOOL_CALL, &*group.route)).collect();
+    let routes = backend.routes.routes.iter().filter(|route| route.gate.is_some());
+    let routes = routes.map(|route| route.request.to_string());
+    let tools = backend.routes.tools.iter().filter(|tool| tool.gate.is_some());
+    let tools = tools.filter(|tool| !reached.contains(&(true, tool.tool.as_str())));
+    routes
+        .filter(|route| !reached.contains(&(false, route.as_str())))
+        .chain(tools.map(|tool| format!("tool {}", tool.tool)))
+        .collect()
+}

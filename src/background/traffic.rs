@@ -1,0 +1,144 @@
+//! Counts the requests that proxies ask about. The counts are kept in memory and stored every few
+//! seconds, so no request waits for the database. A crash loses those of the last seconds.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use approval_api::names::{BackendName, Namespace};
+use approval_core::policy::{
+    backend::Backend,
+    routes::{
+        HttpRequest,
+        observe::{Count, FieldNames, Group, MAX_GROUPS, Outcome, RefusalRule, Tally},
+    },
+};
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    store::{Store, StoreError},
+    telemetry::metrics::METRICS,
+};
+
+const STORE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long no further refusals of a backend are logged after [`MAX_GROUPS`] were.
+const LOG_BACKOFF: Duration = Duration::from_secs(3_600);
+
+type BackendKey = (Namespace, Option<BackendName>);
+
+/// A request that is counted once its outcome is known.
+pub struct CheckedRequest {
+    backend: BackendKey,
+    group: Group,
+    names: FieldNames,
+}
+
+impl CheckedRequest {
+    pub fn new(backend: &Backend, group: Group, request: &HttpRequest<'_>) -> Self {
+        // Most requests are allowed, and must stay cheap.
+        let is_allowed = group.outcome == Outcome::Allowed;
+        let names = if is_allowed { FieldNames::default() } else { FieldNames::of(request) };
+        Self { backend: (backend.namespace.clone(), backend.name.clone()), group, names }
+    }
+
+    /// Replaces the outcome that its route gave it. `rule` is set for a refusal.
+    pub fn set_outcome(&mut self, outcome: Outcome, rule: Option<RefusalRule>) {
+        (self.group.outcome, self.group.rule) = (outcome, rule);
+    }
+}
+
+/// This server's counts. Cheap to clone.
+#[derive(Clone)]
+pub struct Traffic(Arc<Shared>);
+
+struct Shared {
+    store: Store,
+    unstored: Mutex<HashMap<BackendKey, Tally>>,
+    logged: Mutex<HashMap<BackendKey, LoggedRefusals>>,
+    /// Held while counts are neither in `unstored` nor in the database.
+    storing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct LoggedRefusals {
+    groups: HashSet<Group>,
+    full_since: Option<Instant>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Traffic {
+    pub fn new(store: Store) -> Self {
+        let (unstored, logged, storing) = Default::default();
+        Self(Arc::new(Shared { store, unstored, logged, storing }))
+    }
+
+    pub fn count(&self, CheckedRequest { backend, group, names }: CheckedRequest) {
+        METRICS.proxy_requests[group.outcome as usize].inc();
+        if let Some(rule) = group.rule
+            && self.is_first_refusal(&backend, &group)
+        {
+            tracing::warn!(
+                backend = backend.1.as_ref().map(BackendName::as_str),
+                outcome = group.outcome.as_str(),
+                rule = rule.as_str(),
+                method = group.method,
+                route = group.route,
+                template = group.target,
+                headers = names.headers.join(" "),
+                query = names.query.join(" "),
+                "the first refusal of its kind; `approval-authority observed` has advice"
+            );
+        }
+        let count = Count::once(Timestamp::now(), names);
+        lock(&self.0.unstored).entry(backend).or_default().add(group, count);
+    }
+
+    fn is_first_refusal(&self, backend: &BackendKey, group: &Group) -> bool {
+        let mut logged = lock(&self.0.logged);
+        let logged = logged.entry(backend.clone()).or_default();
+        if logged.full_since.is_some_and(|time| time.elapsed() >= LOG_BACKOFF) {
+            *logged = LoggedRefusals::default();
+        }
+        if logged.full_since.is_some() || logged.groups.contains(group) {
+            return false;
+        }
+        logged.groups.insert(group.clone());
+        logged.full_since = (logged.groups.len() >= MAX_GROUPS).then(Instant::now);
+        true
+    }
+
+    /// Stores the counts until it is dropped.
+    pub async fn run(self) {
+        loop {
+            sleep(STORE_INTERVAL).await;
+            self.store().await;
+        }
+    }
+
+    /// Stores all that was counted before the call. What fails is logged, and kept for next time.
+    pub async fn store(&self) {
+        let _storing = self.0.storing.lock().await;
+        let unstored = std::mem::take(&mut *lock(&self.0.unstored));
+        for (backend, tally) in unstored {
+            let (counts, name) = (tally.into_counts(), backend.1.as_ref());
+            let name = name.map_or("", BackendName::as_str);
+            match self.0.store.add_request_groups(&backend.0, name, &counts).await {
+                // After a lost response to COMMIT, a retry could count the requests twice.
+                Ok(()) | Err(StoreError::Unknown) => {}
+                Err(failure) => {
+                    failure.log("cannot store the counts of requests yet");
+                    let mut unstored = lock(&self.0.unstored);
+                    let tally = unstored.entry(backend).or_default();
+                    counts.into_iter().for_each(|(group, count)| tally.add(group, count));
+                }
+            }
+        }
+    }
+}

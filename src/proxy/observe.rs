@@ -1,0 +1,182 @@
+//! Requests that pass because their backend is only observed, and the outcomes under which gated
+//! requests are counted.
+
+use std::time::Duration;
+
+use approval_api::{
+    names::WorkspaceId,
+    proto::{self, RequireApprovalResponse},
+};
+use approval_core::{
+    approval::{gate::Consumes, stop::Stop},
+    error::Error,
+    policy::{
+        Requirement,
+        backend::Backend,
+        routes::{
+            Treatment,
+            observe::{Outcome, RefusalRule},
+        },
+    },
+};
+
+use super::{
+    AuthorizationService,
+    response::{self, Rejection, ResponseFormat},
+};
+use crate::{
+    auth::Caller,
+    background::traffic::CheckedRequest,
+    proto::envoy::CheckResponse,
+    rpc::require::{ParsedRequire, requirement},
+};
+
+/// How long an observed request waits for the tree of workspaces, which only refines its count.
+const TREE_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// An outcome, and for a refusal its rule.
+type Counted = (Outcome, Option<RefusalRule>);
+
+/// A request that would have been gated or refused.
+pub(super) struct Observed {
+    /// The call that a gated request would have made, or why it would have made none.
+    pub(super) call: Option<Result<ParsedRequire, Rejection>>,
+    /// The stops that concern its sender.
+    pub(super) stops: Vec<Stop>,
+    /// `None`: it could act on any workspace, so each of the stops applies. Otherwise a sender
+    /// could evade a stop with a spelling that would be refused, such as `//`.
+    pub(super) workspace: Option<WorkspaceId>,
+    pub(super) format: ResponseFormat,
+    pub(super) removed: Vec<String>,
+}
+
+impl Observed {
+    pub(super) fn new(
+        backend: &Backend,
+        treatment: &Treatment,
+        mut stops: Vec<Stop>,
+        format: ResponseFormat,
+        removed: Vec<String>,
+    ) -> Self {
+        let workspace = match treatment {
+            _ if stops.is_empty() => None,
+            Treatment::Gated(gated) if !gated.is_ambiguous => {
+                stops.retain(|stop| stop.namespace == gated.namespace);
+                Some(gated.workspace_id.clone())
+            }
+            Treatment::Gated(_) | Treatment::Refused(_) | Treatment::Ungated => {
+                backend.only_workspace()
+            }
+        };
+        Self { call: None, stops, workspace, format, removed }
+    }
+}
+
+impl AuthorizationService {
+    /// Responds without the gate, so it creates no approval and uses no budget.
+    pub(super) async fn observe(
+        &self,
+        Observed { call, stops, workspace, format, removed }: Observed,
+        caller: &Caller,
+        counted: Option<&mut CheckedRequest>,
+    ) -> Result<CheckResponse, Error> {
+        let is_stopped = self.is_any_over(&stops, workspace.as_ref()).await?;
+        let outcome = match call {
+            _ if is_stopped => Some((Outcome::Stopped, None)),
+            None => None,
+            Some(Err(rejection)) => Some((Outcome::WouldRefuse, Some(rejection.rule()))),
+            Some(Ok(call)) => Some(self.foreseen_outcome(caller, &call).await),
+        };
+        if let Some((counted, (outcome, rule))) = counted.zip(outcome) {
+            counted.set_outcome(outcome, rule);
+        }
+        caller.check_again()?;
+        Ok(match is_stopped {
+            true => Rejection::stopped().response(&format),
+            false => response::allow(None, removed),
+        })
+    }
+
+    /// Whether one of the stops applies to a workspace.
+    async fn is_any_over(
+        &self,
+        stops: &[Stop],
+        workspace: Option<&WorkspaceId>,
+    ) -> Result<bool, Error> {
+        for stop in stops {
+            let Some(workspace) = workspace.filter(|_| !stop.is_everywhere()) else {
+                return Ok(true);
+            };
+            let path = self.approvals.store.path(&stop.namespace, workspace).await?;
+            if path.contains(&stop.workspace_id) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// What the policy would require of the call.
+    async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
+        let required = requirement(caller, &self.approvals.store, call);
+        let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
+        match required.unwrap_or(Err(Error::StoreUnavailable)) {
+            Ok(Requirement::Nothing | Requirement::Exempt) => (Outcome::Exempt, None),
+            Ok(Requirement::Approval(terms)) if terms.charges.is_empty() => {
+                (Outcome::WouldHold, None)
+            }
+            Ok(Requirement::Approval(_)) => (Outcome::WouldUseBudget, None),
+            Err(error) => match refusing_rule(&error) {
+                Some(rule) => (Outcome::WouldRefuse, Some(rule)),
+                None => (Outcome::WouldHold, None),
+            },
+        }
+    }
+}
+
+/// The outcome of a call to the gate. `may_replay`: a repeated key lets the request pass again.
+///
+/// `None` for a check that only prepares or follows another one about the same request.
+pub(super) fn gate_outcome(
+    answer: &Result<RequireApprovalResponse, Error>,
+    consumes: Consumes,
+    may_replay: bool,
+) -> Option<Counted> {
+    let answer = match answer {
+        Ok(answer) => answer,
+        Err(Error::Stopped { .. } | Error::StoppedAfterUse { .. }) => {
+            return Some((Outcome::Stopped, None));
+        }
+        Err(error) => {
+            let rule = refusing_rule(error);
+            return Some((if rule.is_some() { Outcome::Refused } else { Outcome::Failed }, rule));
+        }
+    };
+    let outcome = match answer.outcome() {
+        _ if !consumes.may_consume() && response::would_pass(answer) => return None,
+        proto::Outcome::Pending if matches!(consumes, Consumes::NotYet(_)) => return None,
+        _ if answer.replayed && !may_replay => {
+            return Some((Outcome::Refused, Some(RefusalRule::Repeated)));
+        }
+        proto::Outcome::Pending => Outcome::Held,
+        proto::Outcome::Approved => Outcome::Approved,
+        proto::Outcome::Denied => Outcome::Denied,
+        proto::Outcome::NotRequired => Outcome::Exempt,
+        proto::Outcome::Unspecified => Outcome::Failed,
+    };
+    Some((outcome, None))
+}
+
+/// `None`: the error is not about the request.
+fn refusing_rule(error: &Error) -> Option<RefusalRule> {
+    match error {
+        Error::Invalid(_) | Error::ActionUnknown => Some(RefusalRule::InvalidOperation),
+        Error::RoleMissing => Some(RefusalRule::RoleMissing),
+        Error::TooManyPending { .. } => Some(RefusalRule::TooManyPending),
+        Error::IdempotencyKeyReused
+        | Error::IdempotencyKeySpent
+        | Error::NotApproved(_)
+        | Error::ApprovalNotFound
+        | Error::OtherOperation => Some(RefusalRule::Repeated),
+        _ => None,
+    }
+}

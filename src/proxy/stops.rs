@@ -1,0 +1,49 @@
+//! The stops for requests that pass without the gate.
+
+use approval_api::names::OnBehalfOf;
+use approval_core::{
+    approval::stop::Stop,
+    policy::{backend::Backend, routes::HttpRequest},
+};
+
+use super::{AuthorizationService, ProxyCheck, user::names};
+use crate::{auth::Caller, background::stops::StopSubject};
+
+impl AuthorizationService {
+    /// The stops that concern the sender of a request, in the namespaces of the backend in which
+    /// the proxy is a requester.
+    pub(super) fn stops_of_sender(
+        &self,
+        backend: &Backend,
+        request: &HttpRequest<'_>,
+        check: &ProxyCheck,
+        caller: &Caller,
+        stops: &[Stop],
+    ) -> Vec<Stop> {
+        let is_theirs = |stop: &&Stop| {
+            backend.serves(&stop.namespace) && caller.scope(&stop.namespace).is_some()
+        };
+        let mut stops: Vec<Stop> = stops.iter().filter(is_theirs).cloned().collect();
+        if stops.is_empty() {
+            return stops;
+        }
+        let names = match &check.extensions.user {
+            Some(user) => vec![user.to_string()],
+            None => names(&self.proxy.on_behalf_of, request, &check.attributes),
+        };
+        let names = names.into_iter().filter(|name| !name.is_empty());
+        let Ok(names) = names.map(OnBehalfOf::parse).collect::<Result<Vec<_>, _>>() else {
+            // Nobody can say who this is.
+            return stops;
+        };
+        let concerns = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
+            let (requester, people) = (caller.actor(), caller.policy.people());
+            StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
+        };
+        stops.retain(|stop| match names.is_empty() {
+            true => concerns(stop, None),
+            false => names.iter().any(|name| concerns(stop, Some(name))),
+        });
+        stops
+    }
+}

@@ -1,0 +1,125 @@
+//! `GetTraffic`.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{names::BackendName, proto};
+use approval_core::{
+    error::Error,
+    policy::{
+        Policy,
+        backend::{Backend, Mode},
+        routes::observe::{self, ActionCount, Advice, Count, Group, RefusalRule, Report},
+    },
+};
+use jiff::Timestamp;
+
+use super::ApprovalService;
+use crate::{
+    auth::Caller,
+    proto::{convert, fields::FieldParser},
+};
+
+impl ApprovalService {
+    pub(super) async fn traffic_report(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::GetTrafficRequest,
+    ) -> Result<proto::GetTrafficResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let name = fields.optional("backend", &request.backend, |name| BackendName::parse(name));
+        let since = fields.check("max_age", since(request.max_age));
+        let (Some(namespace), Some(name), Some(since)) = (namespace, name, since) else {
+            return Err(fields.into_error());
+        };
+        if !caller.is_allowed_for_all(&namespace) {
+            return Err(Error::RoleMissing);
+        }
+        // So that an operator sees the request that they have just sent.
+        self.traffic.store().await;
+        let (store, policy) = (self.store.for_reader(&caller.principal), caller.policy.clone());
+        let is_wanted = |backend: &Backend| {
+            backend.namespace == namespace && (name.is_none() || backend.name == name)
+        };
+        let mut stored = Vec::new();
+        for (index, backend) in caller.policy.backends().iter().enumerate() {
+            if is_wanted(backend) {
+                let counts = store.request_groups(&namespace, backend.label(), since).await?;
+                stored.push((index, counts));
+            }
+        }
+        // Trying the suggestions against a large policy takes a while.
+        let backends = tokio::task::spawn_blocking(move || reports(&policy, stored)).await;
+        caller.check_again()?;
+        Ok(proto::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
+    }
+}
+
+fn since(max_age: Option<prost_types::Duration>) -> Result<Timestamp, String> {
+    let Some(max_age) = max_age else { return Ok(Timestamp::UNIX_EPOCH) };
+    let max_age = Duration::try_from(max_age).map_err(|_| "must not be negative")?;
+    let since = Timestamp::now().checked_sub(max_age).unwrap_or_default();
+    Ok(since.max(Timestamp::UNIX_EPOCH))
+}
+
+/// `stored`: the counts of some backends, by their position in the policy.
+fn reports(
+    policy: &Policy,
+    stored: Vec<(usize, Vec<(Group, Count)>)>,
+) -> Vec<proto::BackendTraffic> {
+    let all: Vec<&Backend> = policy.backends().iter().collect();
+    let backends: Vec<&Backend> = stored.iter().map(|(index, _)| all[*index]).collect();
+    let counts = stored.into_iter().map(|(_, counts)| counts);
+    let reports = observe::reports(policy, backends.iter().copied().zip(counts).collect());
+    backends.into_iter().zip(reports).map(|(backend, report)| traffic(backend, report)).collect()
+}
+
+fn traffic(backend: &Backend, report: Report) -> proto::BackendTraffic {
+    let without_advice = |groups: Vec<(Group, Count)>| -> Vec<proto::RequestGroup> {
+        groups.into_iter().map(|(one, count)| group((one, count, Advice::default()))).collect()
+    };
+    proto::BackendTraffic {
+        name: backend.label().to_owned(),
+        observed: backend.mode == Mode::Observe,
+        request_count: int64(report.requests),
+        ungrouped_count: int64(report.ungrouped_requests),
+        refusals: report.refusals.into_iter().map(group).collect(),
+        actions: report.actions.into_iter().map(action).collect(),
+        wildcard_writes: without_advice(report.wildcard_writes),
+        unreached_routes: report.unreached,
+        other_groups: without_advice(report.other_groups),
+    }
+}
+
+fn group((group, count, advice): (Group, Count, Advice)) -> proto::RequestGroup {
+    proto::RequestGroup {
+        outcome: group.outcome.as_str().to_owned(),
+        rule: group.rule.map_or("", RefusalRule::as_str).to_owned(),
+        method: group.method,
+        route: group.route,
+        action: group.action,
+        target: group.target,
+        request_count: int64(count.requests),
+        first_time: Some(convert::timestamp(count.first_time)),
+        last_time: Some(convert::timestamp(count.last_time)),
+        header_names: count.names.headers,
+        query_names: count.names.query,
+        advice: advice.text,
+        suggested_toml: advice.toml,
+    }
+}
+
+fn action((action, count): (String, ActionCount)) -> proto::ActionTraffic {
+    proto::ActionTraffic {
+        action,
+        asked_count: int64(count.asked),
+        budget_count: int64(count.on_budget),
+        exempt_count: int64(count.exempt),
+        approved_count: int64(count.approved),
+        denied_count: int64(count.denied),
+    }
+}
+
+fn int64(count: u64) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
+}

@@ -1,0 +1,144 @@
+//! The counts of the requests that proxies asked about. Every server adds its own.
+
+use approval_api::names::Namespace;
+use approval_core::policy::routes::observe::{
+    Count, FieldNames, Group, MAX_NAMED_GROUPS, Outcome, RefusalRule, Tally,
+};
+use jiff::{SignedDuration, Timestamp};
+use sha2::{Digest, Sha256};
+use tokio_postgres::{
+    Row,
+    types::{Json, ToSql},
+};
+
+use super::{
+    Store, StoreError,
+    client::{
+        rows::{Columns, column, milliseconds, sql_limit},
+        transaction::Transaction,
+    },
+};
+
+/// Servers take turns, so that they cannot deadlock or exceed the limit together.
+const LOCK: &str = "-- lock_request_groups()
+SELECT pg_advisory_xact_lock(hashtext($1), hashtext($2))";
+
+const ADD: &str = "-- add_request_groups()
+INSERT INTO approval_authority.request_groups AS g (namespace, backend, key, outcome, rule, method, route, action, target,
+    names, request_count, first_time, last_time)
+SELECT $1, $2, n.key, n.outcome, n.rule, n.method, n.route, n.action, n.target, n.names, n.request_count, n.first_time, n.last_time
+FROM unnest($3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::jsonb[], $11::bigint[],
+    $12::timestamptz[], $13::timestamptz[])
+    AS n (key, outcome, rule, method, route, action, target, names, request_count, first_time, last_time)
+ON CONFLICT (namespace, backend, key) DO UPDATE SET names = excluded.names, request_count = g.request_count + excluded.request_count,
+    first_time = least(g.first_time, excluded.first_time), last_time = greatest(g.last_time, excluded.last_time)";
+
+/// Groups of gated routes stay, and otherwise the newest. So invented paths cannot make a route
+/// look unreached, and give way to real requests once their sender stops.
+const EVICT: &str = "-- evict_request_groups()
+DELETE FROM approval_authority.request_groups AS g
+WHERE g.namespace = $1 AND g.backend = $2 AND g.key = ANY (ARRAY(
+    SELECT o.key FROM approval_authority.request_groups AS o WHERE o.namespace = $1 AND o.backend = $2 AND o.method <> ''
+    ORDER BY o.action = '', o.last_time DESC, o.key OFFSET $3))
+RETURNING g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count, g.first_time, g.last_time";
+
+const LIST: &str = "-- request_groups()
+SELECT g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count, g.first_time, g.last_time
+FROM approval_authority.request_groups AS g WHERE g.namespace = $1 AND g.backend = $2 AND g.last_time >= $3";
+
+const DELETE_OLD: &str = "-- delete_old_request_groups()
+DELETE FROM approval_authority.request_groups AS g USING (
+    SELECT o.namespace, o.backend, o.key FROM approval_authority.request_groups AS o
+    WHERE o.last_time < (SELECT approval_authority.clock() - $1::bigint * interval '1 millisecond') FOR UPDATE SKIP LOCKED) AS old
+WHERE g.namespace = old.namespace AND g.backend = old.backend AND g.key = old.key";
+
+impl Store {
+    /// Adds counts of distinct groups. If the backend then has too many groups, some are merged
+    /// into its overflow groups. `backend` is empty for the top-level routes and tools.
+    pub async fn add_request_groups(
+        &self,
+        namespace: &Namespace,
+        backend: &str,
+        counts: &[(Group, Count)],
+    ) -> Result<(), StoreError> {
+        let (tx, namespace) = (self.begin().await?, namespace.as_str());
+        tx.rows(LOCK, &[&namespace, &backend]).await?;
+        add(&tx, namespace, backend, counts).await?;
+        let evicted = tx.rows(EVICT, &[&namespace, &backend, &sql_limit(MAX_NAMED_GROUPS)]).await?;
+        if !evicted.is_empty() {
+            let mut overflow = Tally::default();
+            for row in &evicted {
+                let (group, count) = read(row)?;
+                overflow.add_to_overflow(group.outcome, count);
+            }
+            add(&tx, namespace, backend, &overflow.into_counts()).await?;
+        }
+        tx.commit().await
+    }
+
+    /// The groups of a backend that have had a request since a time, in no order.
+    pub async fn request_groups(
+        &self,
+        namespace: &Namespace,
+        backend: &str,
+        since: Timestamp,
+    ) -> Result<Vec<(Group, Count)>, StoreError> {
+        let lease = self.reading_connection().await?;
+        lease.rows(LIST, &[&namespace.as_str(), &backend, &since]).await?.iter().map(read).collect()
+    }
+
+    /// Deletes the groups whose last request is older than `age`.
+    pub async fn delete_old_request_groups(&self, age: SignedDuration) -> Result<(), StoreError> {
+        self.reading_connection().await?.rows(DELETE_OLD, &[&milliseconds(age)]).await.map(drop)
+    }
+}
+
+async fn add(
+    tx: &Transaction,
+    namespace: &str,
+    backend: &str,
+    counts: &[(Group, Count)],
+) -> Result<(), StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 13] = [
+        &namespace,
+        &backend,
+        &column(counts, |(group, _)| key(group)),
+        &column(counts, |(group, _)| group.outcome.as_str()),
+        &column(counts, |(group, _)| group.rule.map(RefusalRule::as_str)),
+        &column(counts, |(group, _)| &group.method),
+        &column(counts, |(group, _)| &group.route),
+        &column(counts, |(group, _)| &group.action),
+        &column(counts, |(group, _)| &group.target),
+        &column(counts, |(_, count)| Json((&count.names.headers, &count.names.query))),
+        &column(counts, |(_, count)| i64::try_from(count.requests).unwrap_or(i64::MAX)),
+        &column(counts, |(_, count)| count.first_time),
+        &column(counts, |(_, count)| count.last_time),
+    ];
+    tx.rows(ADD, &parameters).await.map(drop)
+}
+
+fn key(Group { outcome, rule, method, route, action, target }: &Group) -> Vec<u8> {
+    let rule = rule.map_or("", RefusalRule::as_str);
+    // A text column cannot hold U+0000.
+    Sha256::digest([outcome.as_str(), rule, method, route, action, target].join("\0")).to_vec()
+}
+
+fn read(row: &Row) -> Result<(Group, Count), StoreError> {
+    let mut columns = Columns::of(row);
+    let group = Group {
+        outcome: columns.name(Outcome::parse)?,
+        rule: columns.optional_name(RefusalRule::parse)?,
+        method: columns.next()?,
+        route: columns.next()?,
+        action: columns.next()?,
+        target: columns.next()?,
+    };
+    let Json((headers, query)): Json<(Vec<String>, Vec<String>)> = columns.next()?;
+    let count = Count {
+        names: FieldNames { headers, query },
+        requests: u64::try_from(columns.next::<i64>()?).map_err(StoreError::corrupt)?,
+        first_time: columns.next()?,
+        last_time: columns.next()?,
+    };
+    Ok((group, count))
+}
