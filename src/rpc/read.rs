@@ -123,7 +123,7 @@ impl ApprovalService {
             Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
             Ok(proto::BudgetUses::Included) => Ok(BudgetUses::Included),
             Ok(proto::BudgetUses::Only) => Ok(BudgetUses::Only),
-            Err(_) => Err("is not a value of BudgetUses".to_owned()),
+            Err(_) => Err("is not a valid BudgetUses".to_owned()),
         };
         let budget_uses = fields.check("budget_uses", budget_uses);
         let size = fields.page_size(request.page_size);

@@ -119,7 +119,7 @@ impl Metrics {
         )?;
         let proxy_requests = register_int_counter_vec!(
             "approval_authority_proxy_requests_total",
-            "Requests that proxies asked about, by outcome",
+            "Requests checked for proxies, by outcome",
             &["outcome"]
         )?;
         let decision = register_histogram_vec!(

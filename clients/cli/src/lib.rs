@@ -44,7 +44,7 @@ pub enum Command {
     /// List pending requests, most urgent first. High severity comes first, then the least time
     /// left.
     Pending(list::Pending),
-    /// List approvals and budget uses, newest first, or export them as CSV.
+    /// List approvals and budget uses, or export them as CSV. The newest come first.
     List(list::List),
     /// Show the details of an approval.
     Show(show::Show),
@@ -62,7 +62,7 @@ pub enum Command {
     Stops(stop::Stops),
     /// Show events as they happen.
     Watch(watch::Watch),
-    /// Show a backend's requests, with TOML to paste for the refused ones.
+    /// Show a backend's traffic, with suggested policy changes.
     Observed(observed::Observed),
     /// Ask for permission to execute an operation once.
     Require(require::Require),

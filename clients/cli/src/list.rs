@@ -105,7 +105,7 @@ pub struct List {
 
 #[derive(Clone, Copy, Default, ValueEnum)]
 enum Format {
-    /// Text for people.
+    /// Human-readable text.
     #[default]
     Text,
     /// The API's messages as JSON.

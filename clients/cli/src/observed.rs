@@ -16,13 +16,14 @@ const MAX_UNREACHED_LINES: usize = 20;
 
 #[derive(Args)]
 #[command(after_help = "\
-Needs the role viewer or admin for all workspaces. The text is valid TOML: review it, and append it to the policy.
+Needs the viewer or admin role for all workspaces. The text is valid TOML: review it, and \
+append it to the policy.
 
 Examples:
   approval-authority observed --since 1d
   approval-authority observed --backend gitea --output json")]
 pub struct Observed {
-    /// Leave out the kinds of requests that were last seen longer ago, such as 30m or 1d.
+    /// Only show kinds of requests seen within this time, such as 30m or 1d.
     #[arg(long, value_name = "DURATION", value_parser = max_age)]
     since: Option<prost_types::Duration>,
     /// Show only this backend.
@@ -49,7 +50,7 @@ impl Observed {
         let traffic = authority.call(request, async |mut api, it| api.get_traffic(it).await).await;
         let traffic = traffic.map_err(|failure| match failure.exit {
             Exit::Refused => {
-                failure.about("`observed` needs a viewer or an admin of all workspaces")
+                failure.about("`observed` needs the viewer or admin role for all workspaces")
             }
             _ => failure,
         })?;
@@ -138,7 +139,7 @@ fn refusal(group: &RequestGroup) -> String {
 
 fn action(action: &ActionTraffic) -> String {
     let others = [
-        (action.budget_count, "only beyond a budget"),
+        (action.budget_count, "only over budget"),
         (action.exempt_count, "allowed by a case"),
         (action.approved_count, "passed with an approval"),
         (action.denied_count, "denied"),

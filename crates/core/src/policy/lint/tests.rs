@@ -39,7 +39,7 @@ fn misleading_case_gets_a_warning() {
             &[("context.amount > 0", 1), ("context.amount > 10000", 2)],
             r#"this case is unreachable: case 1 matches first, for example for {"amount":1000000,"#,
         ),
-        (&[("context.env in ['a', 'b']", 1), ("context.env == 'b'", 2)], "case 1 comes first"),
+        (&[("context.env in ['a', 'b']", 1), ("context.env == 'b'", 2)], "case 1 matches first"),
         (
             &[("context.file.startsWith('/tmp/')", 0)],
             r#"allows {"amount":-100,"env":"any","file":"/tmp/../etc""#,

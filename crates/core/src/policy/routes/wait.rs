@@ -61,7 +61,7 @@ mod tests {
             (format!("{ROUTE}request = \"PUT /a\"\nwait = \"-1s\""), "between 0s and 50s"),
             (format!("{TOOL}tool = \"t\"\nwait = \"5s\""), "a tool cannot wait"),
         ] {
-            let errors = file::parse(&format!("[actions.delete]\n{table}")).expect_err("invalid");
+            let errors = file::parse(&format!("[actions.delete]\n{table}\n")).expect_err("invalid");
             assert!(format!("{errors:?}").contains(expected), "{errors:?}");
         }
     }

@@ -145,9 +145,9 @@ fn only_an_approver_is_narrowed_by_actions() {
 fn empty_or_invalid_selector_is_rejected() {
     for (line, words) in [
         ("namespaces = []", "the list must not be empty"),
-        (r#"namespaces = ["acme", "Acme"]"#, "name 2 of the list must be"),
+        (r#"namespaces = ["acme", "Acme"]"#, "entry 2 of the list must be"),
         (r#"namespaces = ["*", "acme"]"#, "\"*\" means all, so it must be the only entry"),
-        (r#"namespaces = [""]"#, "name 1 of the list must be"),
+        (r#"namespaces = [""]"#, "entry 1 of the list must be"),
     ] {
         let viewer = [r#"role = "viewer""#, r#"groups = ["corp:all"]"#, r#"workspaces = ["*"]"#];
         assert_error(&binding(&[&viewer[..], &[line]].concat()), 6, words);

@@ -78,13 +78,13 @@ impl<'a> Adviser<'a> {
                 never("backends disagree about the path, for example because of //, .. or ;")
             }
             Some(RefusalRule::OverridingHeader) => {
-                never("a header replaces the method, the path or another header for some backends")
+                never("a header overrides the method, the path or another header on some backends")
             }
             Some(RefusalRule::OverridingField) => {
                 never("a field such as _method leads some backends to a gated route")
             }
             Some(RefusalRule::AmbiguousBody) => {
-                never("the body is compressed or malformed, or can be read in several ways")
+                never("the body is compressed, malformed or ambiguous")
             }
             Some(RefusalRule::LookalikePath) => Advice::text(
                 "A segment that is not stored resembles a gated route. Run `approval-authority \
@@ -99,13 +99,13 @@ impl<'a> Adviser<'a> {
                  hidden. Run `approval-authority explain` with the real request.",
             ),
             Some(RefusalRule::UnknownUser) => {
-                Advice::text("The proxy named no valid user. Check proxy.on_behalf_of.")
+                Advice::text("The proxy did not identify a valid user. Check proxy.on_behalf_of.")
             }
             Some(RefusalRule::RoleMissing) => {
                 Advice::text("The proxy is not a requester in the workspace. Check its binding.")
             }
             Some(RefusalRule::Repeated) => Advice::text(
-                "The request repeats an Idempotency-Key or an approval that has ended. If the \
+                "The request repeats an Idempotency-Key or an approval that is closed. If the \
                  backend recognises the key, set idempotent = true.",
             ),
             Some(RefusalRule::TooManyPending) => {
@@ -128,7 +128,7 @@ impl<'a> Adviser<'a> {
         let gated = backend.routes.routes.iter().filter(|route| route.gate.is_some());
         let warning =
             gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
-                format!(" Careful: some backends take this path for the gated route {gate}.")
+                format!(" Careful: some backends treat this path as the gated route {gate}.")
             });
         let warning = warning.unwrap_or_default();
 
@@ -138,7 +138,7 @@ impl<'a> Adviser<'a> {
             let keys = longer.gate.as_ref().map(|gate| gate_keys(backend, gate));
             let keys = keys.unwrap_or_else(|| "allow = true\n".to_owned());
             return Advice {
-                text: format!("The last field of {shorter} seems to hold slashes."),
+                text: format!("The last field of {shorter} seems to contain slashes."),
                 toml: route_table(backend, &longer.request) + &keys,
             };
         }
@@ -160,8 +160,8 @@ impl<'a> Adviser<'a> {
             let is_encoded = group.target.contains('%');
             return Advice::text(match is_encoded {
                 true => {
-                    "A route matches, but its field takes no %2F, %25 or %23. Write that field \
-                         as {+name}."
+                    "A route matches, but its field does not accept %2F, %25 or %23. Write that \
+                     field as {+name}."
                         .to_owned()
                 }
                 false => format!("No route at the end of the policy can allow this.{warning}"),
