@@ -28,7 +28,7 @@ async fn draft_of_file(content: impl AsRef<[u8]>) -> CommandOutput {
 #[track_caller]
 fn policy(draft: &CommandOutput) -> Policy {
     assert_eq!(draft.code, Some(0), "{}", draft.err);
-    file::parse(&draft.out.replace("mode = ", "# mode = ")).expect("a valid policy")
+    file::parse(&draft.out).expect("a valid policy")
 }
 
 /// The title of a held request, or `None` if it is allowed.

@@ -22,8 +22,7 @@ fn with_paths(paths: Value) -> Draft {
 }
 
 fn policy(draft: &Draft) -> Policy {
-    let text = draft.text.replace("mode = ", "# mode = ");
-    file::parse(&text).unwrap_or_else(|errors| panic!("{errors:?}\n{}", draft.text))
+    file::parse(&draft.text).unwrap_or_else(|errors| panic!("{errors:?}\n{}", draft.text))
 }
 
 fn treatment(draft: &Draft, request: &HttpRequest<'_>) -> Treatment {
@@ -245,6 +244,14 @@ fn only_tools_with_the_read_only_hint_are_allowed() {
     assert_eq!(draft.warnings.len(), 2, "{:?}", draft.warnings);
     assert!(draft.text.contains("the server's own claim"));
     assert!(draft.text.contains("hide = [\"arguments:/pin\"]"));
+}
+
+#[test]
+fn read_only_tool_with_an_output_file_is_flagged() {
+    let (hints, schema) = (json!({"readOnlyHint": true}), json!({"properties": {"filename": {}}}));
+    let tool = json!({"name": "snapshot", "annotations": hints, "inputSchema": schema});
+    let draft = from_tools(&[tool], &backend()).unwrap();
+    assert_eq!(draft.warnings, ["snapshot is allowed, but sounds like a write"]);
 }
 
 /// Text that tries to leave its string, its comment or its line.

@@ -6,7 +6,7 @@ use approval_api::names::BackendName;
 use serde_json::Value;
 
 use super::{
-    Draft, Entry, MAX_OPERATIONS, check_backend_name,
+    Class, Draft, Entry, MAX_OPERATIONS, check_backend_name,
     output::{self, Kind},
     secrets::SecretFinder,
     words,
@@ -50,7 +50,11 @@ fn entry(name: &str, tool: &Value, warnings: &mut Vec<String>) -> Result<Entry, 
     let (annotations, schema) = (&tool["annotations"], &tool["inputSchema"]);
     let title = tool["title"].as_str().or(annotations["title"].as_str());
     let words = words::split(name);
-    let class = words::classify(annotations["readOnlyHint"] == true, &words, "");
+    let mut arguments = schema["properties"].as_object().into_iter().flatten();
+    let class = match words::classify(annotations["readOnlyHint"] == true, &words, "") {
+        Class::Read if arguments.any(|(name, _)| words::is_output(name)) => Class::SuspectRead,
+        class => class,
+    };
     let mut finder = SecretFinder::new(schema);
     let hide: BTreeSet<String> = finder.sources("arguments", schema)?.into_iter().collect();
     warnings.extend(finder.warnings.iter().map(|warning| format!("the tool {name}: {warning}")));

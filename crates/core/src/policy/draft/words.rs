@@ -12,8 +12,11 @@ const OTHER_WRITE_VERBS: &str = "create add update set edit write send cancel di
                                  stop restart reboot execute exec connect rotate approve reject \
                                  invite kick logout clear rename upload submit trigger";
 
-fn is_in(verbs: &str, word: &str) -> bool {
-    verbs.split(' ').any(|verb| verb == word)
+/// Playwright's server marks tools as read-only that overwrite the file in their `filename`.
+const OUTPUT_WORDS: &str = "filename output save destination";
+
+fn is_in(list: &str, word: &str) -> bool {
+    list.split(' ').any(|listed| listed == word)
 }
 
 /// The lower-case ASCII words of a name: `repoDeleteHTTPHook` has repo, delete, http and hook.
@@ -45,10 +48,17 @@ pub(super) fn classify(is_read: bool, name: &[String], summary: &str) -> Class {
     let is_write = |word: &str| is_in(DESTRUCTIVE_VERBS, word) || is_in(OTHER_WRITE_VERBS, word);
     if is_read {
         let verb = words.find(|word| is_write(word) || is_in(READ_VERBS, word));
-        if verb.is_some_and(is_write) { Class::SuspectRead } else { Class::Read }
+        // `inviteRequests.list`
+        let ends_with_read = name.last().is_some_and(|word| is_in(READ_VERBS, word));
+        if verb.is_some_and(is_write) && !ends_with_read { Class::SuspectRead } else { Class::Read }
     } else if words.any(|word| is_in(DESTRUCTIVE_VERBS, word)) {
         Class::DestructiveWrite
     } else {
         Class::Write
     }
+}
+
+/// Whether an argument's name suggests a place that the tool writes to.
+pub(super) fn is_output(argument: &str) -> bool {
+    split(argument).iter().any(|word| is_in(OUTPUT_WORDS, word))
 }

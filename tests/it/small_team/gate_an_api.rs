@@ -1,0 +1,180 @@
+//! Follows `docs/gate-an-api.md` with a real Gitea, `tea` and `git`. Only the ports differ.
+
+use std::{fs, path::Path};
+
+use approval_client::proto::{ApprovalState, ListApprovalsRequest};
+use tokio::process::Command;
+
+use super::{private_home, shell::Shell};
+use crate::{
+    cli::Terminal,
+    database::installation,
+    documents::read,
+    gitea::Gitea,
+    harness::Caller,
+    port::unused_address,
+    tool::{optional_tool, tool},
+};
+
+/// Stands for the parts of an output that vary or are left out.
+const ELLIPSIS: &str = "…";
+
+/// The shell's output, in its home directory.
+const SCREEN: &str = "screen";
+
+/// A reader who follows the guide, block by block.
+struct Reader<'a> {
+    shell: Shell,
+    home: &'a Path,
+    /// The language and the content of each remaining block.
+    blocks: std::vec::IntoIter<(String, String)>,
+    reloads: usize,
+}
+
+impl Reader<'_> {
+    /// Follows the next blocks. Each command in an `sh` block must succeed.
+    async fn follow(&mut self, languages: &[&str]) {
+        for expected in languages {
+            let (language, block) = self.blocks.next().expect("another block");
+            assert_eq!(language, *expected, "{block}");
+            match language.as_str() {
+                "sh" => self.paste(&block).await,
+                "console" => self.compare_output(&block).await,
+                "diff" => self.edit_policy(&block),
+                _ => assert!(self.policy().contains(&block), "the policy lacks {block}"),
+            }
+        }
+    }
+
+    async fn paste(&mut self, commands: &str) {
+        self.shell.run(commands).await;
+        if commands.contains("kill -HUP") {
+            self.reloads += 1;
+            let count = format!("grep -cE 'reloaded the policy|kept the old policy' {SCREEN}");
+            self.wait_until(&format!("[ $({count}) -ge {} ]", self.reloads)).await;
+            self.shell.run(&format!("if grep 'kept the old' {SCREEN}; then false; fi")).await;
+        }
+    }
+
+    async fn compare_output(&mut self, block: &str) {
+        let (command, shown) = block.split_once('\n').expect("a command and its output");
+        let command = command.strip_prefix("$ ").expect("a prompt");
+        let printed = match shown.ends_with("[y/N] y\n") {
+            true => self.confirm(command).await,
+            false => self.shell.run(&format!("{command} || true")).await,
+        };
+        let parts = shown.lines().flat_map(|line| line.split(ELLIPSIS));
+        let rest = parts
+            .map(str::trim)
+            .try_fold(&*printed, |rest, part| rest.find(part).map(|at| &rest[at + part.len()..]));
+        assert!(rest.is_some(), "{command} printed:\n{printed}");
+    }
+
+    /// Runs a command on a terminal, and answers its question with yes.
+    async fn confirm(&self, command: &str) -> String {
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &format!(". gate/env; {command}")]).current_dir(self.home);
+        bash.env("NO_COLOR", "1").kill_on_drop(true);
+        let mut terminal = Terminal::start(bash);
+        terminal.shows("[y/N] ").await;
+        terminal.types("y\n");
+        terminal.ends().await.1
+    }
+
+    fn edit_policy(&self, diff: &str) {
+        let lines = |mark| diff.lines().filter_map(move |line| line.strip_prefix(mark));
+        let [old, new] =
+            ['-', '+'].map(|mark| lines(mark).map(|line| format!("{line}\n")).collect::<String>());
+        let policy = self.policy();
+        assert_eq!(policy.matches(&old).count(), 1, "{old}");
+        fs::write(self.home.join("gate/policy.toml"), policy.replace(&old, &new)).expect("written");
+    }
+
+    fn policy(&self) -> String {
+        fs::read_to_string(self.home.join("gate/policy.toml")).expect("written by dev")
+    }
+
+    async fn wait_until(&mut self, condition: &str) {
+        self.shell.run(&format!("until {condition}; do sleep 0.2; done")).await;
+    }
+}
+
+async fn states(approver: &Caller) -> Vec<ApprovalState> {
+    let all = approver.list(ListApprovalsRequest::default()).await.expect("a list");
+    all.approvals.iter().map(|approval| approval.state()).collect()
+}
+
+#[tokio::test]
+async fn gate_an_api_guide_works() {
+    let Some(_) = optional_tool("gitea") else { return };
+    let [authority, inbox, proxy] = [(); 3].map(|()| unused_address());
+    let (gitea, home) = (Gitea::start(proxy).await, private_home());
+    let guide = read("docs/gate-an-api.md")
+        .replace("127.0.0.1:3000", &gitea.address.to_string())
+        .replace("127.0.0.1:8081", &proxy.to_string())
+        .replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
+    let blocks = guide.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+    let blocks: Vec<_> = blocks.map(|(kind, text)| (kind.to_owned(), text.to_owned())).collect();
+
+    let programs = [env!("CARGO_BIN_EXE_approval-authority").to_owned(), tool("tea")];
+    let dirs =
+        programs.map(|path| Path::new(&path).parent().expect("a file").display().to_string());
+    let path = format!("{}:{}", dirs.join(":"), std::env::var("PATH").expect("a PATH"));
+    let pg_bin = installation().bin().display().to_string();
+    let variables = [
+        ("PATH", path.as_str()),
+        ("PG_BIN", &pg_bin),
+        ("GITEA_TOKEN", &gitea.token),
+        ("GIT_AUTHOR_NAME", "Agent"),
+        ("GIT_COMMITTER_NAME", "Agent"),
+        ("EMAIL", "agent@example.com"),
+    ];
+    let shell = Shell::start(home.path(), &variables);
+    let mut reader = Reader { shell, home: home.path(), blocks: blocks.into_iter(), reloads: 0 };
+    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let repository = format!("http://{}/api/v1/repos/agent/demo", gitea.address);
+    let status = async || client.get(&repository).send().await.expect("Gitea").status();
+
+    reader.follow(&["sh"]).await;
+    reader.wait_until(&format!("grep -q ^Ctrl-C {SCREEN}")).await;
+    let token = fs::read_to_string(home.path().join("gate/alice.token")).expect("written by dev");
+    let alice = Caller::with_token(authority, token.trim()).await;
+    reader.follow(&["sh", "sh", "toml", "sh"]).await;
+    reader.wait_until(&format!("grep -q 'listening on {proxy}' {SCREEN}")).await;
+
+    // While the backend is observed, no call fails and nobody is asked.
+    reader.follow(&["sh"]).await;
+    assert_eq!(states(&alice).await, []);
+    reader.wait_until("approval-authority observed | grep -q '1  gitea_issue_create_issue'").await;
+    reader.follow(&["console", "sh", "diff", "diff", "diff", "sh", "sh"]).await;
+    assert_eq!(states(&alice).await, []);
+
+    reader.follow(&["console"]).await;
+    assert_eq!(states(&alice).await, [ApprovalState::Pending]);
+    reader.follow(&["console"]).await;
+    assert_eq!(status().await, 200);
+    reader.follow(&["console"]).await;
+    assert_eq!(status().await, 404);
+    assert_eq!(reader.blocks.next(), None);
+
+    reader.shell.run("tea repo delete --owner agent --name demo --force || true").await;
+    assert_eq!(states(&alice).await, [ApprovalState::Pending, ApprovalState::Consumed]);
+    reader.shell.run("kill $SERVER_PID; wait $SERVER_PID").await;
+}
+
+#[tokio::test]
+async fn draft_passes_the_check_beside_the_policy_of_init() {
+    let installation = super::Installation::new(&[]).await;
+    let description = r#"{"openapi": "3.0.0", "paths": {"/a/{id}": {"get": {}, "delete": {}}}}"#;
+    fs::write(installation.dir.join("api.json"), description).expect("written");
+    let mut policy = installation.read("policy.toml");
+    for backend in ["shop", "billing"] {
+        let arguments = ["policy", "draft", "--openapi", "api.json", "--backend", backend];
+        policy += &installation.run(&arguments).await.out;
+    }
+    fs::write(installation.dir.join("policy.toml"), policy).expect("written");
+    let checked =
+        installation.run(&["policy", "check", "--config", "approval-authority.toml"]).await;
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+    assert!(checked.out.contains("billing_delete_a_id"), "{checked:?}");
+}
