@@ -331,6 +331,7 @@ impl Caller {
         reason: Text,
         request_hash: Option<RequestHash>,
         last_run: Option<Timestamp>,
+        allow_retry: bool,
     ) -> Command {
         let (approver, groups) = (self.actor(), self.groups.clone());
         Command::Decide {
@@ -341,6 +342,7 @@ impl Caller {
             last_run,
             path: Vec::new(),
             groups,
+            allow_retry,
         }
     }
 

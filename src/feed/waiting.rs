@@ -6,7 +6,7 @@ use std::{
 };
 
 use approval_api::digest::RequestHash;
-use approval_core::approval::{Event, Operation, OperationKey, State};
+use approval_core::approval::{Approval, Event, Operation, OperationKey, State};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -17,11 +17,17 @@ use super::Tail;
 /// need, it could miss the withdrawal of its own request, and request again.
 #[derive(Default)]
 pub(super) struct Waiters {
-    by_request: Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Withdrawn>>>>,
+    by_request: Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Closed>>>>,
 }
 
-/// The latest withdrawn and revoked approvals of one operation, the newest last.
-type Withdrawn = VecDeque<Uuid>;
+/// The closed approvals of one operation that the gate would not report to a waiting call.
+#[derive(Default)]
+struct Closed {
+    /// The latest withdrawn and revoked ones, the newest last.
+    withdrawn: VecDeque<Uuid>,
+    /// The latest one that was denied without a cooldown.
+    denied: Option<Approval>,
+}
 
 /// How many withdrawn and revoked approvals are remembered. Each wakes every waiting call, which
 /// then checks its own.
@@ -50,9 +56,16 @@ impl Waiters {
         let by_request = self.by_request.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(waiting) = by_request.get(&operation.request_hash) else { return };
         if change == WakeReason::Denied {
-            waiting.values().for_each(|waiting| waiting.send_modify(|_| ()));
+            let retried = event.approval.allows_retry().then(|| operation.key());
+            for (key, waiting) in waiting {
+                waiting.send_modify(|closed| {
+                    if retried.as_ref() == Some(key) {
+                        closed.denied = Some(event.approval.clone());
+                    }
+                });
+            }
         } else if let Some(waiting) = waiting.get(&operation.key()) {
-            waiting.send_modify(|withdrawn| {
+            waiting.send_modify(|Closed { withdrawn, .. }| {
                 if change == WakeReason::Withdrawn {
                     withdrawn.push_back(event.approval.id());
                     if withdrawn.len() > MAX_WITHDRAWN_IDS {
@@ -90,7 +103,7 @@ pub struct Waiter {
     operation: OperationKey,
     request_hash: RequestHash,
     /// Taken out when this is dropped.
-    woken: Option<watch::Receiver<Withdrawn>>,
+    woken: Option<watch::Receiver<Closed>>,
 }
 
 impl Waiter {
@@ -103,7 +116,7 @@ impl Waiter {
                 .entry(request_hash)
                 .or_default()
                 .entry(operation.clone())
-                .or_insert_with(|| watch::Sender::new(Withdrawn::new()))
+                .or_insert_with(|| watch::Sender::new(Closed::default()))
                 .subscribe()
         };
         Self { tail, operation, request_hash, woken: Some(woken) }
@@ -117,7 +130,12 @@ impl Waiter {
 
     /// Whether an approval of the request was withdrawn or revoked since the call began to wait.
     pub fn was_withdrawn(&self, approval: Uuid) -> bool {
-        self.woken.as_ref().is_some_and(|woken| woken.borrow().contains(&approval))
+        self.woken.as_ref().is_some_and(|woken| woken.borrow().withdrawn.contains(&approval))
+    }
+
+    /// The approval, if it was denied without a cooldown since the call began to wait.
+    pub fn denied_without_cooldown(&self, approval: Uuid) -> Option<Approval> {
+        self.woken.as_ref()?.borrow().denied.clone().filter(|denied| denied.id() == approval)
     }
 
     /// Waits for a change since this waiter was made, or since the last return.

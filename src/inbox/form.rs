@@ -11,8 +11,8 @@ use axum::{
 
 use crate::proto::links::NAMESPACE;
 
-/// Largest form: a reason, and the approvals of a summary page.
-pub(super) const MAX_FORM_BYTES: usize = 64 * 1024;
+/// Largest form: a reason, and each request of a group's page twice, as displayed and as selected.
+pub(super) const MAX_FORM_BYTES: usize = 80 * 1024;
 
 /// The fields, in order.
 #[derive(Clone, Debug, Default)]

@@ -1,5 +1,7 @@
 //! The lookups of the pages, with the rights of the person.
 
+use std::cmp::Reverse;
+
 use approval_api::{display, names::WorkspaceId};
 use approval_core::{
     approval::{Approval, State},
@@ -14,7 +16,8 @@ use super::{
     view::{
         buttons::Buttons,
         card::{Card, OperationDetails, summary},
-        text,
+        queue::{self, Queue},
+        quorum, text,
     },
 };
 use crate::{
@@ -23,6 +26,9 @@ use crate::{
     rpc::read::ApprovalQuery,
     store::approvals::listing::Page,
 };
+
+/// Most requests in the inbox. The oldest ones expire first, so a page should list all of them.
+pub(super) const MAX_PENDING: usize = 1_000;
 
 /// Most other organisations that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
@@ -40,25 +46,26 @@ fn visible_part(path: &[WorkspaceId], scope: Option<Scope>) -> &[WorkspaceId] {
     }
 }
 
-/// The page that stops the requester of an approval: the person or agent for whom it asked, or else
-/// the principal. Who cannot do so everywhere does it in the approval's workspace.
-fn stop_link(
+/// The pages that stop the principal of an approval, and the person or agent for whom it asked. An
+/// approver who cannot stop them everywhere stops them in the approval's workspace.
+fn stop_links(
     caller: &Caller,
     approval: &Approval,
     path: &[WorkspaceId],
-) -> Option<(text::Html, String)> {
+) -> Vec<(text::Html, String)> {
     let (namespace, operation) = (&approval.request.namespace, &approval.request.operation);
-    let scope = caller.calling(Rpc::Stop).scope(namespace)?;
-    let who = match &operation.on_behalf_of {
-        Some(name) => name.as_str(),
-        None => operation.requested_by.as_str(),
+    let scope = caller.calling(Rpc::Stop).scope(namespace);
+    let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
+    let principal = (operation.requested_by.subject(), operation.requested_by.as_str());
+    let person = operation.on_behalf_of.as_ref().map(|name| (name.as_str(), name.as_str()));
+    let stop_link = |(label, requester): (&str, &str)| {
+        let mut fields = vec![("requester", requester)];
+        if scope != Scope::All {
+            fields.push(("workspace", operation.workspace_id.as_str()));
+        }
+        (text::sentence(&text::name(label)), link(stop::CONFIRM_PATH, namespace, &fields))
     };
-    let mut fields = vec![("requester", who)];
-    if scope != Scope::All {
-        fields.push(("workspace", operation.workspace_id.as_str()));
-    }
-    let link = link(stop::CONFIRM_PATH, namespace, &fields);
-    scope.covers(path).then(|| (text::sentence(&text::name(who)), link))
+    [principal].into_iter().chain(person).map(stop_link).collect()
 }
 
 impl Inbox {
@@ -72,6 +79,41 @@ impl Inbox {
     ) -> Result<Page, Error> {
         let caller = user.caller.calling(Rpc::ListApprovals);
         self.service.find(&caller, &user.namespace, search, before, size).await
+    }
+
+    /// The unexpired requests as cards: those of high severity first, then those that expire first.
+    pub(super) async fn pending_cards(
+        &self,
+        user: &CurrentUser,
+        mut pending: Vec<Approval>,
+    ) -> Result<Vec<Card>, Error> {
+        let policy = &user.caller.policy;
+        pending.retain(|one| !one.has_expired(user.now));
+        pending.sort_by_cached_key(|one| {
+            (Reverse(policy.severity(&one.request)), one.status.expire_time)
+        });
+        let workspaces = pending.iter().map(|one| one.request.operation.workspace_id.clone());
+        let workspaces: Vec<_> = workspaces.collect();
+        let paths = self.service.store.paths(&user.namespace, &workspaces).await?;
+        let card = |approval: &Approval| {
+            let path = paths.get(&approval.request.operation.workspace_id);
+            let path = path.map_or(&[][..], |path| &path[..]);
+            let buttons = Buttons::of(&user.caller, approval, path, user.now);
+            Card::new(approval, buttons, policy, user.now)
+        };
+        Ok(pending.iter().map(card).collect())
+    }
+
+    /// The requests that the person can approve. Empty if they cannot be listed, because the page
+    /// that shows them at its side is useful without them.
+    pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
+        let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
+        let Ok(found) = self.find(user, search, None, MAX_PENDING).await else {
+            return Queue::default();
+        };
+        let mut cards = self.pending_cards(user, found.approvals).await.unwrap_or_default();
+        cards.retain(|card| card.buttons.is_mine());
+        Queue { rows: queue::rows(cards) }
     }
 
     /// An approval in full, and what the person can do with it.
@@ -88,6 +130,7 @@ impl Inbox {
         let store = self.service.store.for_reader(&caller.principal);
         let path = store.path(namespace, &workspace).await?;
         let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
+        let can_list = scope.is_some();
         let sees_all = matches!(scope, Some(Scope::All));
         let visible_workspaces = visible_part(&path, scope);
         let escalated_to = approval.status.escalated_to.as_ref();
@@ -113,7 +156,11 @@ impl Inbox {
             now,
         );
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
-        details.stop = stop_link(&caller, &approval, &path);
+        details.stops = stop_links(&caller, &approval, &path);
+        if can_list && card.is_pending {
+            details.other_approvers =
+                quorum::other_approvers(&approval, &path, &caller.policy, &caller.principal);
+        }
         details.needs_passkey = needs_passkey;
         Ok((card, details))
     }

@@ -10,6 +10,7 @@
 //! | [`pages`] | the handlers of pages and forms |
 //! | [`view`] | the parts that several pages show |
 //! | [`lookup`] | reads approvals with the rights of the current user |
+//! | [`search`] | matches approvals against search words |
 //! | [`form`] | parses forms and query strings |
 
 use std::{sync::Arc, time::Duration};
@@ -37,6 +38,7 @@ mod form;
 mod lookup;
 mod pages;
 mod person_limit;
+mod search;
 mod view;
 
 /// Most connections of browsers.

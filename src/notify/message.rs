@@ -2,7 +2,9 @@
 //! page decides nothing by itself, and neither does a message.
 
 use approval_api::{
-    display,
+    digest::Context,
+    display::{self, groups},
+    escape::quoted,
     names::{Namespace, Principal, Text},
     proto::{Approval, ApprovalState},
 };
@@ -17,13 +19,18 @@ use crate::{
     config::PublicUrl,
     proto::{
         convert,
-        links::{link, page_of},
+        links::{group_page, link, page_of},
     },
     store::passkeys::PasskeyRecord,
 };
 
 /// A request that escalates later than this was not decided by those who were asked first.
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
+
+/// Most titles that the notice of a group lists, of the unusual requests and of the others.
+const MAX_GROUP_TITLES: usize = 3;
+
+const WARNING_LABEL: &str = "Warning";
 
 /// One message to a channel of people.
 #[derive(Clone, Debug)]
@@ -34,7 +41,7 @@ pub struct Message {
     fixed_subject: String,
     /// Facts that are about no approval.
     details: LabeledFields,
-    /// One for each approval, the oldest first.
+    /// One for each approval or group, the oldest first.
     pub(super) notices: Vec<Notice>,
     /// The page with all of them. `None`: there is no inbox page.
     pub(super) link: Option<String>,
@@ -52,6 +59,9 @@ pub(super) struct Notice {
     pub(super) is_severe: bool,
     /// Without its context.
     approval: Approval,
+    context: Context,
+    /// How many requests it stands for.
+    size: usize,
     /// Its page.
     link: Option<String>,
     namespace: Namespace,
@@ -115,8 +125,8 @@ impl Notice {
             escape(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))
         };
         let details = [
-            ("Warning", notices(true)),
-            ("Warning", escape(&highlights)),
+            (WARNING_LABEL, notices(true)),
+            (WARNING_LABEL, escape(&highlights)),
             ("Note", notices(false)),
             ("Requested by", escape(&display::requester(&approval))),
             ("Where", escape(&breadcrumbs.join(" / "))),
@@ -134,6 +144,8 @@ impl Notice {
             details: details.into(),
             is_severe,
             approval,
+            context: request.operation.context.clone(),
+            size: 1,
             link,
             namespace: request.namespace.clone(),
         }
@@ -148,9 +160,54 @@ impl Notice {
             details: vec![("By", escape(by))],
             is_severe: false,
             approval,
+            context: event.approval.request.operation.context.clone(),
+            size: 1,
             link: None,
             namespace: event.approval.request.namespace.clone(),
         }
+    }
+
+    /// One notice for a [group](groups::group), which names the requests that are unlike the rest.
+    /// Requests with a warning keep their own notices, which follow it.
+    fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        let [first, _, ..] = &notices[..] else { return notices };
+        let unusual =
+            groups::unusual(notices.iter().map(|one| (&*one.approval.workspace_id, &one.context)));
+        let titles = |wanted: bool| {
+            let chosen =
+                notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);
+            let mut titles: Vec<String> =
+                chosen.map(|(one, _)| escape(&one.approval.title)).collect();
+            if titles.len() > MAX_GROUP_TITLES {
+                let others = titles.split_off(MAX_GROUP_TITLES).len();
+                titles.push(format!("and {others} more"));
+            }
+            titles.join("\n")
+        };
+        let is_common = |detail: &&(&'static str, String)| {
+            notices.iter().all(|one| one.details.contains(detail))
+        };
+        let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
+        details.extend(first.details.iter().filter(is_common).cloned());
+        if public_url.is_none() {
+            details.push((
+                "More",
+                format!("approval-authority pending --action {}", first.approval.action),
+            ));
+        }
+        let has_own_warning = |one: &&Self| {
+            let mut own = one.details.iter().filter(|detail| !is_common(detail));
+            own.any(|(label, text)| *label == WARNING_LABEL && !text.is_empty())
+        };
+        let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
+        let group = Self {
+            heading: escape(&groups::heading(&first.approval, notices.len(), quoted)),
+            details,
+            size: notices.len() - warned.len(),
+            link: public_url.map(|url| url.join(&group_page(&first.approval, &first.namespace))),
+            ..first.clone()
+        };
+        [vec![group], warned].concat()
     }
 
     /// Whether it asks for a decision.
@@ -227,6 +284,8 @@ impl Message {
             2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
             _ => subject,
         };
+        let groups = groups::group(notices, |notice| &notice.approval).into_iter();
+        let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
         Self { subject, fixed_subject, details: Vec::new(), notices, link, is_severe: severe > 0 }
     }
 
@@ -307,7 +366,8 @@ impl Message {
     }
 
     fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
-        let several = self.notices.len() > 1;
+        let size = |notices: &[Notice]| notices.iter().map(|notice| notice.size).sum::<usize>();
+        let several = size(&self.notices) > 1;
         let link = self.link.as_deref().and_then(style.link);
         let mut lines = detail_lines(&self.details, style, max_bytes);
         lines.extend(link.clone().filter(|_| self.notices.is_empty()));
@@ -316,7 +376,7 @@ impl Message {
             let next = notice.text(several, now, style, max_bytes);
             if shown > 0 {
                 text.push_str("\n\n");
-                let mut rest = format!("and {} more", self.notices.len() - shown);
+                let mut rest = format!("and {} more", size(&self.notices[shown..]));
                 if let Some(link) = &link {
                     rest = rest + "\n" + link;
                 }

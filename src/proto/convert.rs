@@ -81,6 +81,7 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
             .unwrap_or_default(),
         first_request_time: request.first_request_time.map(timestamp),
         last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
+        previous_denial_reason: name(approval.previous_denial.as_ref()),
         budget_excess: request.excess.as_deref().map(|over| {
             excess(
                 over,

@@ -1,10 +1,14 @@
 //! Links to the pages of the inbox.
 
-use approval_api::names::Namespace;
+use approval_api::{names::Namespace, proto::Approval};
 use uuid::Uuid;
 
 /// The name of the field for the namespace.
 pub(crate) const NAMESPACE: &str = "namespace";
+
+/// The fields of a query that select the requests of one requester.
+pub(crate) const REQUESTER: &str = "requester";
+pub(crate) const ON_BEHALF_OF: &str = "on_behalf_of";
 
 /// A link within the page: a path, the namespace unless it is the default, and other fields.
 pub(crate) fn link(path: &str, namespace: &Namespace, fields: &[(&str, &str)]) -> String {
@@ -30,4 +34,11 @@ pub(crate) fn page_of(namespace: &Namespace, ids: &[Uuid]) -> String {
             link("/review", namespace, &fields)
         }
     }
+}
+
+/// The page with the pending requests that share an approval's action and requester.
+pub(crate) fn group_page(approval: &Approval, namespace: &Namespace) -> String {
+    let Approval { action, requested_by, on_behalf_of, .. } = approval;
+    let fields = [("action", &**action), (REQUESTER, requested_by), (ON_BEHALF_OF, on_behalf_of)];
+    link("/", namespace, &fields)
 }

@@ -26,6 +26,11 @@ impl ApprovalService {
         };
         let request_hash = fields.request_hash(&request.request_hash);
         let last_run = fields.last_run_id(&request.last_run_id);
+        let allow_retry = match (decision, request.allow_retry) {
+            (Some(Decision::Approve), true) => Err("is only valid with DECISION_DENY".to_owned()),
+            (_, allow_retry) => Ok(allow_retry),
+        };
+        let allow_retry = fields.check("allow_retry", allow_retry);
         let (
             Some(namespace),
             Some(id),
@@ -33,12 +38,14 @@ impl ApprovalService {
             Some(reason),
             Some(request_hash),
             Some(last_run),
-        ) = (namespace, id, decision, reason, request_hash, last_run)
+            Some(allow_retry),
+        ) = (namespace, id, decision, reason, request_hash, last_run, allow_retry)
         else {
             return Err(fields.into_error());
         };
-        let command =
-            |caller: &Caller| caller.verdict(decision, reason.clone(), request_hash, last_run);
+        let command = |caller: &Caller| {
+            caller.verdict(decision, reason.clone(), request_hash, last_run, allow_retry)
+        };
         let approval = self.command(caller, &namespace, id, command).await?;
         Ok(proto::DecideResponse { approval: Some(approval) })
     }

@@ -10,6 +10,7 @@ use approval_core::{
     },
     error::Error,
 };
+use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::feed::Feed;
@@ -56,6 +57,10 @@ impl WaitingCall<'_> {
             // the approval.
             if self.consumes.named().is_none() && waiter.was_withdrawn(joined.id()) {
                 break;
+            }
+            // Another call would repeat the request before its requester has read the denial.
+            if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
+                return Ok(Permission::Denied { approval, retry_after: SignedDuration::ZERO });
             }
             let Some(next) = ask().await? else { break };
             permission = next;

@@ -50,6 +50,7 @@ With several requests, each result is printed, and the first failure sets the ex
 Examples:
   approval-authority deny payments-staging
   approval-authority deny 2233aabb --reason \"we still need it\"
+  approval-authority deny 2233aabb --reason \"take a backup first\" --allow-retry
   approval-authority deny 2233aabb --reason \"in use\" --request-hash 31d7f0f8...")]
 pub struct Deny {
     #[command(flatten)]
@@ -57,6 +58,9 @@ pub struct Deny {
     /// The reason, shown to the requester. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
+    /// Start no cooldown, so that the requester can ask again at once
+    #[arg(long)]
+    allow_retry: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -75,24 +79,26 @@ struct DecisionTargets {
 /// A verdict before it is sent.
 struct Verdict {
     decision: Decision,
+    allow_retry: bool,
     reason: Reason,
     authority: Authority,
 }
 
 impl Approve {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        decide(Decision::Approve, self.target, Some(self.reason), self.common).await
+        decide(Decision::Approve, false, self.target, Some(self.reason), self.common).await
     }
 }
 
 impl Deny {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        decide(Decision::Deny, self.target, self.reason, self.common).await
+        decide(Decision::Deny, self.allow_retry, self.target, self.reason, self.common).await
     }
 }
 
 async fn decide(
     decision: Decision,
+    allow_retry: bool,
     target: DecisionTargets,
     reason: Option<String>,
     common: CommonArgs,
@@ -113,7 +119,7 @@ async fn decide(
     }
     let reason = Reason::new(reason)?;
     let CommonArgs { output, connection } = common;
-    let verdict = Verdict { decision, reason, authority: connection.open().await? };
+    let verdict = Verdict { decision, allow_retry, reason, authority: connection.open().await? };
     for_each_approval(&approvals, async |index, target| {
         let found = verdict.authority.find(target, &[ApprovalState::Pending]).await?;
         let hash = match hashes.get(index) {
@@ -154,6 +160,7 @@ impl Verdict {
         }
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
+            _ if self.allow_retry => ("Deny, and allow asking again", "not denied"),
             _ => ("Deny", "not denied"),
         };
         // Again, since the text above may have scrolled away.
@@ -180,6 +187,7 @@ impl Verdict {
             decision: self.decision.into(),
             reason,
             request_hash,
+            allow_retry: self.allow_retry,
         };
         let decided = self
             .authority

@@ -27,7 +27,7 @@ use super::{
     output::{
         Output, TITLE, colour,
         describe::{abbreviate, heading, notices, short, shorten, statement},
-        print_stderr, state_name, times,
+        groups, print_stderr, state_name, times,
         wrap::INDENT,
     },
 };
@@ -175,6 +175,7 @@ impl Pending {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
+        let is_abridged = self.filter.actions.is_empty();
         let request = self.filter.request([ApprovalState::Pending].into_iter());
         let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
@@ -182,7 +183,7 @@ impl Pending {
         });
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => "nothing is pending\n".to_owned(),
-            approvals => approvals.iter().map(|one| entry(&one.id, pending(one))).collect(),
+            approvals => grouped(approvals, is_abridged),
         })?;
         Ok(())
     }
@@ -233,6 +234,21 @@ impl List {
         }
         Ok(())
     }
+}
+
+/// The pending requests by groups. In a pipe, each request keeps its own complete line.
+fn grouped(approvals: &[Approval], is_abridged: bool) -> String {
+    let all = display::groups::group(approvals.iter().collect(), |approval| *approval);
+    let text = |group: Vec<&Approval>| {
+        if group.len() > 1 && io::stdout().is_terminal() {
+            return groups::text(&group, is_abridged);
+        }
+        let line = |(approval, mark): (&Approval, &str)| {
+            entry(&approval.id, [pending(approval), vec![mark.to_owned()]].concat())
+        };
+        groups::marked(&group).into_iter().map(line).collect()
+    };
+    all.into_iter().map(text).collect()
 }
 
 /// The operation, the time left, the requester and the reason.

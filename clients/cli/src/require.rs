@@ -131,14 +131,18 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
                 "" => "approvers have been asked".to_owned(),
                 obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
             };
-            (Some(Exit::Held), format!("held: {}; {then}\n", operation(&approval)))
+            let denial = after(".", &approval_api::display::previous_denial(&approval));
+            (Some(Exit::Held), format!("held: {}; {then}{denial}\n", operation(&approval)))
         }
         Answer::Denied(denied) => {
             let what = operation(&denied.approval);
             let why = after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
-            let text = format!("denied: {what}{why}; the denial holds until {end}\n");
+            let text = match denied.retry_after.is_zero() {
+                true => format!("denied: {what}{why}; you can ask again\n"),
+                false => format!("denied: {what}{why}; the denial holds until {end}\n"),
+            };
             (Some(Exit::Refused), text)
         }
     }

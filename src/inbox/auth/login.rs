@@ -148,7 +148,7 @@ pub(in crate::inbox) async fn start_terminal_login(
         && challenge.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-' || c == b'_');
     let (Ok(port), true) = (port, is_challenge) else {
         let text = "Run approval-authority login again, and open the address that it prints.";
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "This address is incomplete", text));
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "This link is incomplete", text));
     };
     let force_login = !query.get("again").is_empty();
     let verifier = format!("{TERMINAL_PREFIX}{port}-{challenge}");
@@ -248,7 +248,7 @@ pub(in crate::inbox) async fn callback(
             return Ok(redirect("/"));
         }
         let text = "It took too long, or its link was opened in another browser.";
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "This login has ended", text));
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "This sign-in has expired", text));
     };
     let next =
         form_urlencoded::parse(pending.next.as_bytes()).next().map(|(next, _)| next.into_owned());
@@ -261,7 +261,7 @@ pub(in crate::inbox) async fn callback(
         }
         // Such as access_denied (RFC 6749, section 4.1.2.1).
         let why = approval_api::escape::Visible(query.get("error")).to_string();
-        return Err(Problem::new(StatusCode::FORBIDDEN, "The login was refused", why));
+        return Err(Problem::new(StatusCode::FORBIDDEN, "Sign-in was refused", why));
     }
     let terminal = pending
         .verifier
@@ -319,7 +319,7 @@ pub(in crate::inbox) async fn open_link(
     query: FormFields,
 ) -> Result<Response, Problem> {
     let LoginMethod::OneTimeLink(link) = &inbox.login else {
-        return Err(Problem::new(StatusCode::NOT_FOUND, "There is no such page", ""));
+        return Err(Problem::new(StatusCode::NOT_FOUND, "Page not found", ""));
     };
     if !link.take(query.get("key")) {
         return Err(link_required());
@@ -414,7 +414,7 @@ pub(in crate::inbox) fn local_path(next: &str) -> &str {
 fn login_problem(failure: LoginError) -> Problem {
     // At `debug`, because anybody can cause it.
     tracing::debug!(%failure, "a login failed");
-    Problem::new(StatusCode::BAD_GATEWAY, "The login did not work", format!("{failure}."))
+    Problem::new(StatusCode::BAD_GATEWAY, "Sign-in failed", format!("{failure}."))
 }
 
 #[cfg(test)]

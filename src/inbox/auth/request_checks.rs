@@ -66,10 +66,10 @@ async fn limit_concurrency(
 
 async fn limit_time(request: Request, next: Next) -> Response {
     let timed_out = |_| {
-        let text = "Look whether your decision was recorded before you try again.";
-        let next = ("Show what is waiting", "/".to_owned());
+        let text = "Check whether your decision was recorded before you try again.";
+        let next = ("Back to inbox", "/".to_owned());
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        Problem { next, ..Problem::new(status, "This took too long", text) }.into_response()
+        Problem { next, ..Problem::new(status, "The request timed out", text) }.into_response()
     };
     timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(timed_out)
 }

@@ -51,6 +51,8 @@ pub(in crate::inbox) struct CurrentUser {
     pub(in crate::inbox) now: Timestamp,
     /// The hash of the session's key.
     pub(in crate::inbox) session_hash: KeyHash,
+    /// Whether a script fetches the page to update it.
+    pub(in crate::inbox) is_refresh: bool,
     session: Session,
     /// What is stopped in any organisation, as far as the person may know.
     stops: Vec<proto::Stop>,
@@ -95,24 +97,24 @@ impl CurrentUser {
     /// The page for an error of a call.
     pub(in crate::inbox) fn problem(&self, error: &Error) -> Problem {
         let (status, title) = match error {
-            Error::ApprovalNotFound => (StatusCode::NOT_FOUND, "This request does not exist"),
+            Error::ApprovalNotFound => (StatusCode::NOT_FOUND, "Request not found"),
             Error::RoleMissing | Error::NotAnApprover => {
-                (StatusCode::FORBIDDEN, "You have no role here")
+                (StatusCode::FORBIDDEN, "You don't have access")
             }
-            Error::Invalid(_) => (StatusCode::BAD_REQUEST, "Something in this address is wrong"),
-            _ => (StatusCode::SERVICE_UNAVAILABLE, "This did not work"),
+            Error::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid request"),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "Something went wrong"),
         };
         let text = match error {
             Error::ApprovalNotFound => {
-                "It may be in another organisation, or too old, or not for you to see.".to_owned()
+                "It may be in another namespace, it may have been deleted, or you may not have access to it.".to_owned()
             }
             Error::RoleMissing | Error::NotAnApprover => format!(
-                "The policy gives {} no role that shows requests in this organisation.",
+                "The policy gives {} no role that can view requests in this namespace.",
                 self.caller.principal
             ),
             error => grpc_status::message(error),
         };
-        let next = ("Show what is waiting", link("/", &self.namespace, &[]));
+        let next = ("Back to inbox", link("/", &self.namespace, &[]));
         Problem { layout: Box::new(self.layout(title, "")), status, text, next }
     }
 
@@ -195,9 +197,8 @@ impl CurrentUser {
         };
         let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
         let namespace = fields.namespace().map_err(|why| {
-            let text = format!("The organisation's name {why}.");
-            Problem::new(StatusCode::BAD_REQUEST, "Something in this address is wrong", text)
-                .into_response()
+            let text = format!("The namespace {why}.");
+            Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
         // Without the database, the page itself says what is wrong.
         let stops = inbox.service.stops.in_force().await.unwrap_or_default();
@@ -207,6 +208,7 @@ impl CurrentUser {
             namespace,
             now,
             session_hash: key,
+            is_refresh: !is_use,
             session,
             stops: seen.unwrap_or_default(),
         })
@@ -234,20 +236,19 @@ fn identity(session: &Session) -> Identity {
 /// The page for a failure of the database.
 pub(in crate::inbox) fn database_problem(failure: StoreError) -> Problem {
     let text = grpc_status::message(&failure.into());
-    let next = ("Show what is waiting", "/".to_owned());
-    Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "This did not work", text) }
+    let next = ("Back to inbox", "/".to_owned());
+    Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Something went wrong", text) }
 }
 
 /// The page for somebody whom the policy gives no role. `no_groups`: why the login names no groups.
 pub(in crate::inbox) fn no_role(principal: &Principal, no_groups: Option<&str>) -> Problem {
-    let no_groups = no_groups.map(|why| format!(" Your login names no groups: {why}."));
+    let no_groups = no_groups.map(|why| format!(" Your sign-in has no groups: {why}."));
     let text = format!(
-        "You are signed in as {principal}, and the policy gives this name no role.{} Ask whoever runs the approval \
-         authority.",
+        "You are signed in as {principal}, and the policy gives this name no role.{} Ask your administrator for one.",
         no_groups.unwrap_or_default()
     );
     let next = ("Sign in with another account", login_again_path("/"));
-    Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You have no role here", text) }
+    Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You don't have access", text) }
 }
 
 /// Whether a person follows a link or sends a form, as far as the browser tells (Fetch Metadata).
@@ -271,7 +272,7 @@ fn sign_in_first(parts: &Parts) -> Response {
         let page = Problem { next, ..Problem::new(StatusCode::OK, "Sign in first", "") };
         return (refresh, page).into_response();
     }
-    let text = "Your session has ended, and nothing was changed.";
+    let text = "Your session has expired, and nothing was changed.";
     let next = ("Sign in", login);
     Problem { next, ..Problem::new(StatusCode::UNAUTHORIZED, "Sign in again", text) }
         .into_response()

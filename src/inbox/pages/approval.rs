@@ -19,6 +19,7 @@ use crate::{
             buttons::Buttons,
             card::{Card, OperationDetails},
             layout::{Layout, Problem, render},
+            queue::{ListRow, Queue},
         },
     },
     proto::links::{link, page_of},
@@ -39,6 +40,8 @@ struct ApprovalPage {
     changes: String,
     /// The link to the receipt. Empty: there is none for this person.
     receipt: String,
+    /// The list beside the request. A refresh leaves it as it is, so that no row moves.
+    queue: Queue,
 }
 
 /// The page for the person who wants the operation, and has no role that shows approvals.
@@ -88,7 +91,7 @@ pub(in crate::inbox) async fn render_page(
         false => String::new(),
     };
     let page = ApprovalPage {
-        layout: user.layout(card.title.clone(), ""),
+        layout: user.layout(card.title.clone(), if card.is_pending { "/" } else { "" }),
         card,
         details,
         notice,
@@ -96,6 +99,7 @@ pub(in crate::inbox) async fn render_page(
         login: login_again_path(&this),
         changes: link("/changes", namespace, &[]),
         receipt,
+        queue: if user.is_refresh { Queue::default() } else { inbox.queue(user).await },
     };
     Ok(render(status, &page))
 }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use approval_api::proto::{DecideRequest, Decision};
+use approval_api::{
+    display,
+    proto::{DecideRequest, DecideResponse, Decision},
+};
 use approval_core::{approval::State as ApprovalState, error::Error};
 use askama::Template;
 use axum::{
@@ -10,6 +13,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use futures_util::{FutureExt, StreamExt, stream};
 use uuid::Uuid;
 
 use super::{approval, passkeys, review};
@@ -20,12 +24,16 @@ use crate::{
         auth::session::CurrentUser,
         form::{FormFields, PostedForm},
         view::{
-            card::{Card, MAX_REVIEW_REQUESTS},
+            card::{MAX_REVIEW_REQUESTS, summary},
             change,
             layout::{Layout, Problem, redirect, render},
+            queue::{MAX_GROUP_LINES, Queue},
         },
     },
-    proto::{grpc_status, links::page_of},
+    proto::{
+        grpc_status,
+        links::{link, page_of},
+    },
 };
 
 /// An approval in a form, and the hash of the request that the person was shown.
@@ -36,9 +44,15 @@ struct SelectedApproval {
     last_run_id: String,
 }
 
+/// The decisions of a form that are in flight at once, and so can share a commit.
+const MAX_CONCURRENT_DECISIONS: usize = 16;
+
 /// The result of one of several decisions.
 struct DecisionOutcome {
-    card: Card,
+    link: String,
+    title: String,
+    /// The state afterwards.
+    state: &'static str,
     /// Why it was not recorded. Empty: it was.
     refusal: String,
 }
@@ -47,7 +61,9 @@ struct DecisionOutcome {
 #[template(path = "outcomes.html")]
 struct OutcomesPage {
     layout: Layout,
+    /// Those that were not recorded come first.
     outcomes: Vec<DecisionOutcome>,
+    queue: Queue,
 }
 
 pub(in crate::inbox) async fn decide(
@@ -56,14 +72,22 @@ pub(in crate::inbox) async fn decide(
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&form)?;
-    let (selected, decision) = (selected(&form), decision(&form));
-    let (Some(selected), Some(decision)) = (selected, decision) else {
+    // No button is preselected, and there is no default.
+    let (decision, allow_retry, field) = match form.get("decision") {
+        "approve" => (Decision::Approve, false, "approval"),
+        "deny" => (Decision::Deny, false, "approval"),
+        "retry" => (Decision::Deny, true, "approval"),
+        "deny_all" => (Decision::Deny, false, "displayed"),
+        _ => return Err(user.problem(&Error::invalid("form", "is incomplete"))),
+    };
+    let Some(selected) = selected(&form, field) else {
         return Err(user.problem(&Error::invalid("form", "is incomplete")));
     };
     let reason = form.get("reason");
     let ids: Vec<Uuid> = selected.iter().map(|one| one.id).collect();
     if decision == Decision::Deny && reason.is_empty() {
-        return not_decided(&inbox, &user, &ids, "Say why, to deny.".to_owned(), reason).await;
+        return not_decided(&inbox, &user, &ids, "Enter a reason to deny.".to_owned(), reason)
+            .await;
     }
     let page = page_of(&user.namespace, &ids);
     let caller = user.deciding_on(&ids).calling(Rpc::Decide);
@@ -71,8 +95,7 @@ pub(in crate::inbox) async fn decide(
         Ok(caller) => caller,
         Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
     };
-    let mut refusals = Vec::new();
-    for SelectedApproval { id, hash, last_run_id } in selected {
+    let calls = selected.into_iter().map(|SelectedApproval { id, hash, last_run_id }| {
         let request = DecideRequest {
             namespace: user.namespace.to_string(),
             approval_id: id.to_string(),
@@ -80,17 +103,20 @@ pub(in crate::inbox) async fn decide(
             reason: reason.to_owned(),
             request_hash: hash,
             last_run_id,
+            allow_retry,
         };
-        let decided = inbox.service.clone().decide(caller.clone(), request).await;
-        refusals.push(decided.err().map(|error| refusal(&user, &error)).unwrap_or_default());
-    }
-    let response = match (&ids[..], &refusals[..]) {
-        ([id], [refusal]) if !refusal.is_empty() => {
-            approval::render_page(&inbox, &user, *id, refusal.clone(), reason.to_owned()).await
+        inbox.service.clone().decide(caller.clone(), request).boxed()
+    });
+    let calls: Vec<_> = calls.collect();
+    let results: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await;
+    let response = match (&ids[..], &results[..]) {
+        ([id], [Err(error)]) => {
+            approval::render_page(&inbox, &user, *id, refusal(&user, error), reason.to_owned())
+                .await
         }
         // A reload of the page must not decide again.
         ([_], _) => Ok(redirect(&page)),
-        _ => outcomes(&inbox, &user, &ids, refusals).await,
+        _ => Ok(outcomes(&inbox, &user, &ids, results).await),
     };
     response.map_err(|problem| after_decisions(&user, problem))
 }
@@ -105,6 +131,12 @@ async fn not_decided(
 ) -> Result<Response, Problem> {
     match ids {
         [id] => approval::render_page(inbox, user, *id, notice, reason.to_owned()).await,
+        _ if ids.len() > MAX_REVIEW_REQUESTS => Err(Problem {
+            layout: Box::new(user.layout("No decisions were recorded", "")),
+            status: StatusCode::CONFLICT,
+            text: notice,
+            next: ("Back to inbox", link("/", &user.namespace, &[])),
+        }),
         _ => {
             let page = review::render_page(inbox, user, ids, notice, reason.to_owned()).await?;
             Ok((StatusCode::CONFLICT, page).into_response())
@@ -118,9 +150,8 @@ fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
     if problem.status != StatusCode::SERVICE_UNAVAILABLE {
         return problem;
     }
-    let layout = Box::new(user.layout("The result cannot be shown now", ""));
-    let text =
-        "Some decisions may have been recorded. Look at the requests before you decide again.";
+    let layout = Box::new(user.layout("Cannot show the result", ""));
+    let text = "Your decision may have been recorded. Check the request before you decide again.";
     Problem { layout, text: text.to_owned(), ..problem }
 }
 
@@ -132,7 +163,7 @@ pub(in crate::inbox) async fn change(
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&form)?;
     let incomplete = || user.problem(&Error::invalid("form", "is incomplete"));
-    let Some(&[SelectedApproval { id, .. }]) = selected(&form).as_deref() else {
+    let Some(&[SelectedApproval { id, .. }]) = selected(&form, "approval").as_deref() else {
         return Err(incomplete());
     };
     let (namespace, reason) = (&user.namespace, form.get("reason").to_owned());
@@ -151,8 +182,8 @@ pub(in crate::inbox) async fn change(
 }
 
 /// The chosen approvals. None if one is malformed, or there are too many or none.
-fn selected(form: &FormFields) -> Option<Vec<SelectedApproval>> {
-    let selected = form.all("approval").map(|one| {
+fn selected(form: &FormFields, field: &str) -> Option<Vec<SelectedApproval>> {
+    let selected = form.all(field).map(|one| {
         let (id, hash) = one.split_once(' ')?;
         let (hash, last_run_id) = hash.split_once(' ').unwrap_or((hash, ""));
         // Decide accepts a call without a hash. The page always knows what it has shown.
@@ -164,49 +195,40 @@ fn selected(form: &FormFields) -> Option<Vec<SelectedApproval>> {
         })
     });
     let selected: Vec<SelectedApproval> = selected.collect::<Option<_>>()?;
-    (1..=MAX_REVIEW_REQUESTS).contains(&selected.len()).then_some(selected)
-}
-
-/// The decision. No button is preselected, and there is no default.
-fn decision(form: &FormFields) -> Option<Decision> {
-    match form.get("decision") {
-        "approve" => Some(Decision::Approve),
-        "deny" => Some(Decision::Deny),
-        _ => None,
-    }
+    (1..=MAX_GROUP_LINES).contains(&selected.len()).then_some(selected)
 }
 
 /// Why a decision was not recorded, for the person who made it.
 fn refusal(user: &CurrentUser, error: &Error) -> String {
     match error {
         Error::NotPending(ApprovalState::Expired) => {
-            "The time to decide is over. Nothing was changed.".to_owned()
+            "This request has expired. Your decision was not recorded.".to_owned()
         }
         Error::NotPending(ApprovalState::Approved) => {
-            "Somebody approved this a moment ago. Your decision was not recorded. To stop the operation, take the approval back."
+            "This request was already approved. Your decision was not recorded. To prevent the operation, revoke the approval."
                 .to_owned()
         }
         Error::NotPending(ApprovalState::Consumed) | Error::NotApproved(ApprovalState::Consumed) => {
-            "The operation has begun already. Your decision was not recorded.".to_owned()
+            "The operation has already started. Your decision was not recorded.".to_owned()
         }
         Error::NotPending(_) | Error::NotApproved(_) => {
-            "This was decided a moment ago. Your decision was not recorded.".to_owned()
+            "This request was already decided. Your decision was not recorded.".to_owned()
         }
         Error::SelfApproval => {
-            "You asked for this yourself, so somebody else must approve it.".to_owned()
+            "You cannot approve your own request.".to_owned()
         }
         Error::Stale => {
-            "Another operation of this series ran after you opened the page. Your decision was not recorded. Review the request again."
+            "Another operation of this series ran after you opened the page. Your decision was not recorded. Open the request and review it again."
                 .to_owned()
         }
         Error::LoginRequired if user.has_passkey() => {
             "Nothing was changed. Confirm this with your passkey.".to_owned()
         }
         Error::LoginRequired => {
-            "This needs a fresh login for each decision. Sign in again.".to_owned()
+            "This action requires you to sign in again for each decision.".to_owned()
         }
         Error::OutcomeUnknown => {
-            "The database did not confirm your decision. Look below whether it was recorded."
+            "The database did not confirm your decision. Check whether it was recorded."
                 .to_owned()
         }
         error => format!("Your decision was not recorded: {}.", grpc_status::message(error)),
@@ -217,16 +239,28 @@ async fn outcomes(
     inbox: &Inbox,
     user: &CurrentUser,
     ids: &[Uuid],
-    refusals: Vec<String>,
-) -> Result<Response, Problem> {
+    results: Vec<Result<DecideResponse, Error>>,
+) -> Response {
+    let (namespace, caller) = (&user.namespace, &user.caller);
     let mut outcomes = Vec::new();
-    for (id, refusal) in ids.iter().zip(refusals) {
-        let read = inbox.read(user, *id).await;
-        let (card, _) = read.map_err(|error| user.problem(&error))?;
-        outcomes.push(DecisionOutcome { card, refusal });
+    for (id, result) in ids.iter().zip(results) {
+        let (approval, refusal) = match result {
+            Ok(response) => (response.approval, String::new()),
+            Err(error) => {
+                let approval = inbox.service.visible(caller, namespace, *id).await.ok();
+                (approval.map(|one| summary(&one, &caller.policy, user.now)), refusal(user, &error))
+            }
+        };
+        outcomes.push(DecisionOutcome {
+            link: page_of(namespace, &[*id]),
+            state: approval.as_ref().map_or("", |one| display::state(one, user.now).word),
+            title: approval.map_or_else(|| id.to_string(), |approval| approval.title),
+            refusal,
+        });
     }
+    outcomes.sort_by_key(|outcome| outcome.refusal.is_empty());
     let recorded = outcomes.iter().filter(|one| one.refusal.is_empty()).count();
     let title = format!("{recorded} of {} decisions recorded", outcomes.len());
-    let page = OutcomesPage { layout: user.layout(title, ""), outcomes };
-    Ok(render(StatusCode::OK, &page).into_response())
+    let queue = inbox.queue(user).await;
+    render(StatusCode::OK, &OutcomesPage { layout: user.layout(title, ""), outcomes, queue })
 }

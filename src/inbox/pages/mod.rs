@@ -3,6 +3,7 @@
 pub(super) mod approval;
 pub(super) mod decide;
 pub(super) mod export;
+mod group;
 pub(super) mod history;
 pub(super) mod passkeys;
 pub(super) mod pending_list;

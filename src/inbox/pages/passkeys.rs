@@ -32,7 +32,8 @@ use crate::{
 };
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
-const CONFIRMED_FIELDS: [&str; 5] = ["namespace", "approval", "decision", "change", "stop"];
+const CONFIRMED_FIELDS: [&str; 6] =
+    ["namespace", "approval", "displayed", "decision", "change", "stop"];
 
 #[derive(Template)]
 #[template(path = "invitation.html")]
@@ -173,9 +174,7 @@ fn identity(principal: Principal) -> Identity {
 
 fn enabled(inbox: &Inbox) -> Result<&Passkeys, Problem> {
     let text = "This server does not use passkeys.";
-    inbox
-        .passkeys()
-        .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "There is no such page", text))
+    inbox.passkeys().ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "Page not found", text))
 }
 
 fn json(prompt: Prompt) -> Result<Response, PasskeyError> {

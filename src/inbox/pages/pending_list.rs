@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use approval_api::digest::Context;
 use approval_core::{
     approval::{Approval, State as ApprovalState},
     error::Error,
@@ -11,25 +10,25 @@ use approval_core::{
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 
-use super::history::{self, Filters};
+use super::{
+    group,
+    history::{self, Filters},
+};
 use crate::{
     feed::cursor::Cursor,
     inbox::{
         Inbox,
         auth::session::CurrentUser,
         form::FormFields,
+        lookup::MAX_PENDING,
+        search,
         view::{
-            buttons::Buttons,
-            card::Card,
-            group::{self, ListRow, ON_BEHALF_OF, REQUESTER},
             layout::{Layout, Problem, redirect, render},
+            queue::{self, ListRow},
         },
     },
-    proto::links::link,
+    proto::links::{ON_BEHALF_OF, REQUESTER, link},
 };
-
-/// Most requests on a page. The oldest ones expire first, so the page should list all requests.
-const PAGE_SIZE: usize = 1_000;
 
 /// The fields of a query that the links of this page keep.
 const FILTER_FIELDS: [&str; 8] =
@@ -44,6 +43,8 @@ struct PendingListPage {
     filters: Filters,
     /// Whether there is a search, so that the list may lack something.
     is_filtered: bool,
+    /// Whether it has more than words.
+    has_filters: bool,
     /// This page.
     current_url: String,
     mine: Vec<ListRow>,
@@ -65,10 +66,10 @@ pub(in crate::inbox) async fn page(
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
     let (namespace, policy) = (&user.namespace, &user.caller.policy);
-    let (search, before) =
+    let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
-    let found = match inbox.find(&user, search, before, PAGE_SIZE).await {
+    let found = match inbox.find(&user, filter, before, MAX_PENDING).await {
         Ok(found) => found,
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));
@@ -76,29 +77,22 @@ pub(in crate::inbox) async fn page(
         Err(error) => return Err(problem(error)),
     };
     let cursor = Cursor::at_end(namespace, &found.log).encode();
-    let mut approvals: Vec<&Approval> = found.approvals.iter().collect();
-    approvals.retain(|one| !one.has_expired(user.now) && is_of_requester(one, &query));
-    let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
-    let workspaces: Vec<_> = workspaces.collect();
-    let paths = inbox.service.store.paths(namespace, &workspaces).await;
-    let paths = paths.map_err(|failure| problem(failure.into()))?;
-    approvals.sort_by_cached_key(|one| group::order(policy.severity(&one.request), one));
-    let cards = approvals.iter().map(|approval| {
-        let path = paths.get(&approval.request.operation.workspace_id);
-        let path = path.map_or(&[][..], |path| &path[..]);
-        let buttons = Buttons::of(&user.caller, approval, path, user.now);
-        (*approval, Card::new(approval, buttons, policy, user.now))
+    let changes = link("/changes", namespace, &[("after", &cursor)]);
+    let mut approvals = found.approvals;
+    approvals.retain(|one| {
+        is_of_requester(one, &query) && search::matches(one, policy, query.get("words"))
     });
-    let words = query.get("words").to_lowercase();
-    let cards = cards.filter(|(_, card)| words.split_whitespace().all(|word| card.matches(word)));
-    let (mut mine, others): (Vec<_>, Vec<_>) = cards.partition(|(_, card)| card.buttons.is_mine());
-    let is_filtered = FILTER_FIELDS.iter().any(|field| !query.get(field).is_empty());
+    let cards = inbox.pending_cards(&user, approvals).await.map_err(problem)?;
+    let (mine, others): (Vec<_>, Vec<_>) =
+        cards.into_iter().partition(|card| card.buttons.is_mine());
+    let is_set = |field: &&str| !query.get(field).is_empty();
+    let is_filtered = FILTER_FIELDS.iter().any(is_set);
     let title = match (mine.len(), found.rest) {
-        (0, None) if is_filtered => "No request that waits for you fits".to_owned(),
-        (0, None) => "Nothing waits for you".to_owned(),
-        (1, None) => "1 request waits for you".to_owned(),
-        (count, None) => format!("{count} requests wait for you"),
-        (count, Some(_)) => format!("{count} or more requests wait for you"),
+        (0, None) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
+        (0, None) => "No requests to review".to_owned(),
+        (1, None) => "1 request to review".to_owned(),
+        (count, None) => format!("{count} requests to review"),
+        (count, Some(_)) => format!("{count}+ requests to review"),
     };
     let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
     let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
@@ -109,27 +103,23 @@ pub(in crate::inbox) async fn page(
         link("/", namespace, &[&fields[..], &[("before", &last)]].concat())
     });
     let can_select = mine.len() > 1;
-    // The requests of one requester have a row each.
-    let is_group = !query.get(REQUESTER).is_empty();
-    if is_group {
-        mark_unusual(&mut mine);
+    if ["action", REQUESTER].iter().all(is_set) && mine.len() + others.len() > 0 {
+        let links = group::Links { current_url, older, changes };
+        return Ok(group::render_page(&user, &query, mine, others, links));
     }
-    let rows = |cards: Vec<(&Approval, Card)>| match is_group {
-        true => cards.into_iter().map(|(_, card)| ListRow::One(Box::new(card))).collect(),
-        false => group::rows(cards),
-    };
     let page = PendingListPage {
         layout: user.layout(title, "/"),
         words: query.get("words").to_owned(),
         filters: Filters::new(&query, policy),
         is_filtered,
+        has_filters: FILTER_FIELDS[1..].iter().any(is_set),
         current_url,
-        mine: rows(mine),
-        others: rows(others),
+        mine: queue::rows(mine),
+        others: queue::rows(others),
         can_select,
         older,
         other_namespaces,
-        changes: link("/changes", namespace, &[("after", &cursor)]),
+        changes,
     };
     Ok(render(StatusCode::OK, &page))
 }
@@ -145,14 +135,4 @@ fn is_of_requester(approval: &Approval, query: &FormFields) -> bool {
                 && on_behalf_of.trim() == query.get(ON_BEHALF_OF)
         }
     }
-}
-
-/// Marks the requests with other values than the rest, and puts them first.
-fn mark_unusual(cards: &mut [(&Approval, Card)]) {
-    let contexts = cards.iter().map(|(approval, _)| &approval.request.operation.context);
-    let contexts: Vec<&Context> = contexts.collect();
-    for ((_, card), is_unusual) in cards.iter_mut().zip(group::unusual(&contexts)) {
-        card.is_unusual = is_unusual;
-    }
-    cards.sort_by_key(|(_, card)| !card.is_unusual);
 }

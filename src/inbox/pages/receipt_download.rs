@@ -24,7 +24,7 @@ pub(in crate::inbox) async fn download(
     let receipt = inbox.receipt(&user, id).await.map_err(|error| user.problem(&error))?;
     let Some(receipt) = receipt else {
         let problem = user.problem(&Error::ApprovalNotFound);
-        let title = "There is no receipt".to_owned();
+        let title = "Receipt not available".to_owned();
         let text = "Its events are not signed yet, they are too old, or they name a workspace that you cannot see. New events are signed within two seconds.";
         let layout = Box::new(user.layout(title, ""));
         return Err(Problem {

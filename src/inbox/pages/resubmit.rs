@@ -17,7 +17,10 @@ use crate::{
     inbox::{
         auth::session::login_path,
         form::{FormFields, MAX_FORM_BYTES},
-        view::layout::{Layout, Problem, Retry, render},
+        view::{
+            card::MAX_REVIEW_REQUESTS,
+            layout::{Layout, Problem, Retry, render},
+        },
     },
     proto::links::page_of,
 };
@@ -70,7 +73,9 @@ fn page_of_form(form: &FormFields) -> String {
     let id = |one: &str| Uuid::try_parse(one.split(' ').next()?).ok();
     let ids: Vec<Uuid> = form.all("approval").filter_map(id).collect();
     match form.namespace() {
-        Ok(namespace) if !ids.is_empty() => page_of(&namespace, &ids),
+        Ok(namespace) if (1..=MAX_REVIEW_REQUESTS).contains(&ids.len()) => {
+            page_of(&namespace, &ids)
+        }
         _ => "/".to_owned(),
     }
 }

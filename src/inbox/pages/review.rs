@@ -48,7 +48,7 @@ pub(in crate::inbox) async fn page(
         0 => String::new(),
         rest => {
             format!(
-                "You can decide {MAX_REVIEW_REQUESTS} requests at a time. Still on the list: {rest}."
+                "You can review {MAX_REVIEW_REQUESTS} requests at a time. Left in your inbox: {rest}."
             )
         }
     };
@@ -79,7 +79,7 @@ pub(in crate::inbox) async fn render_page(
         }
     }
     let page = ReviewPage {
-        layout: user.layout(format!("Decide {} requests together", open.len()), ""),
+        layout: user.layout(format!("Review {} requests", open.len()), ""),
         must_log_in: open.iter().any(|(card, _)| card.buttons == Buttons::Login),
         needs_passkey: open.iter().any(|(_, details)| details.needs_passkey),
         open,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use approval_api::{
     display,
-    proto::{ResumeRequest, StopRequest},
+    escape::quoted,
+    proto::{ResumeRequest, Stop, StopRequest},
 };
 use approval_core::error::Error;
 use askama::Template;
@@ -20,7 +21,10 @@ use crate::{
         auth::session::{CurrentUser, login_again_path},
         form::{FormFields, PostedForm},
         view::{
-            layout::{Layout, Problem, redirect, render},
+            buttons::Buttons,
+            card::Card,
+            layout::{Layout, Problem, redirect, render, stop_target},
+            queue::{self, ListRow},
             text,
         },
     },
@@ -74,6 +78,8 @@ struct ConfirmStopPage {
     is_stopped: bool,
     /// What else it does; or why the person cannot press it.
     effect: Result<String, String>,
+    /// The unused approvals and the requests that it ends.
+    ending: Vec<ListRow>,
     notice: String,
 }
 
@@ -155,7 +161,7 @@ fn stop_request(user: &CurrentUser, fields: &FormFields) -> StopRequest {
 fn refusal(error: &Error) -> String {
     match error {
         Error::OutcomeUnknown => {
-            "The database did not confirm it. Look at the top whether it is stopped.".to_owned()
+            "The database did not confirm it. Check the banner at the top of the page.".to_owned()
         }
         error => format!("Nothing was changed: {}.", grpc_status::message(error)),
     }
@@ -174,14 +180,14 @@ async fn render_form(
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
-        let others: Vec<&str> = others.map(|(_, other)| other.line.note.as_str()).collect();
-        let is_about = stop.id == fields.get("stop");
+        let others: Vec<&str> = others.map(|(_, other)| other.target.as_str()).collect();
+        let is_about = stop.stop.id == fields.get("stop");
         ResumeForm {
-            id: stop.id.clone(),
-            target: stop.line.note.clone(),
+            id: stop.stop.id.clone(),
+            target: stop.target.clone(),
             remains: match &others[..] {
-                [] => "Then nothing is stopped".to_owned(),
-                others => format!("Still stopped then: {}", others.join("; ")),
+                [] => "No other stops are active.".to_owned(),
+                others => format!("Other active stops: {}.", others.join("; ")),
             },
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
         }
@@ -215,17 +221,26 @@ async fn render_confirmation(
 ) -> Result<Response, Problem> {
     let request = stop_request(user, fields);
     let caller = user.caller.calling(Rpc::Stop);
+    let mut ending = Vec::new();
     let effect = match inbox.service.preview_impact(&caller, &request).await {
-        Ok(reach) => Ok(display::reached(reach.ended, reach.warning)),
+        Ok(impact) => {
+            let card = |one| Card::new(one, Buttons::Nothing(""), &caller.policy, user.now);
+            ending = impact.open.iter().map(card).collect();
+            // Somebody has already agreed to these, so they are the greater surprise.
+            ending.sort_by_key(|card| card.is_pending);
+            Ok(display::reached(impact.ended, impact.warning))
+        }
         Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
     let StopRequest { workspace_id: workspace, requester, .. } = request;
-    let target = display::stopped_with(&workspace, &requester, text::name);
-    let layout =
-        user.layout(format!("Stop {}?", display::stopped(&workspace, &requester)), "/stop");
+    let target = stop_target(&workspace, &requester, text::name);
+    let title = format!("Stop {}?", stop_target(&workspace, &requester, quoted));
+    let layout = user.layout(title, "/stop");
+    let is_same = |stop: &Stop| stop.workspace_id == workspace && stop.requester == requester;
     let page = ConfirmStopPage {
-        is_stopped: layout.stops.iter().any(|stop| stop.line.note == target),
+        is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
+        ending: queue::rows(ending),
         layout,
         workspace,
         requester,

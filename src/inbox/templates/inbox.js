@@ -58,6 +58,7 @@ async function refresh() {
   main.replaceWith(next);
   document.title = page.title;
   restore(next);
+  enhance();
 }
 
 const { changes, waits } = document.querySelector("main").dataset;
@@ -69,8 +70,8 @@ let source, after = changes, count = 0;
 function announce(text) {
   const link = document.querySelector(".news a");
   if (!link) return;
-  link.textContent = text ?? (count === 0 ? "No changes" : `${count} ${count === 1 ? "change" : "changes"}: show`);
-  for (const name of ["button", "main"]) link.classList.toggle(name, count > 0 || text !== undefined);
+  link.textContent = text ?? (count === 0 ? "Up to date" : `Show ${count} ${count === 1 ? "update" : "updates"}`);
+  link.classList.toggle("has-news", count > 0 || text !== undefined);
 }
 
 async function load(event) {
@@ -102,7 +103,7 @@ function listen() {
   // The browser tries again after a lost connection, but not after an error of the server or a proxy.
   source.onerror = ({ target }) => {
     if (target.readyState !== EventSource.CLOSED) return;
-    if (isList) announce("Load again");
+    if (isList) announce("Refresh");
     setTimeout(listen, 5_000);
   };
 }
@@ -116,6 +117,60 @@ addEventListener("click", (event) => {
   last = event.timeStamp;
 }, true);
 
+// "Select all" is a link, so that it works without this script. It skips the flagged requests.
+const routine = () => [...document.querySelectorAll(".compact > li:not(.is-flagged) input[type=checkbox]")];
+
+function enhance() {
+  for (const hint of document.querySelectorAll(".keys")) hint.hidden = false;
+  const link = document.querySelector(".select-all");
+  if (link) link.textContent = routine().every((box) => box.checked) ? "Clear selection" : link.dataset.label;
+}
+
+addEventListener("change", enhance);
+addEventListener("click", (event) => {
+  const account = document.querySelector(".account");
+  if (account && !account.contains(event.target)) account.open = false;
+  if (!event.target.closest(".select-all")) return;
+  event.preventDefault();
+  const selects = !routine().every((box) => box.checked);
+  for (const box of selects ? routine() : document.querySelectorAll(".compact input:checked")) box.checked = selects;
+  enhance();
+});
+
+// Opens the next or previous request beside the list. On other pages, moves the focus to it.
+function move(step) {
+  const beside = [...document.querySelectorAll(".queue .requests a[href^='/approvals/']")];
+  if (beside.length > 0) {
+    // Leaving the page would lose a reason that the reader has started.
+    if (document.querySelector("textarea")?.value) return;
+    const current = beside.findIndex((link) => link.pathname === location.pathname);
+    return beside[current < 0 ? 0 : current + step]?.click();
+  }
+  const links = [...document.querySelectorAll("main .requests :is(.line, .members) a")];
+  const focused = links.indexOf(document.activeElement.closest("li")?.querySelector("a"));
+  links[focused < 0 ? 0 : focused + step]?.focus();
+}
+
+// No key decides anything.
+const SHORTCUTS = {
+  j: () => move(1),
+  k: () => move(-1),
+  x: () => document.activeElement.closest("li")?.querySelector("input[type=checkbox]")?.click(),
+  "/": () => document.querySelector("input[type=search]")?.focus(),
+};
+
+addEventListener("keydown", (event) => {
+  const isTyping = event.target.matches("textarea, select, input:not([type=checkbox])");
+  if (isTyping || event.ctrlKey || event.metaKey || event.altKey || !SHORTCUTS[event.key]) return;
+  event.preventDefault();
+  SHORTCUTS[event.key]();
+});
+
+const queue = document.querySelector(".queue");
+const currentRow = queue?.querySelector("[aria-current]");
+if (currentRow) queue.scrollTop = currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
+
+enhance();
 localise(document);
 // A page that shows the answer to a form cannot be fetched again.
 if (changes && !document.querySelector("[role=alert]")) {

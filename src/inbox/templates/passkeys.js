@@ -44,7 +44,7 @@ let openPrompt;
 
 // `isAutomatic`: nobody has pressed the button, so a browser that refuses the prompt is no error.
 async function submit(form, button, isAutomatic) {
-  if (!window.PublicKeyCredential) return report(form, "This browser has no passkeys. Open the link in your usual browser.");
+  if (!window.PublicKeyCredential) return report(form, "This browser does not support passkeys. Open the link in your usual browser.");
   openPrompt?.abort();
   openPrompt = new AbortController();
   const { signal } = openPrompt;

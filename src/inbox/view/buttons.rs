@@ -47,12 +47,12 @@ impl Buttons {
         // Logins go by the clock of this server.
         let must_log_in = caller.confirm(action, Timestamp::now()).is_err();
         if approval.has_expired(now) {
-            return Self::Nothing("The time to decide is over");
+            return Self::Nothing("This request has expired");
         }
         if approval.state() == State::Pending {
             return match may(Rpc::Decide) {
                 true => Self::of_approver(caller, approval, must_log_in, now),
-                false => Self::Nothing("Somebody else must decide"),
+                false => Self::Nothing("Your role does not allow you to decide this request"),
             };
         }
         match ApprovalChange::of(approval, caller, now).filter(|change| may(change.rpc())) {
@@ -72,23 +72,40 @@ impl Buttons {
     ) -> Self {
         let deny = if must_log_in { Self::LoginToDeny } else { Self::Deny };
         if !caller.may_approve {
-            return deny("Your login does not say which person you are, so you cannot approve");
+            return deny(
+                "You cannot approve, because your sign-in does not identify you as a person",
+            );
         }
         let last_run = approval.last_run.as_ref().map(|run| run.time);
-        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run);
+        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false);
         let effect = apply(approval, &command, caller.policy.people(), now);
         match effect.answer {
-            Err(Error::SelfApproval) => deny("You asked for this yourself"),
-            Err(Error::SamePerson) => deny("You or somebody with your name asked for this"),
-            Err(Error::RequestedForCaller) => deny("This is for you or somebody with your name"),
-            Err(_) => Self::Nothing("You cannot decide this now"),
+            Err(Error::SelfApproval) => deny("You cannot approve your own request"),
+            Err(Error::SamePerson) => {
+                deny("You cannot approve, because you or someone with your name requested this")
+            }
+            Err(Error::RequestedForCaller) => deny(
+                "You cannot approve, because this was requested for you or someone with your name",
+            ),
+            Err(_) => Self::Nothing("You cannot decide this request now"),
             Ok(_) if effect.events.is_empty() => {
                 let mut approvers = approval.status.verdicts.iter().map(|one| &one.approver);
                 deny(if approvers.any(|approver| *approver == caller.principal) {
-                    "You have approved. More people must approve"
+                    "You approved this request"
                 } else {
-                    "Somebody with your name has approved. More people must approve"
+                    "Someone with your name already approved this request"
                 })
+            }
+            Ok(_)
+                if !approval.would_count(
+                    &caller.actor(),
+                    &caller.groups,
+                    caller.policy.people(),
+                ) =>
+            {
+                deny(
+                    "Your approval would not count, because you are not in a group that must still approve",
+                )
             }
             Ok(_) if must_log_in => Self::Login,
             Ok(_) => Self::Decide,

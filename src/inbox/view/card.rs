@@ -1,6 +1,7 @@
 //! One approval as a page shows it.
 
 use approval_api::{
+    digest::Context,
     display::{
         self, Line,
         comparison::Comparison,
@@ -12,7 +13,7 @@ use approval_api::{
     proto::{self, ApprovalState},
 };
 use approval_core::{
-    approval::{Approval, State, quorum::Missing},
+    approval::{Approval, State},
     policy::{Policy, severity::Severity},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -20,10 +21,13 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
-    parameters,
+    parameters, quorum,
     text::{self, Html, sentence},
 };
-use crate::proto::{convert, links::page_of};
+use crate::proto::{
+    convert,
+    links::{group_page, page_of},
+};
 
 /// The time left of a request is marked if it is shorter.
 const EXPIRY_WARNING_THRESHOLD: SignedDuration = SignedDuration::from_mins(30);
@@ -38,6 +42,7 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) title: String,
     /// Whether the title names values of the context, such as a command.
     pub(in crate::inbox) title_has_values: bool,
+    pub(in crate::inbox) title_has_workspace: bool,
     pub(in crate::inbox) heading: Html,
     /// What the action does, from the policy.
     pub(in crate::inbox) effect: String,
@@ -56,13 +61,19 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) state: Line,
     /// The time that is left, while it is pending.
     pub(in crate::inbox) time_left: String,
-    /// Who must still approve: `one more person, of finance`. Empty if that is any one person.
-    pub(in crate::inbox) missing: Html,
+    /// The same if it is short, and otherwise empty.
+    pub(in crate::inbox) expiry_warning: String,
+    /// `5 min ago`.
+    pub(in crate::inbox) age: String,
+    /// See [`quorum::progress`].
+    pub(in crate::inbox) progress: Html,
     pub(in crate::inbox) is_severe: bool,
-    /// Whether it has other values than the rest of its group.
-    pub(in crate::inbox) is_unusual: bool,
-    /// What a search looks at, in lower case.
-    search_text: String,
+    /// Why a pending request deserves a closer look, apart from its severity.
+    pub(in crate::inbox) flags: Vec<String>,
+    /// The list of its requester's pending requests for this action.
+    pub(in crate::inbox) group_link: String,
+    pub(in crate::inbox) summary: proto::Approval,
+    pub(in crate::inbox) context: Context,
     /// How long the approval can be used.
     pub(in crate::inbox) usable: String,
     /// Why it cannot be approved, whoever tries. Empty if it can, or if nobody knows.
@@ -84,11 +95,19 @@ impl Card {
         let (request, expire_time) = (&approval.request, approval.status.expire_time);
         let summary = summary(approval, policy, now);
         let rule = policy.actions().get(&request.operation.action);
+        let is_pending = summary.state() == ApprovalState::Pending;
+        let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
+        let time_left = display::time_left(&summary, now);
+        let mut identifiers = display::identifiers(&summary);
+        identifiers.insert(0, ("requester", exact(&summary.requested_by)));
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
-            requester: sentence(&display::requester_with(&summary, text::name)),
+            requester: sentence(&requester(&summary)),
             title_has_values: summary.title != policy.title_alone(&request.operation),
+            title_has_workspace: rule
+                .and_then(|rule| rule.title.as_ref())
+                .is_none_or(|title| title.as_str().contains("{workspace}")),
             heading: sentence(&policy.title_with(&request.operation, text::name)),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),
@@ -97,31 +116,31 @@ impl Card {
             notices: notices(&summary),
             is_stale: summary.replace_time.is_some(),
             last_run_id: summary.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
-            identifiers: display::identifiers(&summary),
+            identifiers,
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
             obstacle: (summary.state() == ApprovalState::Pending)
                 .then(|| policy.obstacle(approval))
                 .flatten()
                 .unwrap_or_default(),
-            time_left: display::time_left(&summary, now),
-            missing: sentence(&missing(approval, policy)),
+            expiry_warning: if expires_soon { time_left.clone() } else { String::new() },
+            time_left,
+            age: match now.duration_since(request.create_time).as_secs() {
+                ..60 => "just now".to_owned(),
+                seconds => format!("{} ago", display::length(seconds)),
+            },
+            progress: sentence(&quorum::progress(approval, policy)),
             is_severe: policy.severity(request) == Severity::High,
-            is_unusual: false,
-            search_text: [&summary.title, &display::requester(&summary), &summary.reason]
-                .map(|text| text.to_lowercase())
-                .join("\n"),
+            flags: if is_pending { flags(&summary) } else { Vec::new() },
+            group_link: group_page(&summary, &request.namespace),
+            context: request.operation.context.clone(),
             usable: match request.approved_ttl.as_secs() {
                 3_600 => "an hour".to_owned(),
                 seconds => display::length(seconds),
             },
-            is_pending: summary.state() == ApprovalState::Pending,
+            is_pending,
             colour: match summary.state() {
-                ApprovalState::Pending
-                    if expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD =>
-                {
-                    "soon"
-                }
+                ApprovalState::Pending if expires_soon => "soon",
                 ApprovalState::Approved | ApprovalState::Consumed => "yes",
                 ApprovalState::Denied | ApprovalState::Revoked => "no",
                 ApprovalState::Pending
@@ -129,37 +148,42 @@ impl Card {
                 | ApprovalState::Withdrawn
                 | ApprovalState::Unspecified => "",
             },
-            id: summary.id,
-            hash: summary.request_hash,
-            title: summary.title,
+            id: summary.id.clone(),
+            hash: summary.request_hash.clone(),
+            title: summary.title.clone(),
+            summary,
             buttons,
         }
     }
 
-    /// Whether the title, the requester's name or its reason has a word, which is in lower case.
-    pub(in crate::inbox) fn matches(&self, word: &str) -> bool {
-        self.search_text.contains(word)
+    /// The letter in the requester's avatar.
+    pub(in crate::inbox) fn initial(&self) -> String {
+        text::initial(display::subject(&self.summary.requested_by))
+    }
+
+    /// Whether "Select all" skips it.
+    pub(in crate::inbox) fn is_flagged(&self) -> bool {
+        self.is_severe || !self.flags.is_empty()
     }
 }
 
-/// Who must still approve. Empty if that is any one person, and nobody else has.
-fn missing(approval: &Approval, policy: &Policy) -> String {
-    let Missing { people, of_groups, groups } = approval.missing(policy.people());
-    let more = if approval.status.verdicts.is_empty() { "" } else { "more " };
-    let count = match people {
-        0 => return String::new(),
-        1 if more.is_empty() && groups.is_empty() => return String::new(),
-        1 => format!("one {more}person"),
-        count => format!("{count} {more}people"),
-    };
-    // Of each of the groups, or of any.
-    let word = if of_groups == groups.len() { " and " } else { " or " };
-    let groups: Vec<String> = groups.iter().map(|group| text::name(group.subject())).collect();
-    match of_groups {
-        0 => count,
-        all if all == people => format!("{count}, of {}", groups.join(word)),
-        some => format!("{count}, {some} of them of {}", groups.join(word)),
+/// `backend for agent-7`. The details have the complete principal.
+fn requester(summary: &proto::Approval) -> String {
+    let principal = text::name(display::subject(&summary.requested_by));
+    match summary.on_behalf_of.as_str() {
+        "" => principal,
+        name => format!("{principal} for {}", text::name(name)),
     }
+}
+
+fn flags(summary: &proto::Approval) -> Vec<String> {
+    let flags = [
+        summary.replace_time.map(|_| "Stale".to_owned()),
+        (display::highlight_count(summary) > 0)
+            .then(|| format!("{} highlighted", display::highlight_count(summary))),
+        (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
+    ];
+    flags.into_iter().flatten().collect()
 }
 
 /// The approval without its context, as it stands now.
@@ -194,8 +218,10 @@ pub(in crate::inbox) struct OperationDetails {
     pub(in crate::inbox) has_receipt: bool,
     /// The workspaces whose names the person may know. None: all.
     pub(in crate::inbox) visible_workspaces: Option<Vec<WorkspaceId>>,
-    /// Whom the person can stop from here, and the page that does.
-    pub(in crate::inbox) stop: Option<(Html, String)>,
+    /// Whom the person can stop from here, each with the page that does it.
+    pub(in crate::inbox) stops: Vec<(Html, String)>,
+    /// See [`quorum::other_approvers`].
+    pub(in crate::inbox) other_approvers: String,
     /// Whether its buttons open the passkey prompt.
     pub(in crate::inbox) needs_passkey: bool,
     /// The result of an earlier approval for exactly the same, if that was used.
@@ -245,7 +271,8 @@ impl OperationDetails {
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
             visible_workspaces: None,
-            stop: None,
+            stops: Vec::new(),
+            other_approvers: String::new(),
             needs_passkey: false,
             repeats: earlier.filter(is_repeated).map(state),
         }

@@ -87,20 +87,20 @@ impl ApprovalChange {
     pub(in crate::inbox) fn form(self) -> ChangeForm {
         match self {
             Self::Revoke => ChangeForm {
-                summary: "Take the approval back",
+                summary: "Revoke this approval",
                 effect: "",
                 question: "Reason",
                 buttons: &[Button { value: "revoke", text: "Revoke", class: "no" }],
             },
             Self::LiftDenial => ChangeForm {
-                summary: "Take the denial back",
-                effect: "Then the same can be requested again. Nothing is approved by this.",
+                summary: "Lift this denial",
+                effect: "The operation can then be requested again. This does not approve it.",
                 question: "Reason",
-                buttons: &[Button { value: "lift", text: "Allow new requests", class: "main" }],
+                buttons: &[Button { value: "lift", text: "Lift denial", class: "main" }],
             },
             Self::Report => ChangeForm {
                 summary: "Record the result",
-                effect: "The result is unknown. If you know it, record it. Nothing is approved by this.",
+                effect: "The requester reported an unknown result. If you know what happened, record it.",
                 question: "How do you know?",
                 buttons: &[
                     Button { value: "failed", text: "It failed", class: "no" },

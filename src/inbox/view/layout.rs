@@ -36,7 +36,9 @@ pub(in crate::inbox) struct Layout {
 }
 
 pub(in crate::inbox) struct ActiveStop {
-    pub(in crate::inbox) id: String,
+    pub(in crate::inbox) stop: proto::Stop,
+    /// See [`stop_target`].
+    pub(in crate::inbox) target: String,
     pub(in crate::inbox) line: display::Line,
 }
 
@@ -46,11 +48,29 @@ impl ActiveStop {
             word: "stopped",
             by: quoted(&stop.stopped_by),
             time: stop.stop_time,
-            note: display::stopped_with(&stop.workspace_id, &stop.requester, text::name),
+            note: String::new(),
             reason: stop.reason.clone(),
         };
-        Self { id: stop.id.clone(), line }
+        let target = stop_target(&stop.workspace_id, &stop.requester, text::name);
+        Self { stop: stop.clone(), target, line }
     }
+}
+
+/// The object of "Stop" and "Resume": `agent-7 in payments`. An empty name stands for all.
+pub(in crate::inbox) fn stop_target(
+    workspace: &str,
+    requester: &str,
+    name: fn(&str) -> String,
+) -> String {
+    let who = match requester {
+        "" => "everything".to_owned(),
+        // A requester must not pass for a stop of everything.
+        _ if requester.eq_ignore_ascii_case("everything") => {
+            format!("the requester {}", name(requester))
+        }
+        _ => name(requester),
+    };
+    if workspace.is_empty() { who } else { format!("{who} in {}", name(workspace)) }
 }
 
 impl Layout {

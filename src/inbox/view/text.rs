@@ -2,7 +2,10 @@
 //! it, and two different names never look the same: the stylesheet marks those that run from right
 //! to left.
 
-use approval_api::escape::{is_mark, quoted};
+use approval_api::{
+    display::subject,
+    escape::{is_mark, quoted},
+};
 use askama::filters::HtmlSafeOutput;
 
 /// HTML that was escaped here.
@@ -51,6 +54,18 @@ pub(in crate::inbox) fn sentence(text: &str) -> Html {
 /// A name alone.
 pub(in crate::inbox) fn isolated_html(text: &str) -> Html {
     sentence(&isolated(text))
+}
+
+/// A [`quoted`] principal without its authenticator, which the tooltip has.
+pub(in crate::inbox) fn person(principal: &str) -> Html {
+    let quote = if principal.starts_with('"') { "\"" } else { "" };
+    let name = isolated_html(&format!("{quote}{}", subject(principal)));
+    HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(principal).0, name.0))
+}
+
+/// The letter in an avatar.
+pub(in crate::inbox) fn initial(name: &str) -> String {
+    name.chars().find(|c| c.is_alphanumeric()).unwrap_or('?').to_uppercase().collect()
 }
 
 /// A value, which can have several lines. Each has its own direction.

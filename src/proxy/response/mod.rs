@@ -113,6 +113,8 @@ struct ApprovalSummary {
     title: String,
     /// Its page. Empty: there is none, or nobody need look at it.
     url: String,
+    /// See [`approval_api::display::previous_denial`].
+    previous_denial: String,
 }
 
 impl ApprovalSummary {
@@ -124,6 +126,7 @@ impl ApprovalSummary {
             action: approval.action.clone(),
             title: approval.title.clone(),
             url: answer.url.clone(),
+            previous_denial: approval_api::display::previous_denial(approval),
         }))
     }
 }
@@ -382,14 +385,14 @@ impl Rejection {
         let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
             return self.message();
         };
-        let ApprovalSummary { id, namespace, url, .. } = approval;
+        let ApprovalSummary { id, namespace, url, previous_denial, .. } = approval;
         let place = match namespace.as_str() {
             _ if !url.is_empty() => format!("at {url}"),
             "default" => format!("with `approval-authority approve {id}`"),
             _ => format!("with `approval-authority approve {id} --namespace {namespace}`"),
         };
         format!(
-            "Nothing was executed, because this request needs an approval.{} Repeat the same \
+            "Nothing was executed, because this request needs an approval.{previous_denial}{} Repeat the same \
              request once a person has approved it {place}",
             self.hints.sentences()
         )
@@ -400,10 +403,11 @@ impl Rejection {
         let Self { reason, .. } = self;
         let id = self.approval.as_ref().map_or("", |about| &about.id);
         let wait = match self.retry_after {
+            Some(0) | None => String::new(),
             Some(seconds) => format!(" Do not call again within {seconds} seconds."),
-            None => String::new(),
         };
-        let others = self.hints.sentences();
+        let denial = self.approval.as_ref().map_or("", |about| &about.previous_denial);
+        let others = denial.to_owned() + &self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.obstacle.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",

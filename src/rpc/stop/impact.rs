@@ -36,6 +36,8 @@ pub(crate) struct Impact {
     pub(crate) ended: Option<u32>,
     /// Why it may not be what the approver meant. Empty: nothing seems wrong.
     pub(crate) warning: &'static str,
+    /// Those that are still open.
+    pub(crate) open: Vec<Approval>,
 }
 
 impl ApprovalService {
@@ -56,10 +58,11 @@ impl ApprovalService {
         if let Some(name) = &stop.requester {
             stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
-        let (mut ended, mut before) = (BTreeSet::new(), None);
+        let (mut ended, mut all_open, mut before) = (BTreeSet::new(), Vec::new(), None);
         loop {
             let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
             ended.extend(open.iter().map(Approval::id));
+            all_open.extend(open);
             if rest.is_none() || ended.len() >= MAX_COUNTED_APPROVALS as usize {
                 break;
             }
@@ -77,7 +80,11 @@ impl ApprovalService {
         let is_known = !ended.is_empty() || self.is_known(&stop, people).await?;
         let ended = u32::try_from(ended.len())
             .map_or(MAX_COUNTED_APPROVALS, |ended| ended.min(MAX_COUNTED_APPROVALS));
-        Ok(Impact { ended: Some(ended), warning: if is_known { "" } else { UNKNOWN_NAME_WARNING } })
+        Ok(Impact {
+            ended: Some(ended),
+            warning: if is_known { "" } else { UNKNOWN_NAME_WARNING },
+            open: all_open,
+        })
     }
 
     /// Whether the workspace and the requester of a stop occur in approvals or budget uses.

@@ -262,3 +262,40 @@ async fn high_severity_request_is_listed_first_and_labelled() {
     assert!(alice.runs(&["show", "prod"]).await.out.starts_with(HIGH_SEVERITY_LINE));
     alice.types(&["approve", "prod"]).shows(&format!("Approve: {HIGH_SEVERITY_LINE}")).await;
 }
+
+#[tokio::test]
+async fn pending_groups_similar_requests_and_marks_the_odd_one() {
+    let (_database, server) = TestServer::new().await;
+    for workspace in ["pr-1", "pr-2", "pr-3", "pr-4", "payments-prod", "pr-5"] {
+        asked(&server, request(workspace, "delete_workspace")).await;
+    }
+    let alice = Person::of("alice", server.address);
+    let (_, abridged) = alice.types_within(24, &["pending"]).ends().await;
+    let lines: Vec<&str> = abridged.lines().collect();
+    assert!(lines[0].contains("Delete workspace: 6 requests from backend"), "{abridged}");
+    let marked = lines.iter().find(|line| line.contains("[Unlike the rest]"));
+    assert!(marked.is_some_and(|line| line.contains("payments-prod")), "{abridged}");
+    assert!(
+        abridged.contains("and 2 more: list them with --action delete_workspace"),
+        "{abridged}"
+    );
+    let (_, all) =
+        alice.types_within(24, &["pending", "--action", "delete_workspace"]).ends().await;
+    assert!(all.contains("pr-5"), "{all}");
+    let piped = alice.runs(&["pending"]).await.out;
+    let lines: Vec<&str> = piped.lines().collect();
+    assert!(lines.len() == 6 && lines[0].ends_with("Unlike the rest"), "{piped}");
+}
+
+#[tokio::test]
+async fn require_prints_the_reason_of_a_denial_that_allows_a_retry() {
+    let (_database, server) = TestServer::new().await;
+    let Approval { id, request_hash, .. } = asked(&server, request("w1", "delete_workspace")).await;
+    let deny = ["deny", &id, "--request-hash", &request_hash, "-r", "back it up", "--allow-retry"];
+    let denied = Person::of("alice", server.address).runs(&deny).await;
+    assert!(denied.out.contains("it can be requested again"), "{denied:?}");
+    let again =
+        Person::of("backend", server.address).runs(&["require", "w1", "delete_workspace"]).await;
+    assert!(again.out.contains("denied the previous request: \"back it up\""), "{again:?}");
+    assert_eq!(again.code, Some(3));
+}

@@ -8,7 +8,7 @@ use super::{read, root, texts};
 
 #[test]
 fn each_field_of_an_approval_is_shown_or_left_out_on_purpose() {
-    let left_out = ["consume_time", "consumed_by", "cooldown_end_time", "version"];
+    let left_out = ["consume_time", "consumed_by", "version"];
     let words = texts(&root().join("crates/api/src/display"));
     let shown = words + &read("clients/cli/src/output/describe.rs");
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");

@@ -201,3 +201,61 @@ async fn invisible_text_and_distrusted_principals_do_not_count() {
     let by_bob = server.caller("bob").await.approvals.lift_denial(lift("a mistake")).await;
     assert_eq!(refusal(&by_bob.expect_err("distrusted")).1, "NOT_AN_APPROVER");
 }
+
+fn deny_and_allow_retry(approval: &str) -> DecideRequest {
+    DecideRequest {
+        approval_id: approval.to_owned(),
+        decision: Decision::Deny.into(),
+        reason: "take a backup first".to_owned(),
+        allow_retry: true,
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
+    let (database, server) = TestServer::new().await;
+    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let first = id(&backend.require("w1", "delete_workspace").await);
+    let approve =
+        DecideRequest { decision: Decision::Approve.into(), ..deny_and_allow_retry(&first) };
+    let refused = alice.approvals.decide(approve).await.expect_err("only denials allow a retry");
+    assert!(refused.message().contains("allow_retry"), "{refused:?}");
+
+    // A call that waits gets the denial. Its new reason shows when it has joined.
+    let waiting = RequireApprovalRequest {
+        reason: "still needed".to_owned(),
+        wait: Some(prost_types::Duration { seconds: 50, nanos: 0 }),
+        ..request("w1", "delete_workspace")
+    };
+    let (answer, ()) = tokio::join!(backend.ask(waiting), async {
+        while database.count(EVENTS).await < 2 {
+            crate::poll::pause().await;
+        }
+        alice.approvals.decide(deny_and_allow_retry(&first)).await.expect("denied");
+    });
+    let answer = answer.expect("an answer");
+    assert_eq!((answer.outcome(), id(&answer)), (Outcome::Denied, first.clone()));
+
+    // A requester that polls makes a new request, and then joins it.
+    for _ in 0..2 {
+        let retry = backend.require("w1", "delete_workspace").await.approval.expect("held");
+        assert_ne!(retry.id, first);
+        assert_eq!((retry.state(), retry.recent_denials), (ApprovalState::Pending, 1));
+        assert_eq!(retry.previous_denial_reason, "take a backup first");
+    }
+    let other = backend.ask(on_behalf_of("sam")).await.expect("held").approval.expect("held");
+    assert_eq!(other.previous_denial_reason, "");
+}
+
+#[tokio::test]
+async fn earlier_denial_outlasts_one_that_allows_a_retry() {
+    let (_database, server) = TestServer::new().await;
+    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let first = id(&backend.ask(on_behalf_of("u1")).await.expect("held"));
+    let second = id(&backend.ask(on_behalf_of("u2")).await.expect("held"));
+    alice.deny(&first).await;
+    alice.approvals.decide(deny_and_allow_retry(&second)).await.expect("denied");
+    let again = backend.ask(on_behalf_of("u2")).await.expect("an answer");
+    assert_eq!((again.outcome(), id(&again)), (Outcome::Denied, first));
+}

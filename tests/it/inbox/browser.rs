@@ -144,7 +144,7 @@ impl Browser {
     pub async fn register_passkey(&mut self, link: &str) {
         self.open(link).await;
         self.press("button", "Create passkey").await;
-        self.see("Sign out").await;
+        self.see("Account").await;
     }
 
     /// Opens a page without a session, and passes the passkey prompt that opens by itself.
@@ -155,7 +155,7 @@ impl Browser {
             "await context.clearCookies(); await page.goto({url}, {{ waitUntil: 'commit' }})"
         ))
         .await;
-        self.see("Sign out").await;
+        self.see("Account").await;
         self.run("await page.waitForLoadState()").await;
     }
 
@@ -171,6 +171,9 @@ impl Browser {
         let Ok(dir) = std::env::var("PICTURES") else { return };
         let path = Value::from(format!("{dir}/{name}.png"));
         self.run(&format!("await page.screenshot({{ path: {path}, fullPage: true }})")).await;
+        // With its HTML, the stylesheet can be changed without a build.
+        let html = self.run("return await page.content()").await;
+        std::fs::write(format!("{dir}/{name}.html"), html.as_str().expect("text")).expect("saved");
     }
 
     /// Checks the page for people who cannot see it, or cannot see it well.

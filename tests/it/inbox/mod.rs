@@ -2,6 +2,8 @@
 
 mod attacks;
 pub mod browser;
+mod deciding;
+mod groups;
 mod history;
 mod night;
 mod openid;
@@ -95,7 +97,7 @@ impl Site {
     async fn log_in(&self, browser: &mut Browser, name: &str, path: &str) {
         browser.open(&self.url(path)).await;
         browser.press("link", &format!("Log in as {name}")).await;
-        browser.see("Sign out").await;
+        browser.see("Account").await;
         browser.run("await page.waitForLoadState()").await;
     }
 }

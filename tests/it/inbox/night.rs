@@ -194,21 +194,24 @@ async fn request_page_shows_the_summary_before_the_details() {
         "111 more lines",
         "worker[119]",
         "Folded above: 111 lines of <bdi>plan.changes</bdi>",
-        "run this once, within an hour of the last approval",
         "Approve once",
+        "run this once, within an hour of the last approval",
     ];
     check(&alice.read(&pages[0]).await, &plan, &[]);
     let migration =
         ["Migrate <bdi>orders</bdi> in", "lock_timeout", "BEGIN;", "note_30", "COMMIT;"];
     check(&alice.read(&pages[1]).await, &migration, &[]);
-    let refund = ["Refund 19.00 EUR in", "2 people, of <bdi>finance</bdi> and <bdi>security</bdi>"];
+    let refund = [
+        "Refund 19.00 EUR in",
+        "0 of 2 approvals. Waiting for someone in <bdi>finance</bdi> and someone in <bdi>security</bdi>.",
+    ];
     check(&alice.read(&pages[2]).await, &refund, &["One more"]);
     check(&alice.read(&pages[8]).await, &["CI_TOKEN<i>·</i>", "a<i>␍</i>"], &["u{20}", "u{d}"]);
     // The severe one comes first, although others expire earlier.
     let list =
-        ["High severity", "Drop database in", "Delete workspace: 187, for", "1 with other values"];
-    check(&alice.read("/").await, &list, &["preview-70"]);
-    check(&alice.read("/?action=refund").await, &["2 requests wait"], &["Drop database in"]);
+        ["Drop database in", "High severity", "187 requests from", "preview-70", "Unlike the rest"];
+    check(&alice.read("/").await, &list, &["preview-71"]);
+    check(&alice.read("/?action=refund").await, &["2 requests to review"], &["Drop database in"]);
     let several = format!("/review?approval={}&approval={}", pages[3], pages[4]);
     let titles = [
         "action=\"/decide\"",
@@ -218,18 +221,22 @@ async fn request_page_shows_the_summary_before_the_details() {
         "Approve all 2",
     ];
     check(&alice.read(&several.replace("/approvals/", "")).await, &titles, &[]);
-    check(&alice.read("/stop").await, &["Whom?", "Why can it go on?"], &[]);
+    check(&alice.read("/stop").await, &["Requester", "Reason for resuming"], &[]);
     let namespace = "an-organisation-with-a-long-name".to_owned();
     site.ask(RequireApprovalRequest { namespace, ..request("w1", "delete_workspace") }).await;
-    check(&alice.read("/").await, &["Also waiting", "with-a-long-name", "High severity"], &[]);
+    check(
+        &alice.read("/").await,
+        &["Pending in other namespaces", "with-a-long-name", "High severity"],
+        &[],
+    );
 
     let id = pages[2].trim_start_matches("/approvals/");
     let approval = site.backend.get(id).await.expect("there");
     let mut form = form_urlencoded::Serializer::new("decision=approve".to_owned());
     form.append_pair("approval", &format!("{id} {}", approval.request_hash));
     alice.send(alice.client.post(site.url("/decide")).body(form.finish())).await;
-    let missing = "This needs one more person, of <bdi>security</bdi>";
-    check(&alice.read(&pages[2]).await, &[missing, "<h1"], &[]);
+    let missing = "1 of 2 approvals. Waiting for someone in <bdi>security</bdi>.";
+    check(&alice.read(&pages[2]).await, &[missing], &[]);
 }
 
 /// From the message to the decision, and from the list.
@@ -239,15 +246,15 @@ async fn the_right_request_among_196_is_three_taps_away() {
     let site = Site::with_policy(ACTIONS).await;
     bad_night(&site).await;
     site.log_in(&mut phone, "alice", "/").await;
-    phone.see("196 requests wait for you").await;
-    phone.press("link", "Delete workspace: 187").await;
-    phone.see("Other values than the rest").await;
+    phone.see("194 requests to review").await;
+    phone.press("link", "187 requests").await;
+    phone.see("Skips 1 flagged").await;
     phone.press("link", "Delete workspace preview-70").await;
     phone.press("button", "Approve once").await;
     phone.see("Approved; it can run once").await;
     // A search finds one, too.
     phone.open(&site.url("/?words=nobody+drop")).await;
-    phone.see("1 request waits for you").await;
+    phone.see("1 request to review").await;
 }
 
 #[tokio::test]
@@ -258,21 +265,21 @@ async fn refresh_does_not_move_tap_targets() {
     site.request("w2", "secret_write").await;
     site.log_in(&mut phone, "alice", "/").await;
     let rows = "return JSON.stringify(await page.locator('.requests a').evaluateAll((all) => all.map((one) => [one.textContent, one.getBoundingClientRect()])))";
-    phone.see("No changes").await;
+    phone.see("Up to date").await;
     let before = phone.run(rows).await;
     phone.run("globalThis.loads = 0; page.on('request', (request) => { globalThis.loads += request.url().endsWith('/') })").await;
     site.process.caller("bob").await.deny(&first).await;
-    phone.see(": show").await;
+    phone.see("Show 1 update").await;
     site.request("w3", "secret_write").await;
-    phone.see("2 changes: show").await;
+    phone.see("Show 2 updates").await;
     assert_eq!(phone.run(rows).await, before);
     assert_eq!(phone.run("return globalThis.loads").await, json!(0), "a change costs no download");
     phone.run("await page.getByRole('checkbox').last().check()").await;
-    phone.press("link", "2 changes: show").await;
+    phone.press("link", "Show 2 updates").await;
     phone.see("Write a secret in w3").await;
     let kept = "return [await page.getByText('Delete workspace w1').count(), await page.locator('input:checked').count()]";
     assert_eq!(phone.run(kept).await, json!([0, 1]));
-    phone.see("No changes").await;
+    phone.see("Up to date").await;
 }
 
 /// Some pairs differ only by the direction of their parts, or by a space that looks like another.
@@ -306,13 +313,13 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     let own = id(&site.ask(for_bot.clone()).await);
     let other = site.request("w2", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/stop").await;
-    phone.run("await page.getByLabel('Whom?').fill('infra-bot')").await;
-    phone.run("await page.getByLabel('Why?').fill('it runs wild')").await;
-    phone.press("button", "Next").await;
-    phone.see("Stop everything for infra-bot?").await;
+    phone.run("await page.getByLabel('Requester').fill('infra-bot')").await;
+    phone.run("await page.getByLabel('Reason for stopping').fill('it runs wild')").await;
+    phone.press("button", "Continue").await;
+    phone.see("Stop infra-bot?").await;
     phone.see_one_request_end().await;
-    phone.press("button", "Stop everything for infra-bot").await;
-    phone.see("Then nothing is stopped").await;
+    phone.press("button", "Stop infra-bot").await;
+    phone.see("No other stops are active").await;
     site.backend.ask(for_bot).await.expect_err("stopped");
     let state = async |id: &str| site.backend.get(id).await.expect("there").state();
     while state(&own).await == ApprovalState::Pending {
@@ -321,9 +328,9 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     assert_eq!(state(&other).await, ApprovalState::Pending);
     // The same page, from a request.
     phone.open(&site.url(&format!("/approvals/{other}"))).await;
-    phone.press("link", "Stop tokens:backend").await;
-    phone.see("Stop everything for tokens:backend?").await;
+    phone.press("link", "Stop backend").await;
+    phone.see("Stop tokens:backend?").await;
     phone.run("await page.getByLabel('Reason').fill('this one, too')").await;
-    phone.press("button", "Stop everything for tokens:backend").await;
-    phone.see("Still stopped then: everything for infra-bot").await;
+    phone.press("button", "Stop tokens:backend").await;
+    phone.see("Other active stops: infra-bot").await;
 }

@@ -71,17 +71,13 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
         ids.push(site.request(workspace, "secret_write").await);
     }
     site.log_in(&mut browser, "alice", "/").await;
-    browser.see("3 requests wait for you").await;
-    browser.press("link", "Secret write: 3, by tokens:backend").await;
-    browser
-        .run("for (const box of await page.getByRole('checkbox').all()) await box.check()")
-        .await;
-    browser.press("button", "Review together").await;
-    browser.see("Decide 3 requests together").await;
+    browser.see("3 requests to review").await;
+    browser.press("link", "Secret write 3 requests from backend").await;
+    browser.press("link", "Select all 3").await;
     site.process.caller("bob").await.deny(&ids[1]).await;
-    browser.press("button", "Approve all 3").await;
+    browser.run("await page.getByRole('button', { name: 'Approve' }).press('Enter')").await;
     browser.see("2 of 3 decisions recorded").await;
-    browser.see("This was decided a moment ago. Your decision was not recorded.").await;
+    browser.see("This request was already decided. Your decision was not recorded.").await;
     browser.check().await;
     let mut states = Vec::new();
     for id in &ids {
@@ -102,22 +98,22 @@ async fn open_page_updates_live() {
         await page.reload();
         await listens";
     browser.run(failure).await;
-    browser.see("Nothing waits for you").await;
+    browser.see("No requests to review").await;
     let approval = site.request("w1", "delete_workspace").await;
-    browser.press("link", ": show").await;
+    browser.press("link", "Show 1 update").await;
     browser.press("link", "Delete workspace w1").await;
     browser.run("await page.getByLabel('Reason').fill('half a sentence')").await;
     // More people are asked, but nothing changes for this one.
     site.request("w2", "delete_workspace").await;
     site.process.caller("bob").await.deny(&approval).await;
-    browser.see("Denied by tokens:bob").await;
+    browser.see("Denied by bob").await;
     let buttons = "return await page.getByRole('button', { name: 'Approve once' }).count()";
     assert_eq!(browser.run(buttons).await, json!(0), "the outcome replaces the buttons");
     // An open page does not keep its session alive.
     let idle = "UPDATE approval_authority.sessions SET use_time = use_time - interval '31 minutes'";
     site.database.connect().await.batch_execute(idle).await.expect("idle");
     site.request("w3", "delete_workspace").await;
-    browser.see("Your session has ended").await;
+    browser.see("Your session has expired").await;
 }
 
 #[tokio::test]
@@ -127,16 +123,20 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     let site = Site::new().await;
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", "/").await;
-    // Waiting, History, Stop, Sign out, Load again, Search, and then the request.
-    browser.run("for (let i = 0; i < 7; i++) await page.keyboard.press('Tab'); await page.keyboard.press('Enter')").await;
+    let tab_to = |selector: &str| {
+        format!(
+            "for (let i = 0; i < 20 && !await page.locator('{selector}:focus').count(); i++) await page.keyboard.press('Tab')"
+        )
+    };
+    browser.run(&tab_to(".line a")).await;
+    browser.run("await page.keyboard.press('Enter')").await;
     browser.see("Delete workspace w1?").await;
-    // Waiting, History, Stop, Sign out, Technical details, and then the reason.
-    browser.run("for (let i = 0; i < 6; i++) await page.keyboard.press('Tab')").await;
+    browser.run(&tab_to("textarea")).await;
     browser
         .run("await page.keyboard.type('we still need it'); await page.keyboard.press('Tab')")
         .await;
     browser.run("await page.keyboard.press('Enter')").await;
-    browser.see("Denied by corp:alice").await;
+    browser.see("Denied by alice").await;
     let denied = site.backend.get(&approval).await.expect("the approval");
     assert_eq!(denied.close_reason, "we still need it");
     // Somebody else is faster, and no script tells.
@@ -144,7 +144,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     site.process.caller("bob").await.deny(&approval).await;
     browser.press("button", "Approve once").await;
-    browser.see("This was decided a moment ago. Your decision was not recorded.").await;
+    browser.see("This request was already decided. Your decision was not recorded.").await;
     // After the end of the session, a selection leads to the login and back.
     site.request("w3", "delete_workspace").await;
     site.request("w4", "delete_workspace").await;
@@ -156,7 +156,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     site.database.connect().await.batch_execute(end).await.expect("ended");
     browser.press("button", "Review together").await;
     browser.press("link", "Log in as alice").await;
-    browser.see("Decide 2 requests together").await;
+    browser.see("Review 2 requests").await;
 }
 
 #[tokio::test]
@@ -169,13 +169,11 @@ async fn the_history_says_who_decided_what_when_and_why() {
     bob.approve(&site.request("w2", "secret_write").await).await;
     site.log_in(&mut browser, "alice", "/history").await;
     let text = browser.text().await;
-    for shown in
-        ["Delete workspace w1", "Denied by tokens:bob", "as discussed", "Write a secret in w2"]
-    {
+    for shown in ["Delete workspace w1", "Denied by bob", "as discussed", "Write a secret in w2"] {
         assert!(text.contains(shown), "{shown}: {text}");
     }
     browser.run("await page.getByLabel('Result').selectOption('DENIED')").await;
-    browser.press("button", "Show").await;
+    browser.press("button", "Apply").await;
     let titles =
         "await page.waitForURL(/DENIED/); return await page.locator('.line a').allInnerTexts()";
     assert_eq!(browser.run(titles).await, json!(["Delete workspace w1"]));
@@ -188,10 +186,10 @@ async fn approver_revokes_an_approval() {
     let approval = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.press("button", "Approve once").await;
-    browser.run("await page.getByText('Take the approval back').click()").await;
+    browser.run("await page.getByText('Revoke this approval').click()").await;
     browser.run("await page.getByLabel('Reason').fill('the wrong one')").await;
     browser.press("button", "Revoke").await;
-    browser.see("Revoked by corp:alice").await;
+    browser.see("Revoked by alice").await;
     let revoked = site.backend.get(&approval).await.expect("the approval");
     assert_eq!(
         (revoked.state(), &revoked.close_reason[..]),
@@ -207,12 +205,10 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     site.log_in(&mut browser, "alice", &format!("/approvals/{denied}")).await;
     browser.run("await page.getByLabel('Reason').fill('the wrong one')").await;
     browser.press("button", "Deny").await;
-    browser.run("await page.getByText('Take the denial back').click()").await;
+    browser.run("await page.getByText('Lift this denial').click()").await;
     browser.run("await page.getByLabel('Reason').fill('meant w2')").await;
-    browser.press("button", "Allow new requests").await;
-    browser
-        .run("await page.getByText('Take the denial back').waitFor({ state: 'detached' })")
-        .await;
+    browser.press("button", "Lift denial").await;
+    browser.run("await page.getByText('Lift this denial').waitFor({ state: 'detached' })").await;
 
     let approval = site.request("w1", "delete_workspace").await;
     assert_ne!(approval, denied);
@@ -293,13 +289,13 @@ async fn approver_stops_and_resumes_everything() {
     site.request("w1", "delete_workspace").await;
     site.log_in(&mut phone, "alice", "/").await;
     phone.press("link", "Stop").await;
-    phone.run("await page.getByLabel('Why?').fill('an agent runs wild')").await;
-    phone.press("button", "Next").await;
+    phone.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
+    phone.press("button", "Continue").await;
     phone.see("Stop everything?").await;
     phone.see_one_request_end().await;
     phone.check().await;
     phone.press("button", "Stop everything").await;
-    phone.see("Let everything go on").await;
+    phone.see("Resume everything").await;
     phone.check().await;
     let refused = site.backend.ask(request("w1", "unlisted")).await.expect_err("stopped");
     assert!(refused.message().contains("corp:alice: an agent runs wild"), "{refused:?}");
@@ -311,12 +307,12 @@ async fn approver_stops_and_resumes_everything() {
     phone.open(&site.url("/history")).await;
     phone.see("an agent runs wild").await;
     phone.open(&site.url(&format!("/approvals/{approval}"))).await;
-    phone.see("Stopped by corp:alice").await;
+    phone.see("Stopped: everything").await;
     let mut desk = Browser::new(DESKTOP).await.expect("as before");
     site.log_in(&mut desk, "bob", "/stop").await;
-    desk.run("await page.getByLabel('Why can it go on?').fill('it is off')").await;
-    desk.press("button", "Let everything go on").await;
-    desk.run("await page.getByText('Let everything go on').waitFor({ state: 'detached' })").await;
-    phone.run("await page.getByText('Stopped by').waitFor({ state: 'detached' })").await;
+    desk.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
+    desk.press("button", "Resume everything").await;
+    desk.run("await page.getByText('Resume everything').waitFor({ state: 'detached' })").await;
+    phone.run("await page.getByText('Stopped: ').waitFor({ state: 'detached' })").await;
     site.backend.ask(request("w1", "unlisted")).await.expect("it goes on");
 }

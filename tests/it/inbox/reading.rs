@@ -93,8 +93,8 @@ async fn group_shows_its_first_commands() {
     let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
     check(
         &page,
-        &["Run: 4, by", "Run one on w1", "Run two on w1", "three on w1"],
-        &["Run four", "<b>three"],
+        &["4 requests from", "<bdi>one</bdi>", "<bdi>two</bdi>", "three</bdi>"],
+        &["<bdi>four", "<b>three"],
     );
 }
 
@@ -108,8 +108,8 @@ async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let others = others.await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read("/").await;
-    let group = "Delete workspace: 101, by <bdi>tokens:backend</bdi>";
-    check(&page, &["101 requests wait for you", group], &["oldest"]);
+    let group = "101 requests from <bdi>backend</bdi>";
+    check(&page, &["101 requests to review", group, "oldest", "Unlike the rest"], &["<bdi>w1"]);
     let (_, link) = page.split_once("<a href=\"/?action").expect("a link");
     let (link, _) = link.split_once('"').expect("its end");
     let page = alice.read(&format!("/?action{}", link.replace("&#38;", "&"))).await;
@@ -117,13 +117,9 @@ async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let selected =
         |ids: &[String]| format!("/review?approval={oldest}&approval={}", ids.join("&approval="));
     let page = alice.read(&selected(&others[..20])).await;
-    let notice = "You can decide 20 requests at a time. Still on the list: 1.";
-    check(&page, &["Decide 20 requests together", notice], &[]);
-    check(
-        &alice.read(&selected(&others[..19])).await,
-        &["Decide 20 requests together"],
-        &["at a time"],
-    );
+    let notice = "You can review 20 requests at a time. Left in your inbox: 1.";
+    check(&page, &["Review 20 requests", notice], &[]);
+    check(&alice.read(&selected(&others[..19])).await, &["Review 20 requests"], &["at a time"]);
 }
 
 #[tokio::test]
@@ -145,20 +141,20 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{}", id(&first))).await;
     let shown = [
+        "<strong><bdi>backend</bdi> for <bdi>CORP\\sam</bdi></strong>",
         "l&#39;été\u{a0}: ⚠\u{fe0f}\n  - first",
-        "<strong><bdi>tokens:backend</bdi> for <bdi>CORP\\sam</bdi></strong>",
         ">DELETE FROM a<",
         ">    WHERE id = 1<",
         "steps",
         ">12. xxxxxxxxx<",
     ];
-    check(&page, &shown, &["requested before"]);
+    check(&page, &shown, &["already ran"]);
 
     site.process.caller("bob").await.approve(&id(&first)).await;
     site.backend.ask(asked.clone()).await.expect("consumed");
     let again = site.backend.ask(asked).await.expect("asked again");
     let page = alice.read(&format!("/approvals/{}", id(&again))).await;
-    check(&page, &["The same was requested before. Used by", "result: not reported"], &[]);
+    check(&page, &["This operation already ran once. Used by", "result: not reported"], &[]);
 }
 
 #[tokio::test]
@@ -187,10 +183,14 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let database = site.database.connect().await;
     let hide = "ALTER TABLE approval_authority.workspaces RENAME COLUMN display_name TO hidden";
     database.batch_execute(hide).await.expect("hidden");
-    let decided = alice.client.post(site.url("/decide")).body(chosen.finish());
-    let (status, page) = alice.send(decided).await;
+    let form = chosen.finish();
+    let (_, page) = alice.send(alice.client.post(site.url("/decide")).body(form.clone())).await;
+    check(&page, &["2 of 2 decisions recorded"], &[]);
+    let (first, _) = form.rsplit_once('&').expect("two approvals");
+    let refused = first.replace("decision=approve", "decision=deny&reason=no");
+    let (status, page) = alice.send(alice.client.post(site.url("/decide")).body(refused)).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
-    check(&page, &["Some decisions may have been recorded"], &["This did not work"]);
+    check(&page, &["Your decision may have been recorded"], &["Something went wrong"]);
     for id in &ids {
         assert_eq!(site.backend.get(id).await.expect("there").state(), ApprovalState::Approved);
     }
@@ -244,10 +244,10 @@ async fn late_decision_shows_the_current_state() {
     let mut alice = Reader::new(&site, "alice", &["approvers"]).await;
     site.process.caller("bob").await.approve(&approval.id).await;
     let (_, late) = alice.send(decide(&alice)).await;
-    check(&late, &["Somebody approved this a moment ago", "<details open>", "Revoke"], &[]);
+    check(&late, &["This request was already approved", "<details open>", "Revoke"], &[]);
     site.backend.require("w1", "delete_workspace").await;
     let (_, late) = alice.send(decide(&alice)).await;
-    check(&late, &["The operation has begun already"], &[]);
+    check(&late, &["The operation has already started"], &[]);
 
     alice.session = "session=ended".to_owned();
     let (status, ended) = alice.send(decide(&alice)).await;
@@ -277,11 +277,10 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     site.ask(own).await;
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let greyed =
-        ["Not for you to approve", "Delete workspace <bdi>w3", "This is for you or somebody"];
+    let greyed = ["Waiting for others", "Delete workspace <bdi>w3", "requested for you or someone"];
     check(
         &alice.read("/").await,
-        &[&["1 request waits for you", "Delete workspace <bdi>w1"], &greyed[..]].concat(),
+        &[&["1 request to review", "Delete workspace <bdi>w1"], &greyed[..]].concat(),
         &[],
     );
     let denied = "The same action was denied here once";
@@ -304,7 +303,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     for (filter, shown, hidden) in [
         ("action=secret_write", &[written][..], &[deleted][..]),
         ("workspace=payments", &[deleted], &[written]),
-        (&before, &["Nothing was decided that fits"], &[deleted, written]),
+        (&before, &["No matching decisions"], &[deleted, written]),
         (&after, &[written, deleted], &[]),
     ] {
         check(&alice.read(&format!("/history?{filter}")).await, shown, hidden);
@@ -360,11 +359,7 @@ async fn a_login_without_groups_says_so_on_the_page_and_in_the_log() {
     let too_many = json!({ "groups": null, "_claim_names": { "groups": "src1" } });
     let page = Reader::logs_in(&site, "alice", &too_many).await.text().await.expect("a page");
     let why = "the provider omitted the claim";
-    check(
-        &page,
-        &["You have no role here", "signed in as corp:alice", why, "too many groups"],
-        &[],
-    );
+    check(&page, &["have access", "signed in as corp:alice", why, "too many groups"], &[]);
     let log = site.process.logs("no role on the inbox page").await;
     let line = log.last().expect("a line");
     assert!(line.contains("corp:alice") && line.contains("too many groups"), "{line}");
@@ -376,7 +371,7 @@ async fn a_session_ends_after_eight_hours() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let database = site.database.connect().await;
     for (age, shown) in
-        [("7 hours 50 minutes", "Nothing waits for you"), ("8 hours", "Sign in first")]
+        [("7 hours 50 minutes", "No requests to review"), ("8 hours", "Sign in first")]
     {
         let old = format!(
             "UPDATE approval_authority.sessions SET create_time = approval_authority.clock() - interval '{age}'"
@@ -395,7 +390,7 @@ async fn groups_can_come_from_the_userinfo() {
     let page = async |name| Reader::logs_in(&site, name, &json!({ "groups": null })).await;
     assert_eq!(page("alice").await.status(), StatusCode::SEE_OTHER);
     let other = page("bob").await.text().await.expect("a page");
-    check(&other, &["You have no role here"], &[]);
+    check(&other, &["have access"], &[]);
 }
 
 #[tokio::test]
@@ -405,6 +400,6 @@ async fn requests_expire_by_the_clock_of_the_database() {
     site.database.move_clock("-25 minutes").await;
     let page = format!("/approvals/{}", site.request("w1", "wipe").await);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    check(&alice.read("/").await, &["1 request waits for you", "19 min left"], &[]);
+    check(&alice.read("/").await, &["1 request to review", "19 min left"], &[]);
     check(&alice.read(&page).await, &["19 min left", "Approve once"], &[]);
 }

@@ -53,7 +53,7 @@ async fn the_page_says_first_that_a_request_is_replaced_or_beyond_its_budget() {
     browser.see("ran after you opened the page").await;
     browser.picture("replaced").await;
     let text = browser.text().await;
-    assert!(text.find(WARNING).expect(&text) < text.find("v41").expect(&text));
+    assert!(text.find(WARNING).expect(&text) < text.find("Parameters").expect(&text));
     browser.run(approve).await;
     browser.see("it can run once").await;
 

@@ -35,7 +35,7 @@ async fn session_ends_when_a_reload_removes_its_roles() {
     reload(&mut site, &policy).await;
     // The open page asks for changes by itself. If it was first, the session has ended by now, and
     // the next page leads to the login.
-    browser.open_until(&site.url("/"), "You have no role here|Log in as alice").await;
+    browser.open_until(&site.url("/"), "have access|Log in as alice").await;
     reload(&mut site, &format!("{policy}{APPROVERS}")).await;
     browser.open_until(&site.url("/"), "Log in as alice").await;
 }
@@ -74,7 +74,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
     browser.see("Wipe … in w1").await;
     browser.see("pending, ").await;
     let texts =
-        "return (await page.locator('body').innerText()) + await page.getByRole('button').count()";
+        "return (await page.locator('body').innerText()) + await page.locator('button').count()";
     let shown = browser.run(texts).await.to_string();
     assert!(shown.ends_with("1\""), "one button, to sign out: {shown}");
     for hidden in ["secret", "4711", "backend", "History"] {
@@ -98,6 +98,7 @@ async fn signing_out_ends_the_session() {
     let cookie =
         browser.run("return (await context.cookies()).find((one) => one.name === 'session')").await;
     assert_eq!((&cookie["httpOnly"], &cookie["sameSite"]), (&json!(true), &json!("Lax")));
+    browser.run("await page.locator('.account summary').click()").await;
     browser.press("button", "Sign out").await;
     browser.see("You are signed out").await;
     // The key is worthless, even for somebody who has copied it.
@@ -143,10 +144,10 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Sign in again to deny").await;
     browser.press("link", "Log in as alice").await;
-    browser.run("await page.getByText('Deny it').click()").await;
+    browser.run("await page.getByText('Deny this request').click()").await;
     browser.run("await page.getByLabel('Reason').fill('a mistake')").await;
     browser.press("button", "Deny").await;
-    browser.see("Denied by corp:alice").await;
+    browser.see("Denied by alice").await;
     assert_eq!(site.backend.get(&second).await.expect("there").state(), ApprovalState::Pending);
 }
 
@@ -164,7 +165,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
         *site.provider.forged.lock().expect("no panic") = forged.clone();
         browser.open(&site.url("/")).await;
         browser.press("link", "Log in as alice").await;
-        browser.see("The login did not work").await;
+        browser.see("Sign-in failed").await;
         let cookies = "return (await context.cookies()).map((one) => one.name)";
         let cookies = browser.run(cookies).await;
         let mut names = cookies.as_array().expect("a list").iter().filter_map(|name| name.as_str());
@@ -207,14 +208,14 @@ async fn a_stop_can_need_a_fresh_login_to_be_lifted() {
     site.request("w1", "wipe").await;
     site.log_in(&mut browser, "alice", "/").await;
     browser.open(&site.url("/stop")).await;
-    browser.run("await page.getByLabel('Why?').fill('an agent runs wild')").await;
-    browser.press("button", "Next").await;
+    browser.run("await page.getByLabel('Reason for stopping').fill('an agent runs wild')").await;
+    browser.press("button", "Continue").await;
     browser.press("button", "Stop everything").await;
     browser.see_one_request_end().await;
-    browser.press("link", "Sign in again to let it go on").await;
+    browser.press("link", "Sign in again to resume").await;
     browser.press("link", "Log in as bob").await;
-    browser.run("await page.getByLabel('Why can it go on?').fill('it is off')").await;
-    browser.press("button", "Let everything go on").await;
+    browser.run("await page.getByLabel('Reason for resuming').fill('it is off')").await;
+    browser.press("button", "Resume everything").await;
     browser.see("Nothing stops yet").await;
 }
 
@@ -280,7 +281,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     rename("away", "sessions").await;
     database.batch_execute("DELETE FROM approval_authority.sessions").await.expect("ended");
     phone.press("button", "Try again to deny").await;
-    phone.see("Your session has ended").await;
+    phone.see("Your session has expired").await;
     let log_in = "
         const [login] = await Promise.all([context.waitForEvent('page'), page.getByRole('link', { name: 'Sign in' }).click()]);
         await login.getByRole('link', { name: 'Log in as alice' }).click();
@@ -289,7 +290,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
     phone.run(log_in).await;
     // The page ignores a second click within a second. It always accepts a key.
     phone.run("await page.getByRole('button', { name: 'Try again to deny' }).press('Enter')").await;
-    phone.see("Denied by corp:alice").await;
+    phone.see("Denied by alice").await;
     let denied = site.backend.get(&approval).await.expect("there");
     assert_eq!(denied.close_reason, "w1 has the only backup");
 }

@@ -101,7 +101,8 @@ async fn burst_is_one_message_without_decided_requests() {
     phone.answers(StatusCode::BAD_GATEWAY, None);
     let requests = (0..60).map(|number| {
         let backend = backend.clone();
-        async move { id(&backend.require(&format!("w{number}"), "delete_workspace").await) }
+        let workspace = if number == 40 { "prod".to_owned() } else { format!("w{number}") };
+        async move { id(&backend.require(&workspace, "delete_workspace").await) }
     });
     let ids = join_all(requests).await;
     phone.next().await;
@@ -116,8 +117,9 @@ async fn burst_is_one_message_without_decided_requests() {
     let message = taken.json();
     let text = message["message"].as_str().expect("a text");
     assert_eq!(message["title"], "58 requests are waiting for a decision");
-    assert!(!text.contains(": Delete workspace w0\n") && !text.contains(": Delete workspace w1\n"));
-    assert!(text.len() <= 4_096 && text.contains("\n\nand "), "{text}");
+    let group =
+        "Delete workspace: 58 requests from backend\nUnlike the rest: Delete workspace prod\n";
+    assert!(text.starts_with(group) && text.contains("> and 54 more\n"), "{text}");
 
     // The next ones wait, so that the phone does not ring all the time.
     let second = id(&backend.require("second", "delete_workspace").await);

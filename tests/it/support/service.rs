@@ -92,6 +92,7 @@ impl Service {
             reason: Text::empty(),
             request_hash: None,
             last_run: None,
+            allow_retry: false,
             path: Vec::new(),
             groups: Vec::new(),
         };

@@ -2,7 +2,10 @@
 
 use std::io::{self, Write};
 
-use approval_api::escape::{Sentence, Visible, is_blank, prose};
+use approval_api::{
+    display,
+    escape::{Sentence, Visible, is_blank, prose},
+};
 use approval_client::proto::{Approval, Decision, context::context};
 use serde_json::json;
 
@@ -15,7 +18,11 @@ const HELD: &str =
 const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 
 pub(super) fn held(approval: &Approval, url: &str) -> String {
-    let text = format!("{HELD}\n{} is waiting for an approver. {url}", operation(approval));
+    let text = format!(
+        "{HELD}\n{} is waiting for an approver.{} {url}",
+        operation(approval),
+        display::previous_denial(approval)
+    );
     text.trim_end().to_owned()
 }
 
@@ -25,7 +32,12 @@ pub(super) fn unapprovable(approval: &Approval, obstacle: &str) -> String {
 
 /// An empty `reason` is left out.
 pub(super) fn denied(approval: &Approval, reason: &str) -> String {
-    let advice = "Do not repeat it or work around it; continue with other work, or end your turn.";
+    let advice = match display::allows_retry(approval) {
+        true => {
+            "You may ask again once you have addressed the approver's reason. Do not work around it."
+        }
+        false => "Do not repeat it or work around it; continue with other work, or end your turn.",
+    };
     format!("Denied. {advice}\n{}{}", operation(approval), quotation(reason))
 }
 

@@ -11,6 +11,7 @@ use self::wrap::wrapped;
 
 pub(super) mod context;
 pub mod describe;
+pub(super) mod groups;
 pub(super) mod json;
 pub(super) mod page;
 pub(super) mod times;

@@ -16,6 +16,7 @@ pub mod block;
 pub mod comparison;
 mod diff;
 pub mod export;
+pub mod groups;
 mod highlight;
 pub mod notices;
 pub mod parameters;
@@ -79,6 +80,9 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
             }
         }
         ApprovalState::Approved => ("approved", format!("it can run once, {left}")),
+        ApprovalState::Denied if allows_retry(approval) => {
+            ("denied", "it can be requested again".to_owned())
+        }
         ApprovalState::Denied => ("denied", String::new()),
         ApprovalState::Consumed => ("used", format!("result: {}", result(approval.result()))),
         ApprovalState::Expired => ("expired", why_expired(approval).to_owned()),
@@ -92,6 +96,20 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         time: approval.close_time,
         note,
         reason: approval.close_reason.clone(),
+    }
+}
+
+/// Whether an approval was denied without a cooldown.
+pub fn allows_retry(approval: &Approval) -> bool {
+    approval.cooldown_end_time.is_some_and(|end| Some(end) == approval.decide_time)
+}
+
+/// A sentence for a requester who repeats an operation after a denial without a cooldown. It starts
+/// with a space. Empty if there was no such denial.
+pub fn previous_denial(approval: &Approval) -> String {
+    match approval.previous_denial_reason.as_str() {
+        "" => String::new(),
+        reason => format!(" An approver denied the previous request: \"{}\".", Visible(reason)),
     }
 }
 
@@ -162,6 +180,11 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
 pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
     let all = std::iter::once(&approval.reason).chain(&approval.further_reasons);
     all.map(String::as_str).filter(|reason| !reason.is_empty())
+}
+
+/// A principal without its authenticator: `alice` for `corp:alice`.
+pub fn subject(principal: &str) -> &str {
+    principal.split_once(':').map_or(principal, |(_, subject)| subject)
 }
 
 /// The requester: the principal, and the person or agent for whom it asks.

@@ -375,6 +375,9 @@ pub struct Approval {
     /// The last run of its series when it was read. Only an open approval has one, and the gate
     /// does not read it.
     pub last_run: Option<Arc<series::Run>>,
+    /// The reason of the [denial without a cooldown](Self::allows_retry) that this request follows.
+    /// Only the gate's answer has it: a requester that polls never sees that denial itself.
+    pub previous_denial: Option<Text>,
 }
 
 impl Approval {
@@ -388,6 +391,11 @@ impl Approval {
 
     pub fn state(&self) -> State {
         self.status.state
+    }
+
+    /// Whether it was denied without a cooldown.
+    pub fn allows_retry(&self) -> bool {
+        self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
     /// Who closed it, when and why. None while it is open.

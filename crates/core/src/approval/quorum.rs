@@ -1,6 +1,6 @@
 //! Whose approvals count. Quorums count people, and nobody approves their own request.
 
-use approval_api::names::Principal;
+use approval_api::names::{Principal, Text};
 
 use super::{
     Approval, Decision, Request, Verdict,
@@ -150,6 +150,22 @@ impl Approval {
         missing(&self.request, &self.status.verdicts, people)
     }
 
+    /// Whether an approval by a member of `groups` would reduce the number of people who must still
+    /// approve.
+    pub fn would_count(&self, approver: &Actor, groups: &[Principal], people: &People) -> bool {
+        let verdict = Verdict {
+            approver: approver.principal.clone(),
+            alias: approver.alias.clone(),
+            decision: Decision::Approve,
+            reason: Text::empty(),
+            time: self.request.create_time,
+            path: Vec::new(),
+            groups: groups.to_vec(),
+        };
+        let verdicts = [&self.status.verdicts[..], &[verdict]].concat();
+        missing(&self.request, &verdicts, people).people < self.missing(people).people
+    }
+
     /// Whether the approvals it was given count under the people of the policy now.
     pub(super) fn has_quorum(&self, people: &People) -> bool {
         is_met(&self.request, &self.status.verdicts, people)
@@ -159,6 +175,21 @@ impl Approval {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn approval_counts_only_if_it_brings_the_quorum_closer() {
+        let security = [Principal::parse("corp:security").unwrap()];
+        for (required, groups, expected) in
+            [(1, &security[..], true), (1, &[], false), (2, &[], true)]
+        {
+            let approval = Approval::example().with_request(|request| {
+                request.approvals_required = required;
+                request.approvers_from = security.clone().into();
+            });
+            let counts = approval.would_count(&Actor::example("alice"), groups, &People::default());
+            assert_eq!(counts, expected, "{required} {groups:?}");
+        }
+    }
 
     #[test]
     fn each_group_needs_a_person_of_its_own() {

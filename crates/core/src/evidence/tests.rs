@@ -82,7 +82,12 @@ fn events() -> Vec<Event> {
     let event = |kind, actor: &str, seconds, status: &ApprovalStatus| Event {
         kind,
         workspace_id: workspace_id.clone(),
-        approval: Approval { request: request.clone(), status: status.clone(), last_run: None },
+        approval: Approval {
+            request: request.clone(),
+            status: status.clone(),
+            last_run: None,
+            previous_denial: None,
+        },
         actor: Some(principal(actor)),
         note: None,
         time: at(seconds),

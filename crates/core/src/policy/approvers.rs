@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use approval_api::names::Action;
+use approval_api::names::{Action, Principal, WorkspaceId};
 
 use super::{Binding, Policy, Role, Rule, UnlistedActions};
 use crate::approval::{
@@ -41,6 +41,31 @@ impl Policy {
         })
     }
 
+    /// The principals and the groups that the policy lets approve a request, without its requester
+    /// and those who have approved. `path` is its workspace and the ancestors.
+    pub fn remaining_approvers(
+        &self,
+        approval: &Approval,
+        path: &[WorkspaceId],
+    ) -> (BTreeSet<&Principal>, BTreeSet<&Principal>) {
+        let request = &approval.request;
+        let bindings = self.bindings().iter().filter(|binding| {
+            binding.role == Role::Approver
+                && binding.namespaces.selects(&request.namespace)
+                && binding.actions.selects(&request.operation.action)
+                && path.iter().any(|workspace| binding.workspaces.selects(workspace))
+        });
+        // The policy does not know the groups of a principal, so assume the best.
+        let would_count = |principal: &&Principal| {
+            let actor = Actor { principal: (*principal).clone(), alias: None };
+            let mut verdicts = approval.status.verdicts.iter();
+            verdicts.all(|verdict| verdict.approver != actor.principal)
+                && approval.would_count(&actor, &request.approvers_from, self.people())
+        };
+        let principals = bindings.clone().flat_map(|binding| &binding.principals);
+        (principals.filter(would_count).collect(), bindings.flat_map(|one| &one.groups).collect())
+    }
+
     /// The actions that need all of their named approvers, and how many these are. So a request
     /// waits in vain if one of them is the requester. `None` stands for unlisted actions.
     pub fn quorums_of_all(&self) -> Vec<(Option<&Action>, u32)> {
@@ -75,7 +100,7 @@ impl Policy {
 
 #[cfg(test)]
 mod tests {
-    use approval_api::names::{OnBehalfOf, Principal};
+    use approval_api::names::OnBehalfOf;
 
     use super::*;
     use crate::policy::file;
@@ -120,6 +145,20 @@ mod tests {
             let obstacle = policy(approvers, "").obstacle(&request(requester));
             assert_eq!(obstacle.as_deref(), expected, "{approvers} {requester}");
         }
+    }
+
+    #[test]
+    fn remaining_approvers_exclude_the_requester_and_other_workspaces() {
+        let elsewhere = "[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\n\
+            workspaces = [\"other\"]\nactions = [\"*\"]";
+        let policy = policy(
+            "principals = [\"corp:alice\", \"corp:bob\"]\ngroups = [\"corp:sre\"]",
+            elsewhere,
+        );
+        let path = [WorkspaceId::parse("w1").unwrap()];
+        let (principals, groups) = policy.remaining_approvers(&request("corp:alice"), &path);
+        let names: Vec<&str> = principals.iter().chain(&groups).map(|one| one.as_str()).collect();
+        assert_eq!(names, ["corp:bob", "corp:sre"]);
     }
 
     #[test]

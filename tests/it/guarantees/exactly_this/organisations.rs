@@ -43,8 +43,16 @@ async fn decide(
     let approver = Actor { principal: principal("alice"), alias: None };
     let (reason, request_hash) = (Text::empty(), None);
     let (path, groups) = (Vec::new(), Vec::new());
-    let verdict =
-        Command::Decide { approver, decision, reason, request_hash, last_run: None, path, groups };
+    let verdict = Command::Decide {
+        approver,
+        decision,
+        reason,
+        request_hash,
+        last_run: None,
+        path,
+        groups,
+        allow_retry: false,
+    };
     service.executor.command(&namespace(number), id, verdict, CommitRights::default()).await
 }
 

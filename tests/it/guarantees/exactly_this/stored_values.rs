@@ -67,6 +67,7 @@ async fn an_approval_is_read_as_it_was_written() {
             reason: call.reason.clone(),
             request_hash: None,
             last_run: None,
+            allow_retry: false,
             path: Vec::new(),
             groups: Vec::new(),
         };

@@ -55,6 +55,7 @@ async fn all_violations_are_named_at_once() {
         reason: "\0".to_owned(),
         request_hash: "ABC".to_owned(),
         last_run_id: "last".to_owned(),
+        allow_retry: false,
     };
     let refused = alice.approvals.clone().decide(all_wrong).await.expect_err("wrong");
     assert_eq!(

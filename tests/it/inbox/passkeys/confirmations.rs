@@ -23,14 +23,14 @@ async fn one_tap_confirms_and_decides() {
     phone.authenticator("setUserVerified", json!({"isUserVerified": true})).await;
     phone.run("await page.reload(); await page.getByLabel('Reason').fill('not\\ntonight')").await;
     phone.press("button", "Deny").await;
-    phone.see("Take the denial back").await;
+    phone.see("Lift this denial").await;
     assert_eq!(site.state(&id).await, ApprovalState::Denied);
     phone
         .run(
-            "await page.getByText('Take the denial back').click();
+            "await page.getByText('Lift this denial').click();
             await page.getByLabel('Reason').fill('a mistake');
-            await page.getByRole('button', { name: 'Allow new requests' }).press('Enter');
-            await page.getByText('Take the denial back').waitFor({ state: 'detached' })",
+            await page.getByRole('button', { name: 'Lift denial' }).press('Enter');
+            await page.getByText('Lift this denial').waitFor({ state: 'detached' })",
         )
         .await;
 
@@ -42,10 +42,10 @@ async fn one_tap_confirms_and_decides() {
 
     let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
     site.process.caller("alice").await.approvals.clone().stop(stop).await.expect("stopped");
-    phone.open_until(&site.url("/stop"), "Why can it go on").await;
-    phone.run("await page.getByLabel('Why can it go on?').fill('all is well')").await;
-    phone.press("button", "go on").await;
-    phone.run("await page.getByText('Why can it go on?').waitFor({ state: 'detached' })").await;
+    phone.open_until(&site.url("/stop"), "Reason for resuming").await;
+    phone.run("await page.getByLabel('Reason for resuming').fill('all is well')").await;
+    phone.press("button", "Resume").await;
+    phone.run("await page.getByText('Reason for resuming').waitFor({ state: 'detached' })").await;
     assert_eq!(site.count("stops WHERE resume_time IS NULL").await, 0);
     assert_eq!(site.count("used_challenges").await, 4, "one signature for each form");
 }
@@ -119,6 +119,6 @@ async fn forged_session_confirms_nothing() {
     let form = site.decision(&site.request("w1", "drop_database").await, "approve").await;
     let decide = async |key: &str| site.post("/decide", &format!("session={key}"), &form).await;
     decide("maria").await.assert_refused("Confirm this with your passkey");
-    decide("noor").await.assert_refused("Your session has ended");
-    decide("token").await.assert_refused("Your session has ended");
+    decide("noor").await.assert_refused("Your session has expired");
+    decide("token").await.assert_refused("Your session has expired");
 }

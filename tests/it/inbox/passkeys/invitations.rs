@@ -42,7 +42,7 @@ async fn invitation_registers_one_passkey() {
     let late = answer(&mut other, &site.prompt("/register", "", &invitation).await).await;
 
     phone.press("button", "Create passkey").await;
-    phone.see("Sign out").await;
+    phone.see("Account").await;
     phone.picture("passkey-registered").await;
     let log = site.process.logs("registered a new passkey").await.concat();
     assert!(log.contains("passkeys:maria") && !log.contains(secret), "{log}");

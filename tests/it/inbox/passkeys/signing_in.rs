@@ -27,7 +27,7 @@ async fn link_prompt_and_tap_approve_a_request() {
     let id = site.request("w1", "delete_workspace").await;
     phone.sign_in_with_passkey(&site.url(&format!("/approvals/{id}"))).await;
     phone.press("button", "Approve once").await;
-    phone.see("passkeys:maria").await;
+    phone.see("Approved by maria").await;
     assert_eq!(site.state(&id).await, ApprovalState::Approved);
     assert_eq!(site.backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
@@ -117,7 +117,7 @@ async fn removing_a_passkey_ends_only_its_sessions() {
     let decision = site.decision(&id, "approve").await;
 
     site.run(&["passkeys", "remove", listed.split(' ').next().expect("an id")]).await;
-    site.post("/decide", &cookie, &decision).await.assert_refused("Your session has ended");
+    site.post("/decide", &cookie, &decision).await.assert_refused("Your session has expired");
     assert_eq!(site.state(&id).await, ApprovalState::Pending);
     site.request("w2", "delete_workspace").await;
     changes.text().await.expect("the stream ends");

@@ -31,6 +31,9 @@ mod call;
 /// mistake must not become a standing permission.
 pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
+/// A request within this time after a denial without a cooldown counts as its retry.
+const RETRY_WINDOW: SignedDuration = SignedDuration::from_hours(1);
+
 /// Most reasons that are recorded for one request. Models write a new one with each attempt.
 const MAX_REASONS: usize = 5;
 
@@ -73,7 +76,7 @@ pub fn require(
             events.push(revoke_stale(open, now));
         } else {
             match open.state() {
-                State::Pending => return join_pending(call, open, now),
+                State::Pending => return join_pending(call, open, inputs, now),
                 State::Approved if open.has_quorum(people) => {
                     return match call.consumes {
                         Consumes::Nothing | Consumes::NotYet(_) => {
@@ -130,7 +133,21 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Pe
     }
     let open = inputs.open.as_ref()?;
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
-    (is_pending && !adds_reason(call, open)).then(|| Permission::Pending(open.clone()))
+    (is_pending && !adds_reason(call, open)).then(|| held(open.clone(), inputs))
+}
+
+/// The answer for a pending request, with the reason of the denial that allowed asking again.
+fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
+    let request = &pending.request;
+    let previous_denial = inputs
+        .denial
+        .as_ref()
+        .filter(|denial| denial.allows_retry())
+        .filter(|denial| denial.request.operation.is_same_as(&request.operation))
+        .and_then(Approval::closing)
+        .filter(|denial| request.create_time < after(denial.time, RETRY_WINDOW))
+        .and_then(|denial| denial.reason);
+    Permission::Pending(Approval { previous_denial, ..pending })
 }
 
 /// Whether approvers should see the reason of a call for the same.
@@ -142,9 +159,14 @@ fn adds_reason(call: &Require, pending: &Approval) -> bool {
         && !further.contains(&call.reason)
 }
 
-fn join_pending(call: &Require, pending: &Approval, now: Timestamp) -> Outcome<Permission> {
+fn join_pending(
+    call: &Require,
+    pending: &Approval,
+    inputs: &RequireInputs,
+    now: Timestamp,
+) -> Outcome<Permission> {
     if !adds_reason(call, pending) {
-        return Outcome::unchanged(Ok(Permission::Pending(pending.clone())));
+        return Outcome::unchanged(Ok(held(pending.clone(), inputs)));
     }
     let (requester, reason) = (&call.operation.requested_by, &call.reason);
     let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
@@ -152,7 +174,7 @@ fn join_pending(call: &Require, pending: &Approval, now: Timestamp) -> Outcome<P
     });
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
-    Outcome { events: vec![event], answer: Ok(Permission::Pending(approval)) }
+    Outcome { events: vec![event], answer: Ok(held(approval, inputs)) }
 }
 
 fn concerns(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
@@ -335,6 +357,7 @@ fn create_request(
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
         last_run: None,
+        previous_denial: None,
     };
     let requester = &call.operation.requested_by;
     let requested = change(&initial, EventKind::Requested, Some(requester), now, |_| {});
@@ -345,7 +368,7 @@ fn create_request(
         approval = escalated.approval.clone();
         events.push(escalated);
     }
-    Outcome { events, answer: Ok(Permission::Pending(approval)) }
+    Outcome { events, answer: Ok(held(approval, inputs)) }
 }
 
 #[cfg(test)]

@@ -85,6 +85,7 @@ impl RefundState {
                     reason: Text::empty(),
                     request_hash: None,
                     last_run: None,
+                    allow_retry: false,
                     path: Vec::new(),
                     groups: Vec::new(),
                 };

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     approval::{
-        Decision, Event, Operation, State, Terms,
+        Approval, Decision, Event, Operation, State, Terms,
         budget::{Amount, Budget, Charge, Limit},
         gate::Require,
         model_tests::world::{Input, World},
@@ -76,6 +76,7 @@ enum Call {
         missed: usize,
     },
     Deny(usize),
+    DenyAndAllowRetry(usize),
     Lift(usize),
     Revoke(usize),
     Withdraw(usize),
@@ -175,6 +176,7 @@ impl System {
             reason: Text::empty(),
             request_hash: None,
             last_run,
+            allow_retry: matches!(call, DenyAndAllowRetry(_)),
             path: Vec::new(),
             groups: Vec::new(),
         };
@@ -183,7 +185,7 @@ impl System {
             Approve { on, by, missed } => {
                 (on, decide(by, Decision::Approve, self.view(missed).map(|(_, time)| time)))
             }
-            Deny(on) => (on, decide("alice", Decision::Deny, None)),
+            Deny(on) | DenyAndAllowRetry(on) => (on, decide("alice", Decision::Deny, None)),
             Lift(on) => (on, Command::LiftDenial { approver: alice, reason }),
             Revoke(on) => (on, Command::Revoke { approver: alice.principal, reason }),
             Withdraw(on) => {
@@ -226,9 +228,23 @@ impl System {
             });
             seen.map(|(runs, _)| runs).max().unwrap_or(0)
         };
+        // Of several denials in a batch, the first one decides.
+        let allows_retry = |event: &Event| {
+            let is_denied = |on: usize| {
+                self.world.approvals.get(on).is_some_and(|one| one.id() == event.approval.id())
+            };
+            calls.iter().find_map(|call| match *call {
+                Deny(on) if is_denied(on) => Some(false),
+                DenyAndAllowRetry(on) if is_denied(on) => Some(true),
+                _ => None,
+            }) == Some(true)
+        };
         let (quorum, stop) = (self.quorum as usize, self.world.stop.as_ref());
         let mut observer = self.observer.clone();
-        observer.observe(&entries, &BatchContext { quorum, stop, runs_seen: &runs_seen });
+        observer.observe(
+            &entries,
+            &BatchContext { quorum, stop, runs_seen: &runs_seen, allows_retry: &allows_retry },
+        );
         if observer.runs.len() > self.observer.runs.len() {
             let last_run = self.world.series.values().find_map(|series| series.last_run.as_ref());
             self.views.extend(last_run.map(|run| (observer.runs.len(), run.time)));
@@ -246,7 +262,7 @@ impl System {
                 State::Pending => {
                     let by = if approval.status.verdicts.is_empty() { "alice" } else { "bob" };
                     calls.extend([0, 1].map(|missed| Approve { on, by, missed }));
-                    calls.extend([Deny(on), Withdraw(on)]);
+                    calls.extend([Deny(on), DenyAndAllowRetry(on), Withdraw(on)]);
                 }
                 State::Approved => calls.extend([Revoke(on), Withdraw(on)]),
                 State::Denied => calls.push(Lift(on)),
@@ -349,6 +365,25 @@ fn a_block_outlasts_the_cooldown_and_ends_after_a_window() {
     explore(1, &[&OVER_BUDGET[..], &[Commit(Deny(0)), Tick]].concat(), |system| {
         system.world.uses[1..].iter().any(|event| version_of(&event.used.request_hash) == 0)
     });
+}
+
+#[test]
+fn retry_after_a_denial_goes_to_approvers_and_never_to_a_budget() {
+    explore(1, &[&OVER_BUDGET[..], &[Tick, Commit(DenyAndAllowRetry(0))]].concat(), |system| {
+        let is_used = |retry: &Approval| retry.state() == State::Consumed;
+        system.world.now == system.world.approvals[0].status.decide_time.unwrap()
+            && system.world.approvals.get(1).is_some_and(is_used)
+    });
+}
+
+#[test]
+fn earlier_denial_outlasts_one_that_allows_a_retry() {
+    let both_denied =
+        [Commit(Deploy(0, BackendForSam)), Commit(Deny(0)), Commit(DenyAndAllowRetry(1))];
+    let system = System::new(1, &[&OVER_BUDGET[..], &both_denied].concat());
+    let system = system.after(Commit(Deploy(0, BackendForSam)));
+    assert!(system.world.approvals[1].allows_retry());
+    assert_eq!((system.world.approvals.len(), system.observer.violation), (2, None));
 }
 
 #[test]

@@ -248,6 +248,7 @@ impl Model for Approvals {
                     reason,
                     request_hash,
                     last_run: None,
+                    allow_retry: false,
                     path,
                     groups,
                 };

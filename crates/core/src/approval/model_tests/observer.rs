@@ -54,6 +54,8 @@ pub(super) struct BatchContext<'a> {
     pub(super) stop: Option<&'a Stop>,
     /// How many runs the approver of a verdict had seen.
     pub(super) runs_seen: &'a dyn Fn(&Event) -> usize,
+    /// Whether the approver of a denial allowed asking again.
+    pub(super) allows_retry: &'a dyn Fn(&Event) -> bool,
 }
 
 impl Observer {
@@ -163,6 +165,10 @@ impl Observer {
             "only a run makes a request stale",
             !is_marked_stale || was_requested && other_ran_last,
         );
+        self.check(
+            "nobody is asked during a cooldown",
+            self.cooldown_end[version] <= Some(event.time),
+        );
         let has_obstacle = self.budget_obstacle(version, &principal, event.time).is_some();
         let is_over_budget = request.excess.is_some();
         self.check(
@@ -221,8 +227,10 @@ impl Observer {
         let block_end = &mut self.block_end[before.version];
         match (event.kind, approval.state()) {
             (EventKind::Denied, _) => {
-                self.cooldown_end[before.version] = Some(now + COOLDOWN);
-                *block_end = Some(now + COOLDOWN + DAY);
+                let end = if (batch.allows_retry)(event) { now } else { now + COOLDOWN };
+                let cooldown_end = &mut self.cooldown_end[before.version];
+                *cooldown_end = Some(end).max(*cooldown_end);
+                *block_end = Some(end + DAY).max(*block_end);
             }
             (EventKind::DenialLifted, _) => {
                 // Another denial of the same may still be in force.

@@ -31,6 +31,9 @@ pub enum Command {
         /// Why the approver can decide, as in [`Verdict::path`].
         path: Vec<WorkspaceId>,
         groups: Vec<Principal>,
+        /// A denial starts no cooldown, so the same can be requested again at once. Only somebody
+        /// who could approve may ask for that. An approval ignores it.
+        allow_retry: bool,
     },
     /// The requester withdraws a pending request, or gives back an unused approval.
     Withdraw { requester: Principal, reason: Text },
@@ -73,8 +76,8 @@ impl Command {
     pub fn can_permit(&self) -> bool {
         match self {
             Self::Decide { decision: Decision::Approve, .. } | Self::LiftDenial { .. } => true,
-            Self::Decide { decision: Decision::Deny, .. }
-            | Self::Withdraw { .. }
+            Self::Decide { decision: Decision::Deny, allow_retry, .. } => *allow_retry,
+            Self::Withdraw { .. }
             | Self::Revoke { .. }
             | Self::Report { .. }
             | Self::End { .. }
@@ -113,7 +116,16 @@ pub fn apply(
         return Outcome { events, answer: after.answer };
     }
     let changed = match command {
-        Command::Decide { approver, decision, reason, request_hash, last_run, path, groups } => {
+        Command::Decide {
+            approver,
+            decision,
+            reason,
+            request_hash,
+            last_run,
+            path,
+            groups,
+            allow_retry,
+        } => {
             let Actor { principal, alias } = approver.clone();
             // Somebody's credentials can name different groups. All that they have shown count.
             let earlier = approval.status.verdicts.iter();
@@ -132,7 +144,7 @@ pub fn apply(
                 path: path.clone(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
             };
-            decide(approval, verdict, *request_hash, *last_run, people)
+            decide(approval, verdict, *request_hash, *last_run, *allow_retry, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
         Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
@@ -155,23 +167,29 @@ pub fn apply(
     }
 }
 
-/// Records a verdict. Everybody who may decide may deny, also their own request.
+/// Records a verdict. Everybody who may decide may deny, also their own request, but a
+/// requester cannot choose a denial without a cooldown.
 fn decide(
     approval: &Approval,
     verdict: Verdict,
     request_hash: Option<RequestHash>,
     last_run: Option<Timestamp>,
+    allow_retry: bool,
     people: &People,
 ) -> Result<Option<Event>, Error> {
     let request = &approval.request;
     let (approver, decision, now) = (verdict.actor(), verdict.decision, verdict.time);
-    if decision == Decision::Approve {
+    let cooldown = if allow_retry { SignedDuration::ZERO } else { request.deny_cooldown };
+    if decision == Decision::Approve || allow_retry {
         quorum::may_approve(request, &approver, people)?;
     }
     if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
         return Err(Error::HashMismatch);
     }
-    if repeats(approval, &verdict, people) {
+    // The other kind of denial is no repeat: its caller would rely on the wrong cooldown.
+    let is_other_denial =
+        decision == Decision::Deny && approval.allows_retry() != cooldown.is_zero();
+    if !is_other_denial && repeats(approval, &verdict, people) {
         return Ok(None);
     }
     if approval.state() != State::Pending {
@@ -194,7 +212,7 @@ fn decide(
             Decision::Deny => {
                 status.state = State::Denied;
                 status.decide_time = Some(now);
-                status.cooldown_end = Some(after(now, request.deny_cooldown));
+                status.cooldown_end = Some(after(now, cooldown));
             }
             Decision::Approve if is_approved => {
                 status.state = State::Approved;

@@ -20,6 +20,21 @@ const HIDDEN_HASH_BYTES: usize = 16;
 /// The text before the hash of a hidden value.
 const HIDDEN_PREFIX: &str = "hidden ";
 
+/// A text without the hashes that stand for hidden values.
+pub fn without_hidden_values(text: &str) -> String {
+    let mut parts = text.split(HIDDEN_PREFIX);
+    let mut visible = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_at_checked(2 * HIDDEN_HASH_BYTES) {
+            Some((hash, rest)) if hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                visible.extend([" ", rest]);
+            }
+            _ => visible.extend([HIDDEN_PREFIX, part]),
+        }
+    }
+    visible
+}
+
 /// The values that an approval leaves out of one part of a request, and those that it hides there.
 pub(super) struct Covered<'a> {
     /// The names that lead to values that it does not cover.

@@ -17,6 +17,7 @@ use approval_api::{
 use aws_lc_rs::hmac;
 use serde::Serialize;
 
+pub use self::covered::without_hidden_values;
 pub(super) use self::path::glob_matches;
 use self::{
     body::{Body, BodyKind},

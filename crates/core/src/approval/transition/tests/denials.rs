@@ -79,3 +79,41 @@ fn denial_revokes_unused_approvals_for_the_same_operation() {
     });
     assert_eq!(revoke_denied(&elsewhere, &denial, elsewhere.last_moment()), None);
 }
+
+fn deny_and_allow_retry(approver: &str) -> Command {
+    let mut command = deny(approver);
+    if let Command::Decide { allow_retry, .. } = &mut command {
+        *allow_retry = true;
+    }
+    command
+}
+
+#[test]
+fn only_somebody_who_could_approve_can_deny_without_a_cooldown() {
+    for (approver, self_approval, expected) in [
+        ("alice", false, Ok(true)),
+        ("carol", true, Ok(true)),
+        ("carol", false, Err(Error::RequestedForCaller)),
+        ("backend", true, Err(Error::SelfApproval)),
+    ] {
+        let pending = Approval::example().with_request(|request| {
+            request.operation.on_behalf_of = Some(OnBehalfOf::parse("carol").unwrap());
+            request.self_approval = self_approval;
+        });
+        let denied = apply_in_time(&pending, &deny_and_allow_retry(approver)).answer;
+        assert_eq!(denied.map(|denied| denied.allows_retry()), expected, "{approver}");
+    }
+}
+
+#[test]
+fn denial_is_repeated_only_with_the_same_cooldown() {
+    let kinds = [deny("alice"), deny_and_allow_retry("alice")];
+    for (first, command) in kinds.iter().enumerate() {
+        let denied = apply_in_time(&Approval::example(), command).answer.unwrap();
+        for (second, command) in kinds.iter().enumerate() {
+            let again = apply_in_time(&denied, command);
+            let expected = (first != second).then_some(Error::NotPending(State::Denied));
+            assert_eq!((again.kinds(), again.answer.err()), (vec![], expected));
+        }
+    }
+}

@@ -11,6 +11,7 @@ fn approve_in(login: &str, groups: &[&str]) -> Command {
         reason: Text::empty(),
         request_hash: None,
         last_run: None,
+        allow_retry: false,
         path: Vec::new(),
         groups: groups.iter().map(|group| principal(group)).collect(),
     }

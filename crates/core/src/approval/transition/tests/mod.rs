@@ -25,6 +25,7 @@ fn decide(approver: &str, decision: Decision) -> Command {
         reason: text("Looks right"),
         request_hash: None,
         last_run: None,
+        allow_retry: false,
         path: Vec::new(),
         groups: Vec::new(),
     }
@@ -200,6 +201,7 @@ fn nobody_approves_with_two_logins() {
         reason: text("Looks right"),
         request_hash: None,
         last_run: None,
+        allow_retry: false,
         path: Vec::new(),
         groups: Vec::new(),
     };
@@ -235,6 +237,7 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         reason: text(""),
         request_hash: None,
         last_run: None,
+        allow_retry: false,
         path: Vec::new(),
         groups: Vec::new(),
     };
@@ -294,6 +297,7 @@ fn a_verdict_on_another_request_is_refused() {
         reason: text("Looks right"),
         request_hash: Some(request_hash),
         last_run: None,
+        allow_retry: false,
         path: Vec::new(),
         groups: Vec::new(),
     };

@@ -1,0 +1,67 @@
+//! Groups in the output of `pending`.
+
+use approval_api::{
+    digest::Context,
+    display::{self, groups},
+    escape::{Visible, quoted},
+};
+use approval_client::proto::{Approval, context::context};
+use jiff::Timestamp;
+
+use super::{
+    TITLE,
+    describe::{abbreviate, notices, operation},
+    wrap::INDENT,
+};
+
+/// How many ordinary requests an abridged group lists.
+const MAX_ORDINARY_LINES: usize = 3;
+
+/// The requests of a group, each with a mark or an empty string. The marked ones come first.
+pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static str)> {
+    let parse = |approval: &&Approval| {
+        let parsed = approval.context.as_ref().and_then(|object| context(object).ok());
+        parsed.unwrap_or_else(|| Context::from_canonical("{}"))
+    };
+    let contexts: Vec<Context> = group.iter().map(parse).collect();
+    let unusual = groups::unusual(group.iter().map(|one| &*one.workspace_id).zip(&contexts));
+    let marks = unusual.into_iter().map(|is_unusual| if is_unusual { groups::UNUSUAL } else { "" });
+    let mut marked: Vec<_> = group.iter().copied().zip(marks).collect();
+    marked.sort_by_key(|(_, mark)| mark.is_empty());
+    marked
+}
+
+/// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither
+/// a mark nor a warning.
+pub(crate) fn text(group: &[&Approval], is_abridged: bool) -> String {
+    let Some(first) = group.first() else { return String::new() };
+    let heading = groups::heading(first, group.len(), quoted);
+    let left = display::state(first, Timestamp::now()).note;
+    let mut text = format!("{TITLE}{heading}{TITLE:#}\n");
+    text += &format!("{INDENT}{left}, requested by {}\n", display::requester(first));
+    if !first.reason.is_empty() && group.iter().all(|one| one.reason == first.reason) {
+        text += &format!("{INDENT}{}\n", abbreviate(&first.reason));
+    }
+    let mut ordinary = 0;
+    for (approval, mark) in marked(group) {
+        let has_warning = display::notices::notices(approval).iter().any(|one| one.is_warning)
+            || display::highlight_count(approval) > 0;
+        if mark.is_empty() && !has_warning {
+            ordinary += 1;
+            if is_abridged && ordinary > MAX_ORDINARY_LINES {
+                continue;
+            }
+        }
+        let mark =
+            if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
+        text += &format!("{}{mark}\n", operation(approval));
+        for notice in notices(approval).into_iter().filter(|_| has_warning) {
+            text += &format!("{INDENT}{notice}\n");
+        }
+    }
+    if is_abridged && ordinary > MAX_ORDINARY_LINES {
+        let (others, action) = (ordinary - MAX_ORDINARY_LINES, Visible(&first.action));
+        text += &format!("{INDENT}and {others} more: list them with --action {action}\n");
+    }
+    text
+}

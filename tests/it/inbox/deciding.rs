@@ -1,0 +1,93 @@
+//! What the page tells an approver before and after a decision.
+
+use approval_client::proto::{Outcome, RequireApprovalRequest};
+use serde_json::json;
+
+use super::{
+    Site,
+    browser::{Browser, PHONE},
+    reading::{Reader, check},
+};
+use crate::harness::{id, request, request_with};
+
+fn for_sam(workspace: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest {
+        on_behalf_of: "sam".to_owned(),
+        ..request(workspace, "delete_workspace")
+    }
+}
+
+#[tokio::test]
+async fn approval_that_cannot_count_is_not_offered() {
+    let rule = "\n[actions.grant]\napprovals_required = 2\napprovers_from = [\"corp:security\"]\n";
+    let site = Site::with_policy(rule).await;
+    let approval = site.request("w1", "grant").await;
+    let page = format!("/approvals/{approval}");
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let others = "Can be approved by <bdi>tree-approver";
+    let shown = ["0 of 2 approvals", "anyone in <bdi>approvers</bdi>", "Approve once"];
+    check(&alice.read(&page).await, &shown, &[others]);
+
+    site.process.caller("bob").await.approve(&approval).await;
+    let waiting = "1 of 2 approvals. Waiting for someone in <bdi>security</bdi>.";
+    check(&alice.read(&page).await, &["would not count", waiting, "Deny"], &["Approve once"]);
+    check(&alice.read("/").await, &["No requests to review", "would not count", waiting], &[]);
+    let carol = Reader::new(&site, "carol", &["approvers", "security"]).await;
+    check(&carol.read(&page).await, &[waiting, "Approve once"], &["would not count"]);
+}
+
+#[tokio::test]
+async fn request_offers_both_stops_and_each_lists_what_it_ends() {
+    let site = Site::new().await;
+    let page = format!("/approvals/{}", id(&site.ask(for_sam("w1")).await));
+    let other_bot = site.process.caller("backend-2").await.ask(for_sam("w2")).await;
+    site.process.caller("bob").await.approve(&id(&other_bot.expect("held"))).await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let links = ["requester=tokens%3Abackend\">Stop <bdi>backend", "requester=sam\">Stop <bdi>sam"];
+    check(&alice.read(&page).await, &links, &[]);
+    // A busy server gives up counting.
+    let confirmation = async |requester: &str| loop {
+        let page = alice.read(&format!("/stop/check?requester={requester}")).await;
+        if page.contains("ending-list") {
+            break page;
+        }
+        assert!(page.contains("Open requests and approvals"), "{page}");
+    };
+    let ended = ["operations, including those", "<bdi>w2", "Approved", "backend-2", "<bdi>w1"];
+    check(&confirmation("sam").await, &ended, &[]);
+    check(&confirmation("tokens:backend").await, &["<bdi>w1"], &["<bdi>w2"]);
+}
+
+#[tokio::test]
+async fn search_finds_titles_and_parameters_but_no_hidden_values() {
+    let site = Site::new().await;
+    let hash = "0123456789abcdef".repeat(2);
+    let context = json!({ "plan": { "table": "Invoices" }, "pin": format!("hidden {hash}") });
+    let approval = id(&site.ask(request_with("w1", "secret_write", context)).await);
+    site.request("w2", "delete_workspace").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    for list in ["/"] {
+        for words in ["invoices", "write+a+SECRET"] {
+            let page = alice.read(&format!("{list}?words={words}")).await;
+            check(&page, &["Write a secret in <bdi>w1"], &["<bdi>w2"]);
+        }
+        check(&alice.read(&format!("{list}?words={hash}")).await, &["No matching"], &["<bdi>w1"]);
+        site.process.caller("bob").await.deny(&approval).await;
+    }
+}
+
+#[tokio::test]
+async fn approver_asks_for_a_change_to_their_own_request() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::with_policy("\n[actions.run]\nself_approval = true\n").await;
+    let asked = RequireApprovalRequest { on_behalf_of: "alice".to_owned(), ..request("w1", "run") };
+    let first = id(&site.ask(asked.clone()).await);
+    site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
+    phone.run("await page.getByLabel('Reason').fill('use --dry-run first')").await;
+    phone.press("button", "Deny, and allow asking again").await;
+    phone.see("it can be requested again").await;
+    phone.see("Back to inbox").await;
+    let again = site.ask(asked).await;
+    assert_eq!(again.outcome(), Outcome::Pending);
+    assert_eq!(again.approval.expect("held").previous_denial_reason, "use --dry-run first");
+}

@@ -1,0 +1,245 @@
+//! An inbox with 200 requests, of which 183 form a group with one odd name.
+
+use approval_client::proto::{ApprovalState, RequireApprovalRequest};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use super::{
+    Site,
+    browser::{Browser, DESKTOP, PHONE},
+    reading::{Reader, check},
+};
+use crate::harness::{id, request, request_with};
+
+const ACTIONS: &str = r#"
+[actions.deploy]
+title = "Deploy {service} {version} to {workspace}"
+description = "Replaces the running version of a service"
+members = { service = "text", version = "text" }
+
+[actions.drop_database]
+title = "Drop database {database} in {workspace}"
+description = "Deletes a database and all of its data"
+members = { database = "text" }
+severity = "high"
+
+[actions.rotate_key]
+title = "Rotate {key} in {workspace}"
+members = { key = "text" }
+"#;
+
+const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
+
+async fn ask(site: &Site, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
+    let (on_behalf_of, reason) = (agent.to_owned(), reason.to_owned());
+    id(&site.ask(RequireApprovalRequest { on_behalf_of, reason, ..asked }).await)
+}
+
+async fn clean_up(site: &Site, workspace: &str) -> String {
+    let asked = request_with(workspace, "delete_workspace", json!({ "keep_backups": true }));
+    ask(site, "cleanup-agent", "Its pull request was closed more than 30 days ago.", asked).await
+}
+
+/// Returns the id of the request for `payments-prod`.
+async fn fill(site: &Site) -> String {
+    let previews = async |numbers: std::ops::Range<u32>| {
+        join_all(numbers.map(async |number| clean_up(site, &format!("preview-{number}")).await))
+            .await
+    };
+    previews(1_001..1_140).await;
+    let odd = clean_up(site, "payments-prod").await;
+    previews(1_140..1_183).await;
+    let deploy =
+        json!({ "service": "checkout", "version": "v42", "replicas": 12, "strategy": "rolling" });
+    for (agent, reason, workspace, action, context) in [
+        (
+            "db-agent",
+            "The data was migrated to orders_v2 last week.",
+            "prod-eu",
+            "drop_database",
+            json!({ "database": "orders", "final_snapshot": false }),
+        ),
+        (
+            "release-bot",
+            "Fixes the double charge on retried payments.",
+            "prod-eu",
+            "deploy",
+            deploy,
+        ),
+        (
+            "sam",
+            "The old Stripe key expires tonight.",
+            "billing",
+            "secret_write",
+            json!({ "name": "STRIPE_KEY" }),
+        ),
+        (
+            "agent-7",
+            "Nobody has used it since May.",
+            "payments-staging",
+            "delete_workspace",
+            json!({}),
+        ),
+        (
+            "ci",
+            "The nightly export needs read access.",
+            "acme",
+            "org_token_mint",
+            json!({ "scope": "read" }),
+        ),
+    ] {
+        ask(site, agent, reason, request_with(workspace, action, context)).await;
+    }
+    for number in 1..=12 {
+        let asked = request_with("edge", "rotate_key", json!({ "key": format!("tls-{number}") }));
+        ask(site, "cert-bot", "The certificate expires in 7 days.", asked).await;
+    }
+    site.database.move_clock("12 minutes").await;
+    odd
+}
+
+/// The distances of the first match from the top and the left of the window, and of its bottom.
+async fn position(browser: &mut Browser, locator: &str) -> [f64; 3] {
+    let script = format!(
+        "const box = await page.{locator}.first().boundingBox(); return [box.y, box.x, box.y + box.height]"
+    );
+    serde_json::from_value(browser.run(&script).await).expect("three numbers")
+}
+
+async fn count(site: &Site, state: &str) -> i64 {
+    let query =
+        format!("SELECT count(*) FROM approval_authority.approvals WHERE state = '{state}'");
+    site.database.count(&query).await
+}
+
+#[tokio::test]
+async fn odd_name_among_200_requests_is_visible_without_a_tap() {
+    let Some(mut browser) = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await else {
+        return;
+    };
+    let site = Site::with_policy(ACTIONS).await;
+    fill(&site).await;
+    site.log_in(&mut browser, "alice", "/").await;
+    browser.see("200 requests to review").await;
+    for (name, link) in [("list", None), ("group", Some(GROUP)), ("request", Some("payments-prod"))]
+    {
+        if let Some(link) = link {
+            browser.press("link", link).await;
+        }
+        for (width, height) in [PHONE, DESKTOP] {
+            for scheme in ["dark", "light"] {
+                let screen = format!(
+                    "await page.setViewportSize({{ width: {width}, height: {height} }});
+                    await page.emulateMedia({{ colorScheme: '{scheme}' }})"
+                );
+                browser.run(&screen).await;
+                browser.picture(&format!("{name}-{width}-{scheme}")).await;
+                let [.., bottom] = position(&mut browser, "getByText('payments-prod')").await;
+                assert!(bottom < f64::from(height), "{name} at {width}: {bottom}");
+                // The 183 lines are alike, and checking them takes seconds.
+                browser.run("await page.evaluate(() => document.querySelectorAll('li:nth-child(n + 12)').forEach((one) => one.remove()))").await;
+                browser.check().await;
+            }
+            let [.., header] = position(&mut browser, "locator('.top')").await;
+            assert!(header < 60.0, "the header has one row: {header}");
+            if name == "list" {
+                let [top, ..] = position(&mut browser, "locator('.requests > li')").await;
+                assert!(top < f64::from(height) / 4.0, "{top}");
+            }
+        }
+        if name != "request" {
+            browser.see("Unlike the rest").await;
+        }
+    }
+
+    // The list is beside the request, and keys move through it without deciding.
+    let [_, list, _] = position(&mut browser, "locator('.queue')").await;
+    let [_, question, _] = position(&mut browser, "locator('.question')").await;
+    assert!(list + 300.0 < question);
+    let keys = "
+        await page.keyboard.press('k');
+        await page.getByRole('heading', { name: 'Drop database orders in prod-eu?' }).waitFor();
+        await page.waitForLoadState();
+        for (const key of [...'abcdefghilmnopqrstuvwxyz', 'Enter', 'Space', 'j']) await page.keyboard.press(key);
+        await page.getByRole('heading', { name: 'Delete workspace payments-prod?' }).waitFor()";
+    browser.run(keys).await;
+    assert_eq!(count(&site, "PENDING").await, 200);
+    browser.press("button", "Approve once").await;
+    browser.press("link", "Next request").await;
+    browser.see("Drop database orders in prod-eu?").await;
+}
+
+#[tokio::test]
+async fn group_is_decided_in_one_step_without_javascript() {
+    let settings = json!({ "javaScriptEnabled": false });
+    let Some(mut phone) = Browser::with(PHONE, settings).await else { return };
+    let site = Site::with_policy(ACTIONS).await;
+    let odd = fill(&site).await;
+    let state = async |id: &str| site.backend.get(id).await.expect("there").state();
+    site.log_in(&mut phone, "alice", "/").await;
+    phone.press("link", GROUP).await;
+    phone.press("link", "Select all 182").await;
+    phone.see("Clear selection").await;
+    let unseen = clean_up(&site, "preview-2000").await;
+    phone.run("await page.getByRole('button', { name: 'Approve' }).press('Enter')").await;
+    phone.see("182 of 182 decisions recorded").await;
+    assert_eq!(count(&site, "APPROVED").await, 182);
+    assert_eq!([state(&odd).await, state(&unseen).await], [ApprovalState::Pending; 2]);
+
+    // "Deny all" includes the flagged requests, and still only those that were displayed.
+    clean_up(&site, "preview-2001").await;
+    phone.open(&site.url("/")).await;
+    phone.press("link", "Delete workspace 3 requests").await;
+    phone.see("Skips 1 flagged").await;
+    let unseen = clean_up(&site, "preview-2002").await;
+    phone.run("await page.getByLabel('Reason').fill('check the names first')").await;
+    phone.run("await page.getByRole('button', { name: 'Deny all 3' }).press('Enter')").await;
+    phone.see("3 of 3 decisions recorded").await;
+    assert_eq!(
+        [state(&odd).await, state(&unseen).await],
+        [ApprovalState::Denied, ApprovalState::Pending]
+    );
+}
+
+#[tokio::test]
+async fn select_all_skips_requests_that_need_a_closer_look() {
+    let rules = r#"
+        [actions.run]
+        replaces = []
+        highlight = ["sudo"]
+        [actions.wipe]
+        severity = "high"
+"#;
+    let site = Site::with_policy(rules).await;
+    let run = async |workspace: &str, command: &str| {
+        site.ask(request_with(workspace, "run", json!({ "command": command }))).await
+    };
+    let bob = site.process.caller("bob").await;
+    let routine = [id(&run("w1", "alpha").await), id(&run("w2", "bravo").await)];
+    run("w3", "stale").await;
+    bob.approve(&id(&run("w3", "newer").await)).await;
+    run("w3", "newer").await;
+    bob.deny(&id(&run("w4", "denied").await)).await;
+    run("w4", "again").await;
+    run("w6", "sudo make").await;
+    run("w5", &"long".repeat(50)).await;
+    for workspace in ["w1", "w2", "w3"] {
+        site.ask(request(workspace, "wipe")).await;
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let selected = async |action: &str| {
+        let page =
+            alice.read(&format!("/?action={action}&requester=tokens:backend&select=all")).await;
+        let boxes = page.lines().filter(|line| line.contains(" checked>"));
+        let ids = boxes.filter_map(|line| Some(line.split_once("value=\"")?.1.split_once(' ')?.0));
+        (ids.map(Value::from).collect::<Value>(), page)
+    };
+    let (ids, page) = selected("run").await;
+    assert_eq!(ids, json!(routine), "{page}");
+    check(
+        &page,
+        &["Stale", "Recently denied", "1 highlighted", "Open to read", "alpha", "Deny all 6"],
+        &[],
+    );
+    assert_eq!(selected("wipe").await.0, json!([]));
+}
