@@ -208,7 +208,8 @@ pub fn allowed_event(
     event: &AllowedEvent,
     policy: &Policy,
 ) -> Result<proto::AllowedEvent, Error> {
-    let used = &event.used;
+    let (used, amount) = (&event.used, event.used.amount.to_string());
+    let unit = policy.budget_unit(&used.action, &used.context, &used.budget);
     Ok(proto::AllowedEvent {
         revision,
         id: used.id.to_string(),
@@ -221,7 +222,8 @@ pub fn allowed_event(
         on_behalf_of: name(event.on_behalf_of.as_ref()),
         reason: event.reason.to_string(),
         budget: used.budget.clone(),
-        amount: used.amount.to_string(),
+        formatted_amount: unit.map(|unit| unit.format(&amount)).unwrap_or_default(),
+        amount,
         policy_digest: used.policy_digest.clone(),
         time: Some(timestamp(event.time)),
     })

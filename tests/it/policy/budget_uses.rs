@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::{
     cli::Person,
     database::Database,
+    documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
     server::policy_text,
     watch,
@@ -100,6 +101,16 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
         assert_eq!(shown.map(|text| out.contains(text)), [has_use; 3], "{filter:?}: {out}");
         assert_eq!(out.contains(&held[28..]), has_approval, "{filter:?}: {out}");
     }
+}
+
+#[tokio::test]
+async fn amount_of_a_use_is_listed_as_money() {
+    let database = Database::new().await;
+    let server =
+        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    use_budget(&server.caller("backend").await, super::budgets::refund("w1", 14.99)).await;
+    let out = Person::of("alice", server.address).runs(&["list"]).await.out;
+    assert!(out.contains("amount 14.99 EUR"), "{out}");
 }
 
 #[tokio::test]

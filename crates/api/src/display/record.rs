@@ -5,7 +5,10 @@ use std::cmp::Reverse;
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
 
-use crate::proto::{self, AllowedEvent, Approval, ListApprovalsResponse, Struct};
+use crate::{
+    escape::Sentence,
+    proto::{self, AllowedEvent, Approval, ListApprovalsResponse, Struct},
+};
 
 /// One row of a list or an export.
 #[derive(Clone, Copy, Debug)]
@@ -47,11 +50,12 @@ pub fn budget_user(used: &AllowedEvent, name: fn(&str) -> String) -> String {
     }
 }
 
-/// The budget and the share of it: `within the budget refunds, amount 14.99`.
+/// The budget and the share of it: `within the budget refunds, amount 14.99 EUR`.
 pub fn budget_share(used: &AllowedEvent, name: fn(&str) -> String) -> String {
-    match used.amount.as_str() {
-        "0" => format!("within the budget {}", name(&used.budget)),
-        amount => format!("within the budget {}, amount {}", name(&used.budget), name(amount)),
+    let budget = format!("within the budget {}", name(&used.budget));
+    match (used.formatted_amount.as_str(), used.amount.as_str()) {
+        ("", "0") => budget,
+        ("", amount) | (amount, _) => format!("{budget}, amount {}", Sentence(amount)),
     }
 }
 
