@@ -130,7 +130,7 @@ impl Notice {
             ("Note", notices(false)),
             ("Requested by", escape(&display::requester(&approval))),
             ("Where", escape(&breadcrumbs.join(" / "))),
-            ("Organisation", escape(display::namespace(&approval))),
+            ("Namespace", escape(display::namespace(&approval))),
             ("By", escape(by.map_or("", Principal::as_str))),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
             ("Cannot be approved", escape(&obstacle)),
@@ -347,7 +347,7 @@ impl Message {
             false => escape(namespace.as_str()),
         };
         let details = vec![
-            ("Organisation", organisation),
+            ("Namespace", organisation),
             ("By", escape(event.actor.as_str())),
             ("Why", escape_lines(event.reason.as_str())),
         ];

@@ -58,7 +58,7 @@ pub struct Deny {
     /// The reason, shown to the requester. Prompts if omitted
     #[arg(long, short, value_name = "TEXT")]
     reason: Option<String>,
-    /// Start no cooldown, so that the requester can ask again at once
+    /// Skip the cooldown, so that the requester can ask again immediately
     #[arg(long)]
     allow_retry: bool,
     #[command(flatten)]

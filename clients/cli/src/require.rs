@@ -141,7 +141,7 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
             let text = match denied.retry_after.is_zero() {
                 true => format!("denied: {what}{why}; you can ask again\n"),
-                false => format!("denied: {what}{why}; the denial holds until {end}\n"),
+                false => format!("denied: {what}{why}; you can ask again after {end}\n"),
             };
             (Some(Exit::Refused), text)
         }

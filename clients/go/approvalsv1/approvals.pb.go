@@ -518,7 +518,7 @@ func (EventType) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approvals_proto_rawDescGZIP(), []int{6}
 }
 
-// Whether a list has the uses of budgets.
+// Whether a list includes budget uses.
 type BudgetUses int32
 
 const (
@@ -938,7 +938,7 @@ type Approval struct {
 	// hour before. See DecideRequest.allow_retry.
 	PreviousDenialReason string `protobuf:"bytes,50,opt,name=previous_denial_reason,json=previousDenialReason,proto3" json:"previous_denial_reason,omitempty"`
 	// How many lines of the context contain a string of ActionPolicy.highlight, by
-	// the policy in force. A line that both fields of a diff have counts once.
+	// the current policy. A line that both fields of a diff have counts once.
 	HighlightedLines int32 `protobuf:"varint,60,opt,name=highlighted_lines,json=highlightedLines,proto3" json:"highlighted_lines,omitempty"`
 	// The strings of ActionPolicy.highlight that those lines contain.
 	Highlights    []string `protobuf:"bytes,61,rep,name=highlights,proto3" json:"highlights,omitempty"`
@@ -1356,7 +1356,7 @@ type BudgetExcess struct {
 	// The time of the oldest use that counted, or of the restore; unset if nothing
 	// was used.
 	SinceTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=since_time,json=sinceTime,proto3" json:"since_time,omitempty"`
-	// For BUDGET_LIMIT_SUM: the numbers for people, as money if the action declares
+	// For BUDGET_LIMIT_SUM: a readable summary, as money if the action declares
 	// it: "14.99 EUR requested, 2.00 of 50.00 left". Otherwise empty.
 	Balance       string `protobuf:"bytes,7,opt,name=balance,proto3" json:"balance,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1924,7 +1924,7 @@ type DecideRequest struct {
 	LastRunId string `protobuf:"bytes,6,opt,name=last_run_id,json=lastRunId,proto3" json:"last_run_id,omitempty"`
 	// Only with DECISION_DENY: start no cooldown, so that the requester can ask
 	// again at once. Use it to ask for a change. The caller must be able to approve
-	// the request. Earlier denials stay in force, and no budget allows the operation.
+	// the request. Earlier denials still apply, and no budget allows the operation.
 	AllowRetry    bool `protobuf:"varint,7,opt,name=allow_retry,json=allowRetry,proto3" json:"allow_retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2622,7 +2622,7 @@ type AllowedEvent struct {
 	PolicyDigest string `protobuf:"bytes,13,opt,name=policy_digest,json=policyDigest,proto3" json:"policy_digest,omitempty"`
 	// As in Approval.
 	Title string `protobuf:"bytes,14,opt,name=title,proto3" json:"title,omitempty"`
-	// The amount for people, such as "14.99 EUR". Empty unless the policy in force
+	// The formatted amount, such as "14.99 EUR". Empty unless the current policy
 	// declares it as money.
 	FormattedAmount string `protobuf:"bytes,15,opt,name=formatted_amount,json=formattedAmount,proto3" json:"formatted_amount,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -2945,7 +2945,7 @@ type ListApprovalsRequest struct {
 	SinceTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=since_time,json=sinceTime,proto3" json:"since_time,omitempty"`
 	// The end of that period, exclusive. Must be after since_time. Unset: no end.
 	UntilTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=until_time,json=untilTime,proto3" json:"until_time,omitempty"`
-	// Whether to list the uses of budgets. All filters except states apply to
+	// Whether to list budget uses. All filters except states apply to
 	// them, and they count towards page_size.
 	BudgetUses    BudgetUses `protobuf:"varint,11,opt,name=budget_uses,json=budgetUses,proto3,enum=approvals.v1.BudgetUses" json:"budget_uses,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4229,7 +4229,7 @@ type GetTrafficRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Only this backend. Empty means all. An unknown name matches none.
 	Backend string `protobuf:"bytes,2,opt,name=backend,proto3" json:"backend,omitempty"`
-	// Leaves out the groups whose last request is older. The counts of the others
+	// Omits the groups whose last request is older. The counts of the others
 	// still begin at their first_time. Unset means all; must not be negative.
 	MaxAge        *durationpb.Duration `protobuf:"bytes,3,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4481,7 +4481,7 @@ type RequestGroup struct {
 	HeaderNames []string `protobuf:"bytes,10,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
 	// The same for its query fields.
 	QueryNames []string `protobuf:"bytes,11,rep,name=query_names,json=queryNames,proto3" json:"query_names,omitempty"`
-	// For a refusal, what to do. For people; the wording can change.
+	// For a refusal, human-readable advice. The wording can change.
 	Advice string `protobuf:"bytes,12,opt,name=advice,proto3" json:"advice,omitempty"`
 	// For a refusal, tables to append to the policy file; empty if none would
 	// help. They are valid if appended in the order of the response.
@@ -4618,7 +4618,7 @@ type ActionTraffic struct {
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
 	// Requests that were held, or would have been.
 	AskedCount int64 `protobuf:"varint,2,opt,name=asked_count,json=askedCount,proto3" json:"asked_count,omitempty"`
-	// Observed requests that would have been held only beyond a budget.
+	// Observed requests that would have been held only if over budget.
 	BudgetCount int64 `protobuf:"varint,3,opt,name=budget_count,json=budgetCount,proto3" json:"budget_count,omitempty"`
 	// Requests that a case or a budget allowed.
 	ExemptCount int64 `protobuf:"varint,4,opt,name=exempt_count,json=exemptCount,proto3" json:"exempt_count,omitempty"`
