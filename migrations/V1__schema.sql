@@ -325,6 +325,7 @@ CREATE TABLE approval_authority.events (
     parent_id    text,
     moved_from   text,
     stop_id      uuid,
+    stop_aliases jsonb,
     requester    text,
     budget_use   jsonb,
     approval_id  uuid,
@@ -365,6 +366,7 @@ COMMENT ON COLUMN approval_authority.events.workspace_id IS
 COMMENT ON COLUMN approval_authority.events.parent_id IS 'The new parent of a workspace that was moved; null: it is a root';
 COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends; null: none does';
+COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
 COMMENT ON COLUMN approval_authority.events.replace_time IS 'As in approvals, after the change';

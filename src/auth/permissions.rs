@@ -63,6 +63,7 @@ rpcs! {
         WatchApprovals: READERS_AND_REQUESTER,
         GetApproval: READERS_AND_REQUESTER,
         ListApprovals: READERS,
+        GetStats: READERS,
         WithdrawApproval: &[(Requester, Own)],
         RevokeApproval: &[(Approver, Actions)],
         LiftDenial: &[(Approver, Actions)],

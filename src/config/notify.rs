@@ -6,7 +6,10 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::{approval::EventKind, policy::Selector};
+use approval_core::{
+    approval::{EntryKind, EventKind},
+    policy::Selector,
+};
 use lettre::message::Mailbox;
 use serde::Deserialize;
 
@@ -23,6 +26,8 @@ pub struct NotifyConfig {
     pub url_file: PathBuf,
     /// For webhooks: a file with the keys that sign each event, one on each line.
     pub keys_file: Option<PathBuf>,
+    /// For webhooks: a file with HTTP headers to send, one `Name: value` on each line.
+    pub headers_file: Option<PathBuf>,
     /// For e-mail: the sender.
     pub from: Option<Mailbox>,
     /// For e-mail: the recipients.
@@ -32,7 +37,7 @@ pub struct NotifyConfig {
     #[serde(default)]
     pub allow_plaintext: bool,
     #[serde(default = "default_events")]
-    pub events: Selector<EventKind>,
+    pub events: Selector<EntryKind>,
     #[serde(default = "default_namespace")]
     pub namespaces: Selector<Namespace>,
     /// The workspaces, with all below them.
@@ -56,8 +61,8 @@ pub enum EndpointKind {
     Email,
 }
 
-fn default_events() -> Selector<EventKind> {
-    Selector::Some(vec![EventKind::Requested, EventKind::Escalated])
+fn default_events() -> Selector<EntryKind> {
+    Selector::Some([EventKind::Requested, EventKind::Escalated].map(EntryKind::Approval).to_vec())
 }
 
 fn default_namespace() -> Selector<Namespace> {
@@ -68,7 +73,13 @@ impl NotifyConfig {
     /// Makes the paths relative to a directory.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let url_file = dir.join(self.url_file);
-        Self { url_file, keys_file: self.keys_file.map(|file| dir.join(file)), ..self }
+        let headers_file = self.headers_file.map(|file| dir.join(file));
+        Self {
+            url_file,
+            headers_file,
+            keys_file: self.keys_file.map(|file| dir.join(file)),
+            ..self
+        }
     }
 
     fn check(&self) -> Result<(), &'static str> {
@@ -77,6 +88,18 @@ impl NotifyConfig {
             (EndpointKind::Webhook, None) => return Err("needs keys_file, to sign the events"),
             (EndpointKind::Webhook, Some(_)) | (_, None) => {}
             (_, Some(_)) => return Err("has keys_file, which is for webhooks"),
+        }
+        if self.kind != EndpointKind::Webhook {
+            if self.headers_file.is_some() {
+                return Err("has headers_file, which is for webhooks");
+            }
+            if let Selector::Some(kinds) = &self.events
+                && !kinds.iter().all(|kind| matches!(kind, EntryKind::Approval(_)))
+            {
+                return Err(
+                    "lists events of budgets, stops or workspaces, which only webhooks can select",
+                );
+            }
         }
         if self.allow_plaintext && !is_mail {
             return Err("has allow_plaintext, which is for e-mail");
@@ -137,7 +160,7 @@ mod tests {
         assert!(!usual.namespaces.selects(&Namespace::parse("acme").expect("a name")));
         assert_eq!(usual.workspaces, Selector::all());
         let all = endpoint(&format!("{WEBHOOK}events = [\"*\"]")).expect("well-formed");
-        assert!(EventKind::ALL.iter().all(|kind| all.events.selects(kind)));
+        assert!(EventKind::ALL.iter().all(|kind| all.events.selects(&EntryKind::Approval(*kind))));
         assert!(endpoint(&format!("{WEBHOOK}events = [\"ASKED\"]")).is_err());
     }
 
@@ -149,6 +172,8 @@ mod tests {
             (WEBHOOK.replace("keys_file = \"keys\"\n", ""), "needs keys_file"),
             (WEBHOOK.replace("webhook", "slack"), "has keys_file"),
             (MAIL.replace("to = [\"alice@example.com\"]\n", ""), "needs from and to"),
+            (format!("{MAIL}headers_file = \"headers\""), "has headers_file"),
+            (format!("{MAIL}events = [\"ALLOWED\"]"), "only webhooks can select"),
             (MAIL.replace("email", "ntfy"), "has from or to"),
             (format!("{WEBHOOK}allow_plaintext = true"), "has allow_plaintext"),
             (MAIL.replace("alice@example.com", "alice"), "invalid"),

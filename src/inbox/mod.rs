@@ -115,6 +115,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/review", get(pages::review::page))
         .route("/history", get(pages::history::page))
         .route("/history.csv", get(pages::export::download))
+        .route("/insights", get(pages::insights::page))
         .route("/stop", get(pages::stop::page))
         .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link));
     let others = Router::new()
@@ -151,6 +152,7 @@ fn assets() -> Router<Arc<Inbox>> {
     let assets = [
         asset!("inbox.css", "text/css"),
         asset!("parameters.css", "text/css"),
+        asset!("insights.css", "text/css"),
         asset!("inbox.js", "text/javascript"),
         asset!("passkeys.js", "text/javascript"),
         asset!("manifest.webmanifest", "application/manifest+json"),

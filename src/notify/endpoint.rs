@@ -8,9 +8,10 @@ use approval_api::{
     proto::ApprovalEvent,
 };
 use approval_core::{
-    approval::{Event, EventKind, stop::is_everywhere},
+    approval::{Entry, EntryKind, Event, EventKind, stop::is_everywhere},
     policy::Selector,
 };
+use reqwest::header::HeaderMap;
 
 use super::{
     delivery::{ReceiverUrl, SendError},
@@ -18,10 +19,11 @@ use super::{
     message::Message,
     ntfy::Topic,
     slack, teams,
-    webhook::Webhook,
+    webhook::{Webhook, parse_headers},
 };
 use crate::{
     config::{EndpointKind, NotifyConfig},
+    proto,
     store::log::events::LoggedEvent,
 };
 
@@ -32,7 +34,7 @@ pub struct Endpoint {
     pub name: String,
     /// The namespaces that it subscribes to.
     pub(super) namespaces: Selector<Namespace>,
-    events: Selector<EventKind>,
+    events: Selector<EntryKind>,
     workspaces: Selector<WorkspaceId>,
     pub(super) receiver: Receiver,
 }
@@ -84,10 +86,23 @@ impl Endpoint {
                 above.any(|workspace| named.contains(workspace))
             }
         };
-        is_addressed && self.events.selects(&event.kind)
+        is_addressed && self.events.selects(&EntryKind::Approval(event.kind))
     }
 
-    /// Whether people are notified of a stop. Webhooks only get events of approvals.
+    /// Whether a webhook gets an entry of the log.
+    pub(super) fn subscribes_to_entry(&self, logged: &LoggedEvent) -> bool {
+        let is_addressed = match &logged.entry {
+            Entry::Approval(event) => return self.subscribes_to(event, logged),
+            Entry::Stop(_) => self.subscribes_to_stop(logged),
+            Entry::Allowed(_) | Entry::Workspace(_) => {
+                let mut above = logged.path.iter().chain(logged.origin.iter());
+                above.any(|workspace| self.workspaces.selects(workspace))
+            }
+        };
+        is_addressed && self.events.selects(&logged.entry.kind())
+    }
+
+    /// Whether a stop is in the endpoint's workspaces.
     pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
         match &self.workspaces {
             Selector::All(_) => true,
@@ -105,7 +120,8 @@ impl Endpoint {
                 // Without a type, so that no program acts on it.
                 let note = "a test of this endpoint".to_owned();
                 let event = ApprovalEvent { note, ..Default::default() };
-                webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &event).await
+                let json = proto::line(&event).map_err(SendError::retryable)?;
+                webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &json).await
             }
             Receiver::People(channel) => channel.send(&Message::test(&self.name)).await,
         }
@@ -136,7 +152,14 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
             let keys = config.keys_file.as_deref().context("needs keys_file")?;
             let keys = read(keys, "keys_file")?;
             let address = address().context("url_file")?;
-            return Ok(Receiver::Webhook(Webhook::new(address, &keys).context("keys_file")?));
+            let headers = match &config.headers_file {
+                Some(file) => {
+                    parse_headers(&read(file, "headers_file")?).context("headers_file")?
+                }
+                None => HeaderMap::new(),
+            };
+            let webhook = Webhook::new(address, &keys, headers).context("keys_file")?;
+            return Ok(Receiver::Webhook(webhook));
         }
         EndpointKind::Slack => address().map(Channel::Slack),
         EndpointKind::Teams => address().map(Channel::Teams),

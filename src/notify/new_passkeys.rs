@@ -14,7 +14,10 @@ use super::{
     message::Message,
     worker::EndpointWorker,
 };
-use crate::store::{StoreError, passkeys::PasskeyRecord};
+use crate::{
+    proto,
+    store::{StoreError, passkeys::PasskeyRecord},
+};
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -54,7 +57,8 @@ impl EndpointWorker {
                     note: format!("new passkey {}", key.id),
                     ..Default::default()
                 };
-                webhook.send(&format!("passkey-{}", key.id), &event).await
+                let json = proto::line(&event).map_err(SendError::retryable)?;
+                webhook.send(&format!("passkey-{}", key.id), &json).await
             }
         }
     }

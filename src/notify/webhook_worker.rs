@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use approval_api::names::Namespace;
-use approval_core::{approval::Event, error::Error};
+use approval_api::{
+    names::Namespace,
+    proto::{AllowedEvent, StopEvent, WorkspaceEvent},
+};
+use approval_core::{approval::Entry, error::Error, policy::Policy};
 use tokio::time::Instant;
 
 use super::{
@@ -12,7 +15,7 @@ use super::{
     worker::{EndpointWorker, POLL_INTERVAL},
 };
 use crate::{
-    proto::convert,
+    proto::{self, convert},
     store::{
         endpoints::EndpointLease,
         log::{Position, events::LoggedEvent},
@@ -56,9 +59,8 @@ impl EndpointWorker {
         let (mut reached, page) = self.read(namespace, cursor).await?;
         let mut saved = Instant::now();
         for logged in page {
-            if let Some(event) = logged.approval_event()
-                && self.endpoint.subscribes_to(event, &logged)
-                && !self.send_event(webhook, event, &logged).await?
+            if self.endpoint.subscribes_to_entry(&logged)
+                && !self.send_event(webhook, namespace, &logged).await?
             {
                 break;
             }
@@ -77,23 +79,40 @@ impl EndpointWorker {
     async fn send_event(
         &self,
         webhook: &Webhook,
-        event: &Event,
+        namespace: &Namespace,
         logged: &LoggedEvent,
     ) -> Result<bool, Error> {
-        self.metrics.waiting_since.set(event.time.as_second());
-        // Revisions repeat in other namespaces. A restored database gives a version to another
-        // event, so the tag tells them apart.
-        let approval = &event.approval;
-        let id = format!("event-{}-{}-{:016x}", approval.id(), approval.status.version, logged.tag);
+        self.metrics.waiting_since.set(logged.entry.time().as_second());
+        // A restored database gives a revision to another event, so the tag tells them apart.
+        let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
         let policy = self.access.borrow().policy.clone();
-        let event = convert::event(logged.revision, event, &policy)?;
+        let json = body(namespace, logged, &policy)?;
         let mut backoff = Backoff::default();
         while !self.draining.is_cancelled() {
-            match self.attempt(&mut backoff, webhook.send(&id, &event)).await {
+            match self.attempt(&mut backoff, webhook.send(&id, &json)).await {
                 Ok(()) => return Ok(true),
                 Err(delay) => self.sleep_unless_draining(delay).await,
             }
         }
         Ok(false)
     }
+}
+
+/// The event as protobuf JSON. Its `type` says which message it is.
+fn body(namespace: &Namespace, logged: &LoggedEvent, policy: &Policy) -> Result<String, Error> {
+    let (revision, namespace) = (logged.revision, namespace.to_string());
+    let json = match &logged.entry {
+        Entry::Approval(event) => proto::line(&convert::event(revision, event, policy)?),
+        Entry::Allowed(event) => proto::line(&AllowedEvent {
+            namespace,
+            ..convert::allowed_event(revision, event, policy)?
+        }),
+        Entry::Stop(event) => {
+            proto::line(&StopEvent { namespace, ..convert::stop_event(revision, event) })
+        }
+        Entry::Workspace(event) => {
+            proto::line(&WorkspaceEvent { namespace, ..convert::workspace_event(revision, event) })
+        }
+    };
+    json.map_err(Error::internal)
 }

@@ -8,7 +8,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, Decision, Event, EventKind, Operation, OperationResult, State, Verdict,
+        Approval, Decision, EntryKind, Event, EventKind, Operation, OperationResult, State,
+        Verdict,
         budget::{AllowedEvent, Excess, Limit},
         gate::{Allowance, Permission},
         series::Run,
@@ -161,8 +162,14 @@ pub fn event(revision: i64, event: &Event, policy: &Policy) -> Result<proto::App
 }
 
 pub fn workspace_event(revision: i64, event: &WorkspaceEvent) -> proto::WorkspaceEvent {
+    let r#type = match event.is_deleted {
+        true => proto::EventType::WorkspaceDeleted,
+        false => proto::EventType::WorkspaceMoved,
+    };
     proto::WorkspaceEvent {
         revision,
+        r#type: r#type.into(),
+        namespace: String::new(),
         workspace_id: event.workspace_id.to_string(),
         parent_id: name(event.parent_id.as_ref()),
         deleted: event.is_deleted,
@@ -193,8 +200,11 @@ pub fn stop_event(revision: i64, event: &StopEvent) -> proto::StopEvent {
         reason: event.reason.to_string(),
         ..Default::default()
     };
+    let r#type = if event.resumes { proto::EventType::Resumed } else { proto::EventType::Stopped };
     proto::StopEvent {
         revision,
+        r#type: r#type.into(),
+        namespace: String::new(),
         resumed: event.resumes,
         stop: Some(stop),
         actor: event.actor.to_string(),
@@ -213,6 +223,8 @@ pub fn allowed_event(
     Ok(proto::AllowedEvent {
         revision,
         id: used.id.to_string(),
+        r#type: proto::EventType::Allowed.into(),
+        namespace: String::new(),
         workspace_id: event.workspace_id.to_string(),
         action: used.action.to_string(),
         title: policy.title(&event.operation()),
@@ -273,6 +285,17 @@ pub fn workspace(workspace: &Workspace) -> proto::Workspace {
         id: workspace.id.to_string(),
         parent_id: name(workspace.parent_id.as_ref()),
         display_name: workspace.display_name.clone(),
+    }
+}
+
+pub fn entry_type(kind: EntryKind) -> proto::EventType {
+    match kind {
+        EntryKind::Approval(kind) => event_type(kind),
+        EntryKind::Allowed => proto::EventType::Allowed,
+        EntryKind::Stopped => proto::EventType::Stopped,
+        EntryKind::Resumed => proto::EventType::Resumed,
+        EntryKind::WorkspaceMoved => proto::EventType::WorkspaceMoved,
+        EntryKind::WorkspaceDeleted => proto::EventType::WorkspaceDeleted,
     }
 }
 

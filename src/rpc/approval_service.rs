@@ -62,6 +62,13 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         run_unary(self, request, Error::StoreUnavailable, ApprovalService::list).await
     }
 
+    async fn get_stats(
+        &self,
+        request: Request<proto::GetStatsRequest>,
+    ) -> Result<Response<proto::GetStatsResponse>, Status> {
+        run_unary(self, request, Error::StoreUnavailable, ApprovalService::stats).await
+    }
+
     async fn withdraw_approval(
         &self,
         request: Request<proto::WithdrawApprovalRequest>,

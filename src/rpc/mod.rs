@@ -22,6 +22,7 @@ pub(crate) mod read;
 mod renewed_caller;
 pub(crate) mod require;
 mod scope;
+mod stats;
 mod status;
 mod stop;
 mod traffic;

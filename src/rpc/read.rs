@@ -217,7 +217,7 @@ pub(crate) struct ApprovalQuery {
 }
 
 /// The requested workspaces that the caller may see.
-async fn select(
+pub(super) async fn select(
     store: &Store,
     namespace: &Namespace,
     scope: &Scope,

@@ -83,6 +83,8 @@ pub struct Store {
     share: Option<Arc<Semaphore>>,
     /// The connection permits by principal, while it reads.
     shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
+    /// The one connection permit that all calls of `GetStats` share.
+    stats_share: Arc<Semaphore>,
     announcer: log::wakeup::Announcer,
     log_count: log::changed::LogCount,
     /// The callers whose aliases are stored.
@@ -132,6 +134,7 @@ impl Store {
             for_background,
             share: None,
             shares: Arc::default(),
+            stats_share: Arc::new(Semaphore::new(1)),
             announcer,
             log_count: Arc::default(),
             stored_aliases: Arc::default(),

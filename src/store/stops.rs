@@ -156,7 +156,8 @@ impl Store {
         let time = newest.map_or(time, |newest| newest.max(time));
         let rest: [&(dyn ToSql + Sync); 3] = [&stop.id, &aliases, &time];
         tx.with_timeout(tx.execute(INSERT, &[&identity[..], &rest[..]].concat())).await?;
-        log.commit(Entry::Stop(StopEvent { time, ..stop.event() })).await?;
+        log.commit(Entry::Stop(StopEvent { time, aliases: aliases.to_vec(), ..stop.event() }))
+            .await?;
         Ok(Stop { stop_time: time, ..stop })
     }
 

@@ -26,6 +26,7 @@ pub mod output;
 pub mod private_file;
 mod require;
 mod show;
+mod stats;
 mod status;
 mod stop;
 pub mod table;
@@ -46,6 +47,8 @@ pub enum Command {
     Pending(list::Pending),
     /// List approvals and budget uses, or export them as CSV. The newest come first.
     List(list::List),
+    /// Count requests by action and outcome, with hints.
+    Stats(stats::Stats),
     /// Show the details of an approval.
     Show(show::Show),
     /// Approve a pending request.
@@ -93,6 +96,7 @@ async fn run(command: Command) -> Result<(), CommandFailure> {
         Command::Status(status) => status.run().await,
         Command::Pending(pending) => pending.run().await,
         Command::List(list) => list.run().await,
+        Command::Stats(stats) => stats.run().await,
         Command::Show(show) => show.run().await,
         Command::Approve(approve) => approve.run().await,
         Command::Deny(deny) => deny.run().await,

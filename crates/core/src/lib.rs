@@ -6,6 +6,7 @@
 //! | [`approval`] | what a command or the time does to approvals. [`approval::batch::decide`] is the entry |
 //! | [`policy`] | actions, people, roles and routes, and the policy file |
 //! | [`evidence`] | proofs that nobody has changed an event: leaves, trees, checkpoints, receipts |
+//! | [`stats`] | counts of requests and times to a decision, per day and per action |
 //! | [`parse`] | TOML documents and durations as people write them |
 //! | [`error`] | the errors that callers get |
 //!
@@ -16,5 +17,6 @@ pub mod error;
 pub mod evidence;
 pub mod parse;
 pub mod policy;
+pub mod stats;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_util;

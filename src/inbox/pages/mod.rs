@@ -5,6 +5,7 @@ pub(super) mod decide;
 pub(super) mod export;
 mod group;
 pub(super) mod history;
+pub(super) mod insights;
 pub(super) mod passkeys;
 pub(super) mod pending_list;
 pub(super) mod receipt_download;

@@ -24,6 +24,7 @@ pub(in crate::inbox) struct Layout {
     /// The links, and which of them leads here.
     pub(in crate::inbox) waiting: String,
     pub(in crate::inbox) history: String,
+    pub(in crate::inbox) insights: String,
     pub(in crate::inbox) current_path: &'static str,
     /// The page that stops everything. Empty: the person cannot.
     pub(in crate::inbox) stop: String,
@@ -87,6 +88,7 @@ impl Layout {
             who: who.to_owned(),
             waiting: link("/", namespace, &[]),
             history: link("/history", namespace, &[]),
+            insights: link("/insights", namespace, &[]),
             current_path,
             stop: String::new(),
             stops: Vec::new(),

@@ -4,6 +4,7 @@ pub(super) mod budget_use;
 pub(super) mod buttons;
 pub(super) mod card;
 pub(super) mod change;
+pub(super) mod chart;
 pub(super) mod layout;
 pub(super) mod parameters;
 pub(super) mod queue;

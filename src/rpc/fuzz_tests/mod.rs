@@ -280,6 +280,7 @@ fn valid_request(method: &str) -> Vec<u8> {
             proto::DeleteWorkspaceRequest { workspace_id: "w1".to_owned(), ..Default::default() }
                 .encode_to_vec()
         }
+        "GetStats" => Vec::new(),
         "GetApproval" | "WithdrawApproval" => {
             proto::GetApprovalRequest { approval_id, ..Default::default() }.encode_to_vec()
         }
@@ -371,7 +372,7 @@ impl FieldValue {
 #[test]
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let (harness, calls) = (Harness::new(), calls());
-    assert_eq!(calls.len(), 19);
+    assert_eq!(calls.len(), 20);
     for call in &calls {
         assert_eq!(
             harness.invalid_fields(&call.path, &call.valid_request).unwrap(),

@@ -150,8 +150,10 @@ impl EventFilter {
             Entry::Stop(event) => is_everywhere(&event.workspace_id),
             Entry::Approval(_) | Entry::Workspace(_) | Entry::Allowed(_) => false,
         };
+        let has_type =
+            self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
         if concerns_all {
-            return self.types.is_empty() && self.read_scope.scope != Scope::Subtrees(Vec::new());
+            return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
         }
         let addressed = if self.workspaces.is_empty() {
             true
@@ -160,10 +162,6 @@ impl EventFilter {
         } else {
             self.workspaces.contains(logged.entry.workspace_id())
         };
-        let has_type = self.types.is_empty()
-            || logged
-                .approval_event()
-                .is_some_and(|event| self.types.contains(&convert::event_type(event.kind)));
         addressed && has_type && (self.is_own(logged) || self.is_in_scope(logged))
     }
 

@@ -134,7 +134,7 @@ async fn page(
 }
 
 /// The smallest id of a millisecond since 1970: ids begin with it (RFC 9562, section 5.7).
-fn first_id(millisecond: i64) -> Uuid {
+pub(super) fn first_id(millisecond: i64) -> Uuid {
     Uuid::from_u128(u128::try_from(millisecond).unwrap_or(0) << 80)
 }
 
@@ -173,7 +173,8 @@ impl PageScan<'_> {
             let (window, next) = self.window(&source, before, size).await?;
             let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
             let unknown: HashSet<WorkspaceId> = unknown.map(|one| one.workspace.clone()).collect();
-            is_selected.extend(self.selected(Vec::from_iter(unknown)).await?);
+            let (selection, unknown) = (&self.filter.workspaces, Vec::from_iter(unknown));
+            is_selected.extend(selected(self.on, self.namespace, selection, unknown).await?);
             listed.extend(window.into_iter().filter(|one| {
                 let Filter { states, actions, period, .. } = self.filter;
                 let is_about = |person: &String| fold(&one.names).contains(person);
@@ -250,24 +251,26 @@ impl PageScan<'_> {
             (None, false) => ListSource::All,
         })
     }
+}
 
-    /// Whether each of some workspaces is selected.
-    async fn selected(
-        &self,
-        ids: Vec<WorkspaceId>,
-    ) -> Result<HashMap<WorkspaceId, bool>, StoreError> {
-        Ok(match &self.filter.workspaces {
-            Selection::All => ids.into_iter().map(|id| (id, true)).collect(),
-            Selection::These(these) => {
-                let these: HashSet<&WorkspaceId> = these.iter().collect();
-                ids.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
-            }
-            Selection::Below(roots) => {
-                let roots: HashSet<&WorkspaceId> = roots.iter().collect();
-                let paths = paths(self.on, self.namespace, &ids).await?;
-                let is_below = |path: &[WorkspaceId]| path.iter().any(|id| roots.contains(id));
-                paths.into_iter().map(|(id, path)| (id, is_below(&path))).collect()
-            }
-        })
-    }
+/// Whether each of some workspaces is selected.
+pub(super) async fn selected(
+    on: &Lease,
+    namespace: &Namespace,
+    selection: &Selection,
+    ids: Vec<WorkspaceId>,
+) -> Result<HashMap<WorkspaceId, bool>, StoreError> {
+    Ok(match selection {
+        Selection::All => ids.into_iter().map(|id| (id, true)).collect(),
+        Selection::These(these) => {
+            let these: HashSet<&WorkspaceId> = these.iter().collect();
+            ids.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
+        }
+        Selection::Below(roots) => {
+            let roots: HashSet<&WorkspaceId> = roots.iter().collect();
+            let paths = paths(on, namespace, &ids).await?;
+            let is_below = |path: &[WorkspaceId]| path.iter().any(|id| roots.contains(id));
+            paths.into_iter().map(|(id, path)| (id, is_below(&path))).collect()
+        }
+    })
 }

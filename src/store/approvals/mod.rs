@@ -20,6 +20,7 @@ pub mod erase;
 pub mod listing;
 pub(super) mod newest;
 pub(super) mod pending;
+pub mod stats;
 pub mod uses;
 
 /// Approvals that are read at once.

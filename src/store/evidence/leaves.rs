@@ -20,7 +20,7 @@ use crate::store::{StoreError, approvals::columns, client::rows::Columns};
 
 /// The events of approvals after an id, up to another.
 pub(in crate::store) const EVENTS: &str = "-- events_to_check(): by approval
-SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.stop_id::text, e.requester, e.budget_use::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.event_time, e.replace_time, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
@@ -29,7 +29,7 @@ ORDER BY e.namespace, e.approval_id, e.version";
 /// The columns of `events AS e` that `plain_event` reads.
 macro_rules! plain_columns {
     () => {
-        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.note, e.event_time, e.actor, e.batch_id,
+        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.event_time, e.actor, e.batch_id,
     e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
         e.replace_time)"
@@ -211,6 +211,7 @@ pub(in crate::store) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, S
         stop_id: columns.next()?,
         requester: columns.next()?,
         budget_use: columns.next::<Option<Json<_>>>()?.map(|Json(used)| used),
+        stop_aliases: columns.next::<Option<Json<_>>>()?.map(|Json(aliases)| aliases),
         note: columns.next()?,
         event_time: columns.next()?,
         actor: columns.next()?,

@@ -2,4 +2,5 @@
 
 pub(super) mod leaves;
 pub(super) mod proofs;
+mod tables;
 pub mod trees;

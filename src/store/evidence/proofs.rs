@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::{
     leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT},
+    tables,
     trees::Tree,
 };
 use crate::store::{Store, StoreError};
@@ -106,6 +107,7 @@ impl Store {
                 Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
             }
         }
+        tables::check(&client, name, &mut audit).await?;
         Ok(audit.end(checkpoints))
     }
 

@@ -88,7 +88,7 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 const EVENTS_AFTER: &str = concat!(
     "-- events_after(): a page of the log
 SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, ",
+    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, ",
     columns::request!("a."),
     ", ",
     columns::status_after_event!(),
@@ -252,6 +252,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let time: Timestamp = columns.next()?;
     let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
     let budget_use: Option<Json<_>> = columns.next()?;
+    let aliases: Option<Json<_>> = columns.next()?;
     let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::lifts(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
@@ -263,6 +264,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 stop_id,
                 workspace_id,
                 requester,
+                aliases: aliases.map(|Json(aliases)| aliases).unwrap_or_default(),
                 reason,
                 resumes,
                 actor,

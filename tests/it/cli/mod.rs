@@ -34,6 +34,7 @@ mod printing;
 mod reaching;
 mod reasons;
 mod signing_in;
+pub mod stats;
 mod status;
 mod watching;
 

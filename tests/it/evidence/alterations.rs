@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The owner of a database can switch off all that keeps it consistent.
-const DISABLE_PROTECTIONS: &str = "
+pub(super) const DISABLE_PROTECTIONS: &str = "
     SET session_replication_role = replica;
     DO $$
     DECLARE c record;
@@ -32,10 +32,11 @@ const DISABLE_PROTECTIONS: &str = "
     END $$";
 
 /// Another value for a column of each type.
-fn another(column: &str, kind: &str) -> String {
+pub(super) fn another(column: &str, kind: &str) -> String {
     match kind {
         "boolean" => format!("NOT {column}"),
-        "integer" | "bigint" => format!("{column} + 1000"),
+        "ARRAY" => format!("{column} || '{{x}}'"),
+        "integer" | "bigint" | "numeric" => format!("{column} + 1000"),
         "timestamp with time zone" => {
             format!("coalesce({column} + interval '1 microsecond', '2026-01-01')")
         }
@@ -48,7 +49,7 @@ fn another(column: &str, kind: &str) -> String {
 }
 
 /// The columns of a table, with their types.
-async fn columns(client: &Client, table: &str) -> Vec<(String, String)> {
+pub(super) async fn columns(client: &Client, table: &str) -> Vec<(String, String)> {
     let columns = "SELECT column_name::text, data_type::text FROM information_schema.columns
         WHERE table_schema = 'approval_authority' AND table_name = $1 ORDER BY ordinal_position";
     let rows = client.query(columns, &[&table]).await.expect("columns");

@@ -6,6 +6,7 @@ mod limits;
 mod owner_commands;
 mod receipts;
 mod signing;
+mod tables;
 
 use std::{
     path::{Path, PathBuf},

@@ -2,10 +2,17 @@
 
 use std::process::Output;
 
+use approval_client::proto::StopRequest;
 use tokio::process::Command;
 
 use super::{Site, new_key, one_operation};
-use crate::{cli::Person, harness::id};
+use crate::{
+    cli::Person,
+    documents::recipe,
+    harness::id,
+    policy::budgets::{refund, use_190},
+    server::policy_text,
+};
 
 fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [&output.stdout[..], &output.stderr[..]].concat();
@@ -80,6 +87,33 @@ async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
     }
     let (code, text) = code_and_output(&site.run(&["audit"]).await);
     assert_eq!(code, Some(0), "{text}");
+}
+
+#[tokio::test]
+async fn receipt_names_the_stop_and_the_exceeded_budget() {
+    let site = Site::new().await;
+    let server = site.server_with(&(policy_text() + &recipe("Budgets"))).await;
+    let backend = server.caller("backend").await;
+    use_190(&backend).await;
+    let approval = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
+    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    while site.database.count("SELECT count(*) FROM approval_authority.stops WHERE is_swept").await
+        == 0
+    {
+        crate::poll::pause().await;
+    }
+    site.until_signed().await;
+
+    site.run(&["receipt", &approval, "--output", "r.json"]).await;
+    let check = site.run(&["receipt", "check", "r.json", "--key", &site.key]).await;
+    let (_, text) = code_and_output(&check);
+    for words in [
+        "not covered by the budget \"small refunds\": 15 requested, 190 of 200 used since",
+        "tokens:alice ended the request with a stop: a drill",
+    ] {
+        assert!(text.contains(words), "{words}: {text}");
+    }
 }
 
 /// The same files that the unit tests check in Rust.

@@ -5,6 +5,7 @@ pub mod browser;
 mod deciding;
 mod groups;
 mod history;
+mod insights;
 mod night;
 mod openid;
 mod pages;

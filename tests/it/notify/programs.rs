@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use approval_client::proto::{
-    RequireApprovalRequest, Start, WatchApprovalsRequest, watch_approvals_response::Message,
+    DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, Start, StopRequest,
+    WatchApprovalsRequest, watch_approvals_response::Message,
 };
 use axum::http::StatusCode;
 use futures_util::future::join_all;
@@ -12,7 +13,10 @@ use serde_json::json;
 use super::{Endpoint, KEYS, Received, Receiver, check_signature};
 use crate::{
     database::Database,
+    documents::recipe,
     harness::{Caller, id, request},
+    policy::budgets::refund,
+    server::{Process, policy_text},
 };
 
 /// Asks, approves and consumes: three events.
@@ -68,6 +72,70 @@ async fn webhook_gets_every_event_once_and_in_order() {
     assert_eq!(received[0].json()["approval"]["title"], "Delete workspace w1");
 }
 
+#[tokio::test]
+async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
+    let database = Database::new().await;
+    let (mut all, mut some) = (Receiver::new().await, Receiver::new().await);
+    let headers = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&headers, "Authorization: Splunk s3cret\n").expect("written");
+    let audit = Endpoint::audit(&all);
+    let selection = "events = [\"ALLOWED\", \"RESUMED\"]\nworkspaces = [\"w2\"]";
+    let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
+    let config =
+        format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
+    let policy = policy_text() + &recipe("Budgets");
+    let server = Process::with_config(&database.url, &policy, &config).await;
+    until_followed(&database, "audit").await;
+    until_followed(&database, "some").await;
+    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let mut admin = server.caller("admin").await;
+    for workspace in ["w1", "w2"] {
+        backend.ask(refund(workspace, 5.0)).await.expect("allowed");
+    }
+    for (workspace, parent) in [("team", ""), ("w9", "team")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let delete = DeleteWorkspaceRequest { workspace_id: "team".to_owned(), ..Default::default() };
+    admin.workspaces.delete_workspace(delete).await.expect("deleted");
+    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
+    let stop = alice.approvals.stop(stop).await.expect("stopped").into_inner().stop;
+    let (stop_id, reason) = (stop.expect("the stop").id, "over".to_owned());
+    let resume = ResumeRequest { stop_id, reason, ..Default::default() };
+    alice.approvals.resume(resume).await.expect("resumed");
+
+    let expected =
+        ["ALLOWED", "ALLOWED", "WORKSPACE_MOVED", "WORKSPACE_DELETED", "STOPPED", "RESUMED"];
+    let mut ids = BTreeSet::new();
+    for (revision, kind) in (1..).zip(expected) {
+        let received = all.next().await;
+        let json = received.json();
+        assert_eq!(json["type"], format!("EVENT_TYPE_{kind}"), "{json}");
+        assert_eq!(json["revision"], format!("{revision}"), "{json}");
+        assert_eq!(json["namespace"], "default", "{json}");
+        assert_eq!(received.header("authorization"), "Splunk s3cret");
+        check_signature(&received, KEYS[0]);
+        assert!(ids.insert(received.header("webhook-id").to_owned()));
+    }
+    for revision in ["2", "6"] {
+        let received = some.next().await;
+        assert_eq!(received.json()["revision"], revision);
+        assert_eq!(received.header("authorization"), "");
+    }
+
+    // A subscriber can select the same types.
+    let (start, event_types) = (Start::Oldest.into(), vec![EventType::Resumed.into()]);
+    let watch = WatchApprovalsRequest { start, event_types, ..Default::default() };
+    let mut stream = alice.watch(watch).await.expect("a stream");
+    loop {
+        match stream.message().await.expect("a message").expect("no end").message {
+            Some(Message::Bookmark(_)) => {}
+            Some(Message::StopEvent(event)) if event.resumed => break,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(!server.stop().await.concat().contains("s3cret"));
+}
+
 /// Returns once a server has begun to notify an endpoint. Earlier events are not for it.
 pub async fn until_followed(database: &Database, endpoint: &str) {
     let cursors = format!(
@@ -82,7 +150,7 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let before = crate::server::Process::serve(&database.url).await;
+    let before = Process::serve(&database.url).await;
     before.caller("backend").await.require("before", "delete_workspace").await;
     before.stop().await;
 

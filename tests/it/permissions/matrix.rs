@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-const CALLS: [&str; 23] = [
+const CALLS: [&str; 24] = [
     "RequireApproval",
     "RequestApproval",
     "Decide",
@@ -35,6 +35,7 @@ const CALLS: [&str; 23] = [
     "GetApproval",
     "GetApproval of its own",
     "ListApprovals",
+    "GetStats",
     "WithdrawApproval",
     "WithdrawApproval of its own",
     "RevokeApproval",
@@ -104,7 +105,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
         "GetTraffic" => "ROLE_MISSING",
         "Resume" if role == "admin" && holds_in_the_namespace => "STOP_NOT_FOUND",
         "Resume" => "ROLE_MISSING",
-        "ListStops" => ok_if(reads && holds_in_the_namespace, "ROLE_MISSING"),
+        "ListStops" | "GetStats" => ok_if(reads && holds_in_the_namespace, "ROLE_MISSING"),
         "GetApproval" => ok_if(reads && holds, "APPROVAL_NOT_FOUND"),
         "GetApproval of its own" if role == "requester" => {
             ok_if(holds_in_the_namespace, "APPROVAL_NOT_FOUND")
@@ -278,6 +279,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             approvals.resume(request).await.map(|_| ok)
         }
         "ListStops" => approvals.list_stops(ListStopsRequest::default()).await.map(|_| ok),
+        "GetStats" => approvals.get_stats(proto::GetStatsRequest::default()).await.map(|_| ok),
         "GetPolicy" => approvals.get_policy(GetPolicyRequest {}).await.map(|_| ok),
         "GetStatus" => approvals.get_status(proto::GetStatusRequest::default()).await.map(|_| ok),
         "GetTraffic" => {

@@ -21,6 +21,7 @@ mod highlight;
 pub mod notices;
 pub mod parameters;
 pub mod record;
+pub mod stats;
 mod tree;
 
 /// Most open approvals that are counted for a stop.

@@ -92,14 +92,6 @@ impl EventKind {
     }
 }
 
-impl TryFrom<String> for EventKind {
-    type Error = String;
-
-    fn try_from(word: String) -> Result<Self, String> {
-        Self::parse(&word)
-    }
-}
-
 /// An event of an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -160,7 +152,54 @@ pub enum Entry {
     Allowed(AllowedEvent),
 }
 
+/// The type of an [`Entry`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryKind {
+    Approval(EventKind),
+    Allowed,
+    Stopped,
+    Resumed,
+    WorkspaceMoved,
+    WorkspaceDeleted,
+}
+
+impl TryFrom<String> for EntryKind {
+    type Error = String;
+
+    /// Parses the name that the type has in the database.
+    fn try_from(name: String) -> Result<Self, String> {
+        match (StopEvent::lifts(&name), WorkspaceEvent::deletes(&name)) {
+            (Some(false), _) => Ok(Self::Stopped),
+            (Some(true), _) => Ok(Self::Resumed),
+            (None, Some(false)) => Ok(Self::WorkspaceMoved),
+            (None, Some(true)) => Ok(Self::WorkspaceDeleted),
+            (None, None) if name == AllowedEvent::TYPE_NAME => Ok(Self::Allowed),
+            (None, None) => EventKind::parse(&name).map(Self::Approval),
+        }
+    }
+}
+
 impl Entry {
+    pub fn kind(&self) -> EntryKind {
+        match self {
+            Self::Approval(event) => EntryKind::Approval(event.kind),
+            Self::Allowed(_) => EntryKind::Allowed,
+            Self::Stop(event) if event.resumes => EntryKind::Resumed,
+            Self::Stop(_) => EntryKind::Stopped,
+            Self::Workspace(event) if event.is_deleted => EntryKind::WorkspaceDeleted,
+            Self::Workspace(_) => EntryKind::WorkspaceMoved,
+        }
+    }
+
+    pub fn time(&self) -> Timestamp {
+        match self {
+            Self::Approval(event) => event.time,
+            Self::Allowed(event) => event.time,
+            Self::Stop(event) => event.time,
+            Self::Workspace(event) => event.time,
+        }
+    }
+
     /// The event, if it is about an approval.
     pub fn of_approval(&self) -> Option<&Event> {
         if let Self::Approval(event) = self { Some(event) } else { None }

@@ -30,7 +30,7 @@ pub mod workspace;
 #[cfg(test)]
 mod model_tests;
 
-pub use event::{Entry, Event, EventKind};
+pub use event::{Entry, EntryKind, Event, EventKind};
 
 macro_rules! string_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal),+ $(,)? }) => {

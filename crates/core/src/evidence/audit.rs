@@ -1,10 +1,10 @@
 //! Checks a whole log: each event against its leaf in the tree, the tree against its signed
-//! checkpoint, and each approval against its events.
+//! checkpoint, and each approval, stop, denial and budget use against its events.
 
 use std::sync::Arc;
 
 use approval_api::names::{Principal, Text, WorkspaceId};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::{
@@ -12,6 +12,7 @@ use super::{
     checkpoint::Checkpoint,
     counts::Counts,
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
+    tables::{Deleted, ReplayedTables, TableRow},
     tree::{self, Hash, TILE_WIDTH, root_of},
     use_leaf,
 };
@@ -73,6 +74,9 @@ impl StoredPlainEvent<'_> {
 /// goes back, for example after a failover.
 const MAX_DELAY_MICROS: i64 = 60_000_000;
 
+/// `check_age()` lets retention delete nothing younger.
+const MIN_RETENTION_MICROS: i64 = 86_400_000_000;
+
 /// The revision under which errors in approvals sort: they are reported only if all events are
 /// intact.
 const AFTER_EVENTS: u64 = u64::MAX;
@@ -95,6 +99,11 @@ pub struct Log {
 }
 
 impl Log {
+    fn deleted(&self) -> Deleted {
+        let time = self.oldest_time.unwrap_or(i64::MAX).min(self.time - MIN_RETENTION_MICROS);
+        Deleted { revision: self.floor, time: time + MAX_DELAY_MICROS }
+    }
+
     /// Whether retention can have deleted events of an approval. It deletes the oldest first, and
     /// stops at the first event of an open approval.
     fn may_lack_events(&self, approval: &Approval) -> bool {
@@ -139,6 +148,7 @@ pub struct Audit {
     /// Which of the leaves after the floor have an event.
     seen: Vec<bool>,
     counts: Counts,
+    tables: ReplayedTables,
     /// The error at the lowest revision.
     first_error: Option<(u64, String)>,
 }
@@ -146,13 +156,20 @@ pub struct Audit {
 impl Audit {
     pub fn new(log: Arc<Log>) -> Self {
         let seen = vec![false; log.leaves.len().saturating_sub(log.floor as usize)];
-        Self { log, seen, counts: Counts::default(), first_error: None }
+        Self {
+            log,
+            seen,
+            counts: Counts::default(),
+            tables: ReplayedTables::default(),
+            first_error: None,
+        }
     }
 
     /// Adds what another reader has checked.
     pub fn add(&mut self, part: Self) {
         self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
         self.counts += part.counts;
+        self.tables.add_part(part.tables);
         if let Some((revision, why)) = part.first_error {
             self.record_error(revision, || why);
         }
@@ -187,7 +204,10 @@ impl Audit {
             (Some(approval), None) => self.record_error(AFTER_EVENTS, || {
                 format!("approval {} was added: it has no events", approval.id())
             }),
-            (Some(approval), Some(_)) => self.replay(approval, events),
+            (Some(approval), Some(first)) => {
+                self.tables.add_approval(approval, first.revision);
+                self.replay(approval, events);
+            }
         }
     }
 
@@ -203,6 +223,19 @@ impl Audit {
             *leaf_hash,
         );
         self.counts.erased += u64::from(event.private_hash.is_some());
+        self.tables.add_event(*revision, leaf);
+    }
+
+    /// Checks a row of `stops`, `denials` or `budget_uses`, after all events and parts.
+    pub fn check_row(&mut self, row: TableRow) {
+        if let Err(why) = self.tables.check(row, self.log.deleted()) {
+            self.record_error(AFTER_EVENTS, || why);
+        }
+    }
+
+    /// Notes a value in one of these tables that the service does not write.
+    pub fn unreadable_row(&mut self, table: &str, why: &str) {
+        self.record_error(AFTER_EVENTS, || format!("a row of {table} was altered: {why}"));
     }
 
     fn check_leaf(&mut self, event: &mut StoredEvent<'_>) {
@@ -311,6 +344,9 @@ impl Audit {
             self.record_error(newest, || {
                 format!("a revision between {signed} and {newest} is missing")
             });
+        }
+        if let Err(why) = self.tables.finish(SignedDuration::from_micros(MAX_DELAY_MICROS)) {
+            self.record_error(AFTER_EVENTS, || why);
         }
         if let Some((_, why)) = self.first_error {
             return Err(VerifyError::Altered(why));

@@ -218,6 +218,8 @@ pub struct PlainLeaf<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub budget_use: Option<Box<Use>>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop_aliases: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<&'a str>,
     #[serde(serialize_with = "jiff::fmt::serde::timestamp::microsecond::required::serialize")]
     pub event_time: Timestamp,
@@ -254,6 +256,7 @@ impl<'a> PlainLeaf<'a> {
             },
             Entry::Stop(event) => Self {
                 stop_id: Some(event.stop_id),
+                stop_aliases: Some(event.aliases.clone()).filter(|aliases| !aliases.is_empty()),
                 requester: event.requester.as_ref().map(OnBehalfOf::as_str),
                 note: Some(event.reason.as_str()),
                 ..plain(event.type_name(), Some(&event.actor), event.time)

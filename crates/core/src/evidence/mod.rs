@@ -20,6 +20,7 @@ pub mod receipt;
 mod receipt_text;
 pub mod replay;
 pub mod seal;
+pub mod tables;
 pub mod tree;
 pub mod use_leaf;
 

@@ -1,18 +1,27 @@
 //! A verified receipt in plain words.
+//!
+//! Each struct is taken apart field by field, so that the compiler asks for a sentence about a new
+//! one.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use approval_api::escape::{Sentence, Visible, quoted};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    leaf::{Leaf, Private},
+    leaf::{Leaf, LeafTerms, Private, PrivateRequest, StoredVerdict},
     receipt::{LIMITS, VerifiedReceipt},
 };
-use crate::approval::{Decision, EventKind, OperationResult};
+use crate::approval::{
+    Decision, EventKind, OperationResult,
+    budget::{Excess, Limit},
+};
 
 /// In the place of a name that was erased, or cut from the file. The proofs cannot tell which.
 const MISSING_NAME: &str = "someone (the name is not in this file)";
+
+/// The width of a time and the gap after it.
+const INDENT: usize = 25;
 
 impl fmt::Display for VerifiedReceipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -22,10 +31,13 @@ impl fmt::Display for VerifiedReceipt {
             "verified: these events are in the log {origin}, as signed at revision {size}\n"
         )?;
         for (leaf, private) in &self.events {
-            writeln!(f, "{}  {}", time(leaf.event_time), describe(leaf, private.as_ref()))?;
+            writeln!(f, "{}  {}", time(leaf.event_time), sentence(leaf, private.as_ref()))?;
+            for detail in details(leaf, private.as_ref()) {
+                writeln!(f, "{:INDENT$}{detail}", "")?;
+            }
         }
         if let Some(used) = &self.budget_use {
-            let lines = used.lines().join(&format!("\n{:25}", ""));
+            let lines = used.lines().join(&format!("\n{:INDENT$}", ""));
             writeln!(f, "{}  {lines}", time(used.leaf.event_time))?;
         }
         writeln!(f)?;
@@ -38,19 +50,40 @@ fn time(microseconds: i64) -> String {
     time.map_or_else(|_| microseconds.to_string(), |time| time.strftime("%F %T UTC").to_string())
 }
 
-fn describe(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
+fn duration(milliseconds: i64) -> String {
+    format!("{:#}", SignedDuration::from_millis(milliseconds))
+}
+
+fn names(names: impl Iterator<Item = impl AsRef<str>>, separator: &str) -> String {
+    names.map(|name| quoted(name.as_ref())).collect::<Vec<_>>().join(separator)
+}
+
+/// Who did what, and why.
+fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
     let who = match private {
         Some(Private { actor: Some(actor), .. }) => quoted(actor),
         Some(Private { actor: None, .. }) => "the authority".to_owned(),
         None => MISSING_NAME.to_owned(),
     };
-    let mut text = match leaf.r#type {
-        EventKind::Requested => return requested(leaf, private, &who),
-        EventKind::Escalated => {
+    let asked = private.and_then(|private| private.request.as_ref());
+    let text = match (leaf.r#type, &leaf.request) {
+        (EventKind::Requested, Some(terms)) => {
+            let person = asked.map(|asked| &asked.on_behalf_of).filter(|name| !name.is_empty());
+            let person = person.map(|name| format!(" for {}", quoted(name))).unwrap_or_default();
+            let (action, workspace) = (quoted(&terms.action), quoted(&terms.workspace_id));
+            format!("{who} requested {action} in {workspace}{person}")
+        }
+        (EventKind::Escalated, _) => {
             format!("{who} asked the approvers of {}", quoted(&leaf.workspace_id))
         }
-        EventKind::Expired => "the approval expired".to_owned(),
-        EventKind::ResultReported => match leaf.result {
+        // Only a stop gives an expiry an actor. Only a restore ends a request early without one.
+        (EventKind::Expired, _) => match private.map(|private| private.actor.is_some()) {
+            Some(true) => format!("{who} ended the request with a stop"),
+            _ if leaf.event_time >= leaf.expire_time => "the approval expired".to_owned(),
+            Some(false) => format!("{who} ended the request, because a backup was restored"),
+            None => format!("{who} ended the request before it expired"),
+        },
+        (EventKind::ResultReported, _) => match leaf.result {
             Some(OperationResult::Succeeded) => {
                 format!("{who} reported that the operation succeeded")
             }
@@ -59,38 +92,261 @@ fn describe(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
                 format!("{who} reported that the operation's result is unknown")
             }
         },
-        kind => format!("{who} {}", kind.description()),
+        (kind, _) => format!("{who} {}", kind.description()),
     };
-    let given = private.and_then(|private| private.verdicts.last());
-    let given = given.filter(|verdict| {
-        matches!(leaf.r#type, EventKind::Reviewed | EventKind::Approved | EventKind::Denied)
-            && (verdict.decision == Decision::Deny) == (leaf.r#type == EventKind::Denied)
-    });
-    let reason = given.map(|verdict| &verdict.reason).or(private.and_then(|p| p.note.as_ref()));
-    if let Some(reason) = reason.filter(|reason| !reason.is_empty()) {
-        // Writing to a string cannot fail.
-        let _ = write!(text, ": {}", Visible(reason));
+    let reason = verdict(leaf, private).map(|verdict| &verdict.reason);
+    let reason = reason.or(asked.map(|asked| &asked.reason));
+    match reason.or(private.and_then(|private| private.note.as_ref())) {
+        Some(reason) if !reason.is_empty() => format!("{text}: {}", Visible(reason)),
+        Some(_) | None => text,
     }
-    if let Some(path) = given.map(|verdict| &verdict.path).filter(|path| !path.is_empty()) {
-        let path: Vec<String> = path.iter().rev().map(|workspace| quoted(workspace)).collect();
-        let _ = write!(text, "\n{:25}as an approver of {}", "", path.join(" › "));
-    }
-    text
 }
 
-fn requested(leaf: &Leaf<'_>, private: Option<&Private<'_>>, who: &str) -> String {
-    let Some(terms) = &leaf.request else { return format!("{who} requested an operation") };
-    let mut text =
-        format!("{who} requested {} in {}", quoted(&terms.action), quoted(&terms.workspace_id));
-    if let Some(asked) = private.and_then(|private| private.request.as_ref()) {
-        if !asked.on_behalf_of.is_empty() {
-            let _ = write!(text, " for {}", quoted(&asked.on_behalf_of));
-        }
-        if !asked.reason.is_empty() {
-            let _ = write!(text, ": {}", Visible(&asked.reason));
-        }
-        let _ = write!(text, "\n{:25}with the context {}", "", Sentence(&asked.context));
+/// The verdict that the event recorded.
+fn verdict<'a>(leaf: &Leaf<'_>, private: Option<&'a Private<'a>>) -> Option<&'a StoredVerdict<'a>> {
+    private?.verdicts.last().filter(|verdict| {
+        matches!(leaf.r#type, EventKind::Reviewed | EventKind::Approved | EventKind::Denied)
+            && (verdict.decision == Decision::Deny) == (leaf.r#type == EventKind::Denied)
+    })
+}
+
+/// The facts that are new in this event and not in its sentence, one on each line.
+fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
+    let Leaf {
+        r#type: kind,
+        approval_id,
+        expire_time,
+        cooldown_end,
+        replace_time,
+        request,
+        // The sentences and the times of the events say these.
+        version: _,
+        state: _,
+        workspace_id: _,
+        event_time: _,
+        decide_time: _,
+        consume_time: _,
+        result: _,
+        // These only tie the event to the log.
+        batch_id: _,
+        private: _,
+    } = leaf;
+    let mut lines = Vec::new();
+    if let Some(Private {
+        consumed_key,
+        request,
+        salt: _,
+        actor: _,
+        note: _,
+        consumed_by: _,
+        verdicts: _,
+    }) = private
+    {
+        lines.extend(request.iter().flat_map(operation_details));
+        lines.extend(consumed_key.iter().map(|key| format!("idempotency key: {}", quoted(key))));
     }
-    let _ = write!(text, "\n{:25}approvers needed: {}", "", terms.approvals_required);
-    text
+    lines.extend(verdict(leaf, private).into_iter().flat_map(verdict_details));
+    if *kind == EventKind::Requested {
+        lines.extend(
+            replace_time.map(|since| {
+                format!("stale: another operation of its series ran at {}", time(since))
+            }),
+        );
+        lines.extend(request.iter().flat_map(terms_details));
+        lines.push(format!("expires undecided at {}", time(*expire_time)));
+        lines.push(format!("approval id: {approval_id}"));
+    }
+    if *kind == EventKind::Approved {
+        let verdicts = private.iter().flat_map(|private| &private.verdicts);
+        if verdicts.clone().count() > 1 {
+            let approvers = names(verdicts.map(|verdict| &verdict.approver), ", ");
+            lines.push(format!("all approvers: {approvers}"));
+        }
+        lines.push(format!("valid until {}", time(*expire_time)));
+    }
+    if *kind == EventKind::Denied {
+        lines.extend(cooldown_end.map(|end| format!("the same is refused until {}", time(end))));
+    }
+    lines
+}
+
+fn operation_details(asked: &PrivateRequest<'_>) -> impl Iterator<Item = String> + use<> {
+    let PrivateRequest {
+        requester_alias,
+        context,
+        request_hash,
+        denial_hash,
+        series_hash,
+        budget_excess,
+        // In the sentence.
+        requested_by: _,
+        on_behalf_of: _,
+        reason: _,
+    } = asked;
+    let lines = [
+        Some(format!("with the context {}", Sentence(context))),
+        requester_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
+        budget_excess.as_deref().map(over_budget),
+        Some(format!("request hash: {}", hex::encode(request_hash.0))),
+        denial_hash.map(|hash| format!("denial hash: {}", hex::encode(hash.0))),
+        series_hash.map(|hash| format!("series: {}", hex::encode(hash.0))),
+    ];
+    lines.into_iter().flatten()
+}
+
+fn over_budget(excess: &Excess) -> String {
+    let Excess { budget, limit, used, up_to, amount, since } = excess;
+    let since = since.map(|since| format!(" since {}", time(since.as_microsecond())));
+    let since = since.unwrap_or_default();
+    let why = match limit {
+        Limit::Sum => format!("{amount} requested, {used} of {up_to} used{since}"),
+        Limit::Calls => format!("{used} of {up_to} calls used{since}"),
+        Limit::Restore => format!("it counts as used up{since}, because a backup was restored"),
+        Limit::Blocked => "the operation was denied, revoked or stopped before".to_owned(),
+        Limit::OpenRequest => "another request for the operation was open".to_owned(),
+        Limit::Stale => "the request was stale".to_owned(),
+    };
+    format!("not covered by the budget {}: {why}", quoted(budget))
+}
+
+fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> {
+    let LeafTerms {
+        approvals_required,
+        self_approval,
+        approved_ttl_ms,
+        deny_cooldown_ms,
+        escalate_after_ms,
+        policy_digest,
+        recent_denials,
+        approvers_from,
+        condition,
+        first_request_time,
+        // In the sentence.
+        workspace_id: _,
+        action: _,
+        create_time: _,
+    } = terms;
+    let (ttl, cooldown) = (duration(*approved_ttl_ms), duration(*deny_cooldown_ms));
+    let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
+    let groups = names(approvers_from.iter(), ", ");
+    let lines = [
+        first_request_time.map(|first| format!("first requested at {}", time(first))),
+        (*recent_denials > 0).then(|| {
+            format!("denials of this action and workspace in the 24 hours before: {recent_denials}")
+        }),
+        Some(format!("approvers needed: {approvals_required}")),
+        (!groups.is_empty()).then(|| format!("at least one from each of: {groups}")),
+        self_approval.then(|| "the person it is for may approve".to_owned()),
+        condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
+        Some(format!("an approval lasts {ttl}, a denial {cooldown}")),
+        (!steps.is_empty()).then(|| format!("escalates after {}", steps.join(", "))),
+        Some(format!("policy digest: {}", Visible(policy_digest))),
+    ];
+    lines.into_iter().flatten()
+}
+
+fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> + use<> {
+    // The others are in the sentence.
+    let StoredVerdict {
+        approver_alias,
+        path,
+        groups,
+        approver: _,
+        decision: _,
+        reason: _,
+        verdict_time: _,
+    } = verdict;
+    let (path, groups) = (names(path.iter().rev(), " › "), names(groups.iter(), ", "));
+    let lines = [
+        approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
+        (!path.is_empty()).then(|| format!("as an approver of {path}")),
+        (!groups.is_empty()).then(|| format!("as a member of {groups}")),
+    ];
+    lines.into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const HOUR: i64 = 3_600_000_000;
+
+    /// The text of an event with these fields, in the first hour of 1970.
+    fn printed(fields: &Value, private: Value) -> String {
+        let id = uuid::Uuid::from_u128(7);
+        let mut leaf = json!({"approval_id": id, "version": 1, "state": "PENDING", "workspace_id": "w1",
+            "event_time": 0, "expire_time": HOUR, "batch_id": id, "private": "00".repeat(32)});
+        leaf.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let leaf: Leaf<'_> = serde_json::from_value(leaf).unwrap();
+        let private: Option<Private<'_>> = serde_json::from_value(private).unwrap();
+        let private = private.as_ref();
+        [vec![sentence(&leaf, private)], details(&leaf, private)].concat().join("\n")
+    }
+
+    #[test]
+    fn request_prints_every_fact() {
+        let leaf = json!({"type": "REQUESTED", "replace_time": 2 * HOUR, "request": {
+            "workspace_id": "w1", "action": "refund", "approvals_required": 2, "self_approval": true,
+            "approved_ttl_ms": 900_000, "deny_cooldown_ms": 3_600_000, "escalate_after_ms": [60_000],
+            "policy_digest": "00ff", "recent_denials": 3, "create_time": 0, "approvers_from": ["corp:finance"],
+            "condition": "context.amount > 20", "first_request_time": 3 * HOUR}});
+        let private = json!({"salt": null, "actor": "corp:7", "request": {
+            "requested_by": "corp:7", "requester_alias": "bot", "on_behalf_of": "sam", "reason": "late",
+            "context": "{}", "request_hash": "aa".repeat(32), "denial_hash": "bb".repeat(32), "series_hash": "cc".repeat(32),
+            "budget_excess": {"budget": "refunds", "limit": "sum", "used": "190", "up_to": "200", "amount": "15",
+                "since": "1970-01-01T04:00:00Z"}}});
+        let [request, denial, series] = ["aa", "bb", "cc"].map(|byte| byte.repeat(32));
+        let expected = format!(
+            "corp:7 requested refund in w1 for sam: late
+with the context {{}}
+also known as bot
+not covered by the budget refunds: 15 requested, 190 of 200 used since 1970-01-01 04:00:00 UTC
+request hash: {request}
+denial hash: {denial}
+series: {series}
+stale: another operation of its series ran at 1970-01-01 02:00:00 UTC
+first requested at 1970-01-01 03:00:00 UTC
+denials of this action and workspace in the 24 hours before: 3
+approvers needed: 2
+at least one from each of: corp:finance
+the person it is for may approve
+under the case context.amount > 20
+an approval lasts 15m, a denial 1h
+escalates after 1m
+policy digest: 00ff
+expires undecided at 1970-01-01 01:00:00 UTC
+approval id: 00000000-0000-0000-0000-000000000007"
+        );
+        assert_eq!(printed(&leaf, private), expected);
+    }
+
+    #[test]
+    fn denial_prints_the_approver_and_the_cooldown() {
+        let leaf = json!({"type": "DENIED", "cooldown_end": HOUR});
+        let private = json!({"salt": null, "actor": "corp:1", "verdicts": [{"approver": "corp:1", "approver_alias": "kim",
+            "decision": "DENY", "reason": "no", "verdict_time": 0, "path": ["w1", "team"], "groups": ["corp:finance"]}]});
+        let expected = "corp:1 denied it: no
+also known as kim
+as an approver of team › w1
+as a member of corp:finance
+the same is refused until 1970-01-01 01:00:00 UTC";
+        assert_eq!(printed(&leaf, private), expected);
+    }
+
+    #[test]
+    fn only_a_request_that_ran_out_of_time_is_called_expired() {
+        let stopped = json!({"salt": null, "actor": "corp:alice", "note": "a drill"});
+        for (event_time, private, expected) in [
+            (0, stopped, "corp:alice ended the request with a stop: a drill"),
+            (0, json!({"salt": null}), "because a backup was restored"),
+            (0, Value::Null, "(the name is not in this file) ended the request before it expired"),
+            (HOUR, json!({"salt": null}), "the approval expired"),
+            (HOUR, Value::Null, "the approval expired"),
+        ] {
+            let text = printed(&json!({"type": "EXPIRED", "event_time": event_time}), private);
+            assert!(text.ends_with(expected), "{text}");
+        }
+    }
 }

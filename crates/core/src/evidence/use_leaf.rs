@@ -82,6 +82,7 @@ pub fn texts(
         parent_id: None,
         moved_from: None,
         stop_id: None,
+        stop_aliases: None,
         requester,
         budget_use: Some(used),
         note,

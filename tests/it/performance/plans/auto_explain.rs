@@ -37,6 +37,9 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "role_exists",
     "share_snapshot",
     "plain_events_to_check",
+    "stops_to_check",
+    "denials_to_check",
+    "uses_to_check",
 ];
 
 /// The databases of all tests share a log, and it does not say of which a statement is.

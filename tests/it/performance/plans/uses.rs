@@ -78,6 +78,10 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     // After a restore, no budget allows anything, so no list has read a use.
     let (default, unknown) = (Namespace::default_namespace(), uuid::Uuid::nil());
     database.store().budget_use(&default, unknown).await.expect("looked up");
+    for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
+        let request = approval_client::proto::GetStatsRequest::default();
+        caller.approvals.get_stats(request).await.expect("counted");
+    }
     streams(&viewer, of_subtree).await;
 
     admin.put_workspace("new", "w3").await.expect("put");

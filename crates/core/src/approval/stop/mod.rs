@@ -13,7 +13,7 @@ use super::{
 pub mod target;
 
 /// Stands for all workspaces of an organisation.
-const EVERYWHERE: &str = "*";
+pub(crate) const EVERYWHERE: &str = "*";
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
 /// issuer may have this name.
@@ -44,6 +44,9 @@ pub struct StopEvent {
     pub workspace_id: WorkspaceId,
     /// As in [`Stop::requester`].
     pub requester: Option<OnBehalfOf>,
+    /// The [keys](Target::keys) of that name under the policy of the time, so that an audit can
+    /// check the stop's row. Empty if the event lifts the stop.
+    pub aliases: Vec<String>,
     /// The reason of this event.
     pub reason: Text,
     /// Whether the event lifts the stop.
@@ -70,6 +73,7 @@ impl Stop {
             stop_id: self.id,
             workspace_id: self.workspace_id.clone(),
             requester: self.requester.clone(),
+            aliases: Vec::new(),
             reason: self.reason.clone(),
             resumes: false,
             actor: self.stopped_by.clone(),

@@ -1,0 +1,84 @@
+//! `stats`.
+
+use approval_api::{
+    display::{
+        record::parse_time,
+        stats::{ACTION_HEADINGS, action_cells, duration, period, warnings},
+    },
+    escape::{Sentence, quoted},
+};
+use approval_client::proto::{self, GetStatsRequest, GetStatsResponse};
+use clap::Args;
+use jiff::Timestamp;
+
+use super::{
+    authority::CommonArgs, exit::CommandFailure, list::WorkspaceFilter, output::print_stderr,
+    table::Table,
+};
+
+#[derive(Args)]
+#[command(after_help = "\
+A request counts on the UTC day on which it was made. The JSON output also has the figures of each day.
+
+Examples:
+  approval-authority stats
+  approval-authority stats --since 2026-10-01 --until 2027-01-01
+  approval-authority stats --workspace acme --descendants --output json")]
+pub struct Stats {
+    /// The start of the period: a UTC date, or a time with an offset. Default: 30 days before its
+    /// end.
+    #[arg(long, value_name = "DATE", value_parser = parse_time)]
+    since: Option<Timestamp>,
+    /// The end of the period, exclusive. Default: the end of today, UTC.
+    #[arg(long, value_name = "DATE", value_parser = parse_time)]
+    until: Option<Timestamp>,
+    #[command(flatten)]
+    workspace_filter: WorkspaceFilter,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl Stats {
+    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let authority = connection.open().await?;
+        let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
+        let time = |time: Timestamp| std::time::SystemTime::from(time).into();
+        let request = GetStatsRequest {
+            namespace: authority.namespace.clone(),
+            workspace_ids,
+            include_descendants,
+            since_time: self.since.map(time),
+            until_time: self.until.map(time),
+        };
+        let stats = authority.call(request, async |mut api, it| api.get_stats(it).await).await?;
+        output.print(&stats, || describe(&stats))?;
+        warnings(&stats).iter().for_each(|warning| print_stderr(warning));
+        Ok(())
+    }
+}
+
+fn describe(stats: &GetStatsResponse) -> String {
+    if stats.actions.is_empty() {
+        return format!("{}: no requests\n", period(stats));
+    }
+    let total = stats.total.unwrap_or_default();
+    let proto::Stats { requests, approved, denied, expired, cancelled, pending, .. } = total;
+    let (median, p90) = (duration(total.decision_median), duration(total.decision_p90));
+    let headings = ACTION_HEADINGS.map(str::to_uppercase);
+    let mut table = Table::new(headings.each_ref().map(String::as_str));
+    let mut hints = String::new();
+    for action in &stats.actions {
+        table.row(action_cells(action));
+        let name = quoted(&action.action);
+        hints.extend(action.hints.iter().map(|hint| format!("{name}: {}\n", Sentence(hint))));
+    }
+    let gap = if hints.is_empty() { "" } else { "\n" };
+    format!(
+        "{}\n\
+        requests: {requests} ({approved} approved, {denied} denied, {expired} expired, {cancelled} cancelled, {pending} pending)\n\
+        time to a decision: median {median}, 90th percentile {p90}\n\n\
+        {table}{gap}{hints}",
+        period(stats)
+    )
+}

@@ -1,0 +1,245 @@
+//! Counts the requests of a period by outcome, per day and per action.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use jiff::{SignedDuration, Timestamp, civil::Date, tz::Offset};
+
+use crate::approval::{OperationResult, State};
+
+const DAY: SignedDuration = SignedDuration::from_hours(24);
+
+const DEFAULT_PERIOD_DAYS: i32 = 30;
+
+/// The retention that `init` writes.
+pub const MAX_PERIOD_DAYS: i32 = 400;
+
+/// Most actions that are counted separately. Requesters can invent any number of them.
+const MAX_ACTIONS: usize = 200;
+
+/// A request or a budget use, as far as it is counted.
+#[derive(Clone, Copy, Debug)]
+pub struct Record<'a> {
+    pub action: &'a str,
+    /// When it was requested.
+    pub time: Timestamp,
+    /// `None`: a budget allowed the operation.
+    pub status: Option<Status>,
+}
+
+/// What has become of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Status {
+    pub state: State,
+    pub decide_time: Option<Timestamp>,
+    /// Whether a principal closed it. An expired request was then ended by a stop.
+    pub is_closed_by_principal: bool,
+    pub result: Option<OperationResult>,
+}
+
+/// The fields of the message `Stats` in the API, which defines them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub approved: u32,
+    pub denied: u32,
+    pub expired: u32,
+    pub cancelled: u32,
+    pub pending: u32,
+    pub used: u32,
+    pub unused: u32,
+    pub failed: u32,
+    pub budget_uses: u32,
+    decision_seconds: Vec<u32>,
+}
+
+/// The figures of a period. They take 12 bytes for each decided request.
+#[derive(Clone, Debug)]
+pub struct Stats {
+    pub period: Range<Timestamp>,
+    pub total: Tally,
+    /// Every UTC day of the period.
+    pub days: BTreeMap<Date, Tally>,
+    /// The empty name stands for all actions beyond the limit.
+    pub actions: BTreeMap<String, Tally>,
+}
+
+/// The period between two times. By default it ends at the next midnight, UTC, and lasts 30 days.
+/// The error completes a sentence about `since`.
+pub fn period(
+    since: Option<Timestamp>,
+    until: Option<Timestamp>,
+    now: Timestamp,
+) -> Result<Range<Timestamp>, String> {
+    let midnight = || Offset::UTC.to_timestamp(day(now).tomorrow().ok()?.into()).ok();
+    let until = until.or_else(midnight).unwrap_or(now);
+    let since = since.or_else(|| until.checked_sub(DAY * DEFAULT_PERIOD_DAYS).ok());
+    match since {
+        Some(since) if until.duration_since(since) > DAY * MAX_PERIOD_DAYS => {
+            Err(format!("must be at most {MAX_PERIOD_DAYS} days before the end of the period"))
+        }
+        Some(since) if since < until => Ok(since..until),
+        Some(_) | None => Err("must be before the end of the period".to_owned()),
+    }
+}
+
+fn day(time: Timestamp) -> Date {
+    Offset::UTC.to_datetime(time).date()
+}
+
+impl Tally {
+    pub fn requests(&self) -> u32 {
+        self.approved + self.denied + self.expired + self.cancelled + self.pending
+    }
+
+    /// A percentile of the seconds to a decision, by the nearest-rank method. `None` if nothing was
+    /// decided. `percent` is from 1 to 100.
+    pub fn decision_percentile(&mut self, percent: usize) -> Option<u32> {
+        let index = (self.decision_seconds.len() * percent).div_ceil(100).checked_sub(1)?;
+        Some(*self.decision_seconds.select_nth_unstable(index).1)
+    }
+
+    fn add(&mut self, record: &Record<'_>) {
+        let Some(Status { state, decide_time, is_closed_by_principal, result }) = record.status
+        else {
+            self.budget_uses += 1;
+            return;
+        };
+        match (state, decide_time) {
+            (State::Pending, _) => self.pending += 1,
+            (State::Denied, _) => self.denied += 1,
+            (State::Approved, _) => self.approved += 1,
+            (State::Consumed, _) => {
+                self.approved += 1;
+                self.used += 1;
+                self.failed += u32::from(result == Some(OperationResult::Failed));
+            }
+            (State::Revoked, _) | (State::Expired | State::Withdrawn, Some(_)) => {
+                self.approved += 1;
+                self.unused += 1;
+            }
+            (State::Expired, None) if !is_closed_by_principal => self.expired += 1,
+            (State::Expired | State::Withdrawn, None) => self.cancelled += 1,
+        }
+        // After a failover, the clock can go back.
+        let seconds = decide_time.map(|time| time.duration_since(record.time).as_secs().max(0));
+        self.decision_seconds.extend(seconds.map(|seconds| seconds.try_into().unwrap_or(u32::MAX)));
+    }
+}
+
+impl Stats {
+    /// Empty figures for a period from [`period`].
+    pub fn new(period: Range<Timestamp>) -> Self {
+        let last = period.end.checked_sub(SignedDuration::from_nanos(1)).unwrap_or(period.end);
+        let days = std::iter::successors(Some(day(period.start)), |day| day.tomorrow().ok());
+        let days = days.take_while(|one| *one <= day(last)).map(|day| (day, Tally::default()));
+        Self { days: days.collect(), period, total: Tally::default(), actions: BTreeMap::new() }
+    }
+
+    /// Counts a record if it is in the period.
+    pub fn add(&mut self, record: &Record<'_>) {
+        if !self.period.contains(&record.time) {
+            return;
+        }
+        self.total.add(record);
+        self.days.entry(day(record.time)).or_default().add(record);
+        if let Some(tally) = self.actions.get_mut(record.action) {
+            return tally.add(record);
+        }
+        let name = if self.actions.len() < MAX_ACTIONS { record.action } else { "" };
+        self.actions.entry(name.to_owned()).or_default().add(record);
+    }
+
+    /// Shortens the period, because nothing before `since` was counted.
+    pub fn truncate(&mut self, since: Timestamp) {
+        self.period.start = since.clamp(self.period.start, self.period.end);
+        self.days = self.days.split_off(&day(self.period.start));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> Timestamp {
+        text.parse().unwrap()
+    }
+
+    fn week() -> Stats {
+        Stats::new(at("2026-12-01T00:00Z")..at("2026-12-08T00:00Z"))
+    }
+
+    fn request(state: State, decided_after: Option<i64>, by: bool) -> Record<'static> {
+        let time = at("2026-12-02T23:59:59Z");
+        let decide_time = decided_after.map(|seconds| time + SignedDuration::from_secs(seconds));
+        let status = Status { state, decide_time, is_closed_by_principal: by, result: None };
+        Record { action: "deploy", time, status: Some(status) }
+    }
+
+    #[test]
+    fn each_request_has_one_outcome() {
+        for (state, decided, by, expected) in [
+            (State::Pending, None, false, [0, 0, 0, 0, 1, 0, 0]),
+            (State::Approved, Some(1), false, [1, 0, 0, 0, 0, 0, 0]),
+            (State::Consumed, Some(1), false, [1, 0, 0, 0, 0, 1, 0]),
+            (State::Denied, Some(1), false, [0, 1, 0, 0, 0, 0, 0]),
+            (State::Revoked, Some(1), true, [1, 0, 0, 0, 0, 0, 1]),
+            (State::Expired, Some(1), false, [1, 0, 0, 0, 0, 0, 1]),
+            (State::Withdrawn, Some(1), true, [1, 0, 0, 0, 0, 0, 1]),
+            (State::Expired, None, false, [0, 0, 1, 0, 0, 0, 0]),
+            (State::Expired, None, true, [0, 0, 0, 1, 0, 0, 0]),
+            (State::Withdrawn, None, true, [0, 0, 0, 1, 0, 0, 0]),
+        ] {
+            let mut t = Tally::default();
+            t.add(&request(state, decided, by));
+            let counts =
+                [t.approved, t.denied, t.expired, t.cancelled, t.pending, t.used, t.unused];
+            assert_eq!((counts, t.requests()), (expected, 1), "{state:?} {decided:?} {by}");
+        }
+    }
+
+    #[test]
+    fn percentiles_use_the_nearest_rank() {
+        let mut tally = Tally::default();
+        assert_eq!(tally.decision_percentile(50), None);
+        for seconds in [9, -5, 3, 1000, 5, 7, 2, 8, 4, 6] {
+            tally.add(&request(State::Denied, Some(seconds), false));
+        }
+        let percentiles = [1, 50, 90, 91].map(|percent| tally.decision_percentile(percent));
+        assert_eq!(percentiles, [0, 5, 9, 1000].map(Some));
+    }
+
+    #[test]
+    fn period_includes_its_start_and_excludes_its_end() {
+        let mut stats = week();
+        for time in ["2026-11-30T23:59:59.999999Z", "2026-12-01T00:00Z", "2026-12-08T00:00Z"] {
+            stats.add(&Record { action: "refund", time: at(time), status: None });
+        }
+        let uses: Vec<u32> = stats.days.values().map(|day| day.budget_uses).collect();
+        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0], 0));
+        stats.truncate(at("2026-12-06T12:00Z"));
+        assert_eq!((stats.days.len(), stats.period.start), (2, at("2026-12-06T12:00Z")));
+    }
+
+    #[test]
+    fn period_has_a_default_and_a_limit() {
+        let now = at("2026-12-30T09:00Z");
+        assert_eq!(period(None, None, now), Ok(at("2026-12-01T00:00Z")..at("2026-12-31T00:00Z")));
+        assert!(period(Some(now - DAY * 400), Some(now), now).is_ok());
+        for (since, until) in [(now - DAY * 401, now), (now, now), (Timestamp::MIN, Timestamp::MAX)]
+        {
+            assert!(period(Some(since), Some(until), now).is_err(), "{since} {until}");
+        }
+        assert!(period(None, Some(Timestamp::MIN), now).is_err());
+        assert!(Stats::new(period(None, Some(Timestamp::MAX), now).unwrap()).days.len() <= 31);
+    }
+
+    #[test]
+    fn actions_beyond_the_limit_share_one_entry() {
+        let mut stats = week();
+        for number in (0..300).chain([0]) {
+            let action = &format!("a{number}");
+            stats.add(&Record { action, ..request(State::Pending, None, false) });
+        }
+        let counts = (stats.actions.len(), stats.actions[""].pending, stats.actions["a0"].pending);
+        assert_eq!(counts, (MAX_ACTIONS + 1, 100, 2));
+    }
+}

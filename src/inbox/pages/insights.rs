@@ -1,0 +1,177 @@
+//! Insights: which requests deserve a person's time, and which do not.
+
+use std::sync::Arc;
+
+use approval_api::{
+    display::stats::{self, ACTION_HEADINGS, duration, share},
+    proto::{DayStats, GetStatsRequest, GetStatsResponse},
+};
+use approval_core::error::Error;
+use askama::Template;
+use axum::{extract::State, http::StatusCode, response::Response};
+use jiff::{ToSpan, civil::Date, tz::Offset};
+
+use crate::{
+    auth::permissions::Rpc,
+    inbox::{
+        Inbox,
+        auth::session::CurrentUser,
+        form::FormFields,
+        view::{
+            chart::{Chart, OUTCOMES, Shape, outcomes},
+            layout::{Layout, Problem, render},
+        },
+    },
+    proto::{convert::timestamp, links::link},
+};
+
+/// The periods with a link of their own, in days up to today.
+const PRESET_DAYS: [i32; 3] = [7, 30, 90];
+
+#[derive(Template)]
+#[template(path = "insights.html")]
+struct InsightsPage {
+    layout: Layout,
+    /// The values of the form. `to` is the last day of the period.
+    from: String,
+    to: String,
+    workspace: String,
+    /// The days, the link, and whether it is the current period.
+    presets: Vec<(i32, String, bool)>,
+    period: String,
+    warnings: Vec<String>,
+    /// Labels and figures.
+    totals: [(&'static str, String); 4],
+    /// Actions and their hints.
+    hints: Vec<(String, String)>,
+    actions: Table,
+    sections: [ChartSection; 2],
+}
+
+/// The first cell of a row is its heading.
+struct Table {
+    label: &'static str,
+    headings: Vec<&'static str>,
+    rows: Vec<Vec<String>>,
+}
+
+struct ChartSection {
+    title: &'static str,
+    /// The CSS class and the name of each series.
+    legend: Vec<(String, &'static str)>,
+    chart: Chart,
+    table: Table,
+}
+
+pub(in crate::inbox) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    query: FormFields,
+) -> Result<Response, Problem> {
+    let problem = |error| user.problem(&error);
+    let workspace = query.get("workspace");
+    let request = GetStatsRequest {
+        namespace: user.namespace.to_string(),
+        workspace_ids: Vec::from_iter((!workspace.is_empty()).then(|| workspace.to_owned())),
+        include_descendants: true,
+        since_time: midnight(&query, "from", 0).map_err(problem)?,
+        until_time: midnight(&query, "to", 1).map_err(problem)?,
+    };
+    let caller = user.caller.calling(Rpc::GetStats);
+    let stats = inbox.service.clone().stats(caller, request).await.map_err(problem)?;
+    let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
+    let (from, to) = (date(stats.days.first()), date(stats.days.last()));
+    let today = Offset::UTC.to_datetime(user.now).date();
+    let presets = PRESET_DAYS.map(|days| {
+        let first = today.saturating_sub((days - 1).days()).to_string();
+        let fields = [("from", first.as_str()), ("workspace", workspace)];
+        let fields = Vec::from_iter(fields.into_iter().filter(|(_, value)| !value.is_empty()));
+        let is_current = first == from && today.to_string() == to;
+        (days, link("/insights", &user.namespace, &fields), is_current)
+    });
+    let total = stats.total.unwrap_or_default();
+    let hints = stats
+        .actions
+        .iter()
+        .flat_map(|action| action.hints.iter().map(|hint| (action.action.clone(), hint.clone())));
+    let page = InsightsPage {
+        layout: user.layout("Insights", "/insights"),
+        from,
+        to,
+        workspace: workspace.to_owned(),
+        presets: presets.into(),
+        period: stats::period(&stats),
+        warnings: stats::warnings(&stats),
+        totals: [
+            ("Requests", total.requests.to_string()),
+            ("Approved", share(total.approved, total.requests)),
+            ("Median decision time", duration(total.decision_median)),
+            ("Allowed by budgets", total.budget_uses.to_string()),
+        ],
+        hints: hints.collect(),
+        actions: Table {
+            label: "Figures for each action",
+            headings: ACTION_HEADINGS.into(),
+            rows: stats.actions.iter().map(|action| stats::action_cells(action).into()).collect(),
+        },
+        sections: [requests(&stats), decision_times(&stats)],
+    };
+    Ok(render(StatusCode::OK, &page))
+}
+
+/// The start of the UTC day that is `days_later` than the date in a field.
+fn midnight(
+    query: &FormFields,
+    field: &str,
+    days_later: i32,
+) -> Result<Option<prost_types::Timestamp>, Error> {
+    let text = query.get(field);
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let date = text.parse::<Date>().and_then(|date| date.checked_add(days_later.days()));
+    let time = date.and_then(|date| Offset::UTC.to_timestamp(date.into()));
+    let time = time.map_err(|_| Error::invalid(field, "must be a date such as 2026-10-01"))?;
+    Ok(Some(timestamp(time)))
+}
+
+fn requests(stats: &GetStatsResponse) -> ChartSection {
+    let row = |day: &DayStats| {
+        let stats = day.stats.unwrap_or_default();
+        let counts = [stats.requests].into_iter().chain(outcomes(&stats));
+        [day.date.clone()].into_iter().chain(counts.map(|count| count.to_string())).collect()
+    };
+    ChartSection {
+        title: "Requests per day",
+        legend: OUTCOMES.map(|name| (name.to_lowercase(), name)).into(),
+        chart: Chart::requests(&stats.days),
+        table: Table {
+            label: "Figures of requests per day",
+            headings: ["Day", "Requests"].into_iter().chain(OUTCOMES).collect(),
+            rows: stats.days.iter().map(row).collect(),
+        },
+    }
+}
+
+fn decision_times(stats: &GetStatsResponse) -> ChartSection {
+    let row = |day: &DayStats| {
+        let stats = day.stats.unwrap_or_default();
+        let decided = (stats.approved + stats.denied).to_string();
+        vec![
+            day.date.clone(),
+            decided,
+            duration(stats.decision_median),
+            duration(stats.decision_p90),
+        ]
+    };
+    ChartSection {
+        title: "Time to a decision",
+        legend: vec![("median".to_owned(), "Median"), ("p90".to_owned(), "90th percentile")],
+        chart: Chart::decision_times(&stats.days),
+        table: Table {
+            label: "Figures of the time to a decision",
+            headings: vec!["Day", "Decided", "Median", "90th percentile"],
+            rows: stats.days.iter().map(row).collect(),
+        },
+    }
+}

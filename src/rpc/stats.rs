@@ -1,0 +1,91 @@
+//! `GetStats`.
+
+use std::{cmp::Reverse, sync::Arc, time::Duration};
+
+use approval_api::{display::stats::hints, names::WorkspaceId, proto};
+use approval_core::{
+    error::Error,
+    stats::{self, Stats, Tally},
+};
+
+use super::{ApprovalService, read::select};
+use crate::{
+    auth::Caller,
+    proto::{convert::timestamp, fields::FieldParser},
+    store::approvals::stats::Counted,
+};
+
+/// Counting stops after this time, so that the response arrives within the terminal's 5 seconds.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl ApprovalService {
+    pub(crate) async fn stats(
+        self: Arc<Self>,
+        caller: Caller,
+        request: proto::GetStatsRequest,
+    ) -> Result<proto::GetStatsResponse, Error> {
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let workspaces =
+            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+        let period = fields.period(request.since_time, request.until_time);
+        let (Some(namespace), Some(workspaces), Some(period)) = (namespace, workspaces, period)
+        else {
+            return Err(fields.into_error());
+        };
+        let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        let store = self.store.for_reader(&caller.principal);
+        let period = stats::period(period.since, period.until, store.clock().await?)
+            .map_err(|why| Error::invalid("since_time", why))?;
+        let selection =
+            select(&store, &namespace, &scope, &workspaces, request.include_descendants).await?;
+        let counted = store.stats(&namespace, &selection, period, COUNT_TIMEOUT).await?;
+        caller.check_again()?;
+        Ok(response(counted))
+    }
+}
+
+fn response(counted: Counted) -> proto::GetStatsResponse {
+    let Stats { period, total, days, actions } = counted.stats;
+    let mut actions = Vec::from_iter(actions);
+    actions.sort_by_key(|(name, tally)| (name.is_empty(), Reverse(tally.requests())));
+    let actions = actions.into_iter().map(|(action, tally)| {
+        let stats = figures(tally);
+        let hints = if action.is_empty() { Vec::new() } else { hints(&stats) };
+        proto::ActionStats { action, stats: Some(stats), hints }
+    });
+    let days = days.into_iter().map(|(date, tally)| proto::DayStats {
+        date: date.to_string(),
+        stats: Some(figures(tally)),
+    });
+    proto::GetStatsResponse {
+        since_time: Some(timestamp(period.start)),
+        until_time: Some(timestamp(period.end)),
+        total: Some(figures(total)),
+        days: days.collect(),
+        actions: actions.collect(),
+        truncated: counted.is_truncated,
+        deleted_until_time: counted.deleted_until.map(timestamp),
+    }
+}
+
+fn figures(mut tally: Tally) -> proto::Stats {
+    let [decision_median, decision_p90] = [50, 90].map(|percent| {
+        let seconds = tally.decision_percentile(percent)?.into();
+        Some(prost_types::Duration { seconds, nanos: 0 })
+    });
+    proto::Stats {
+        requests: tally.requests().cast_signed(),
+        approved: tally.approved.cast_signed(),
+        denied: tally.denied.cast_signed(),
+        expired: tally.expired.cast_signed(),
+        cancelled: tally.cancelled.cast_signed(),
+        pending: tally.pending.cast_signed(),
+        used: tally.used.cast_signed(),
+        unused: tally.unused.cast_signed(),
+        failed: tally.failed.cast_signed(),
+        budget_uses: tally.budget_uses.cast_signed(),
+        decision_median,
+        decision_p90,
+    }
+}

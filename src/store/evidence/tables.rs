@@ -1,0 +1,91 @@
+//! Reads `stops`, `denials` and `budget_uses` for an audit.
+
+use std::pin::pin;
+
+use approval_core::evidence::{
+    audit::Audit,
+    tables::{DenialRow, StopRow, TableRow, Totals, UseRow},
+};
+use futures_util::TryStreamExt;
+use tokio_postgres::Client;
+
+use crate::store::{StoreError, client::rows::Columns};
+
+const STOPS: &str = "-- stops_to_check()
+SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept, s.is_over
+FROM approval_authority.stops AS s WHERE s.namespace = $1";
+
+const DENIALS: &str = "-- denials_to_check()
+SELECT d.approval_id, encode(d.denial_hash, 'hex'), d.workspace_id, d.action, d.deny_time, d.cooldown_end
+FROM approval_authority.denials AS d WHERE d.namespace = $1";
+
+const USES: &str = "-- uses_to_check(): in the order of their running totals
+SELECT u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, u.use_time, u.end_time, u.key,
+    encode(u.request_hash, 'hex'), u.on_behalf_of, u.total_amount::text, u.total_calls
+FROM approval_authority.budget_uses AS u WHERE u.namespace = $1
+ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision";
+
+type ReadRow = fn(Columns<'_>) -> Result<TableRow, StoreError>;
+
+/// Passes all rows of a namespace to an audit that has seen all its events.
+pub(super) async fn check(
+    client: &Client,
+    namespace: &str,
+    audit: &mut Audit,
+) -> Result<(), StoreError> {
+    let tables: [(&str, &str, ReadRow); 3] =
+        [("stops", STOPS, stop), ("denials", DENIALS, denial), ("budget_uses", USES, budget_use)];
+    for (table, statement, read) in tables {
+        let mut rows = pin!(client.query_raw(statement, [namespace]).await?);
+        while let Some(row) = rows.try_next().await? {
+            match read(Columns::of(&row)) {
+                Ok(row) => audit.check_row(row),
+                Err(failure) => audit.unreadable_row(table, &failure.to_string()),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn stop(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+    Ok(TableRow::Stop(StopRow {
+        id: columns.next()?,
+        workspace_id: columns.next()?,
+        requester: columns.next()?,
+        aliases: columns.next()?,
+        reason: columns.next()?,
+        stopped_by: columns.next()?,
+        stop_time: columns.next()?,
+        resume_time: columns.next()?,
+        is_swept: columns.next()?,
+        is_over: columns.next()?,
+    }))
+}
+
+fn denial(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+    Ok(TableRow::Denial(DenialRow {
+        approval_id: columns.next()?,
+        denial_hash: columns.next()?,
+        workspace_id: columns.next()?,
+        action: columns.next()?,
+        deny_time: columns.next()?,
+        cooldown_end: columns.next()?,
+    }))
+}
+
+fn budget_use(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+    let row = UseRow {
+        revision: columns.next::<i64>()?.cast_unsigned(),
+        id: columns.next()?,
+        workspace_id: columns.next()?,
+        principal: columns.next()?,
+        budget: columns.next()?,
+        amount: columns.name(str::parse)?,
+        use_time: columns.next()?,
+        end_time: columns.next()?,
+        key: columns.next()?,
+        request_hash: columns.next()?,
+        on_behalf_of: columns.next()?,
+    };
+    Ok(TableRow::Use(row, Totals { total_amount: columns.next()?, total_calls: columns.next()? }))
+}

@@ -1,0 +1,269 @@
+//! `stats` and `GetStats`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use approval_api::names::Namespace;
+use approval_authority::store::approvals::listing::Selection;
+use approval_client::proto::{
+    GetStatsRequest, ReportResultRequest, Result as Reported, ResumeRequest, RevokeApprovalRequest,
+    StopRequest, WithdrawApprovalRequest,
+};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
+
+use super::Person;
+use crate::{
+    database::Database,
+    documents::recipe,
+    harness::{Caller, TestServer, id},
+    policy::budgets::refund,
+    server::policy_text,
+};
+
+/// Closed approvals of the last 28 days: 412 of `run_command` in the workspace `tree`, all approved
+/// after 4 s; 100 of `deploy`, of which 30 expired; and `others` of `delete_workspace`.
+pub async fn fill(database: &Database, others: usize) {
+    let fill = format!(
+        "INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
+            on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+            create_time, state, version, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result)
+        SELECT 'default', (lpad(to_hex(floor(extract(epoch FROM time) * 1000)::bigint), 12, '0') || left(md5(action || n), 20))::uuid,
+            workspace, action, '{{}}', sha256(''), 'tokens:backend', '', '', 1, 1, 1, '', 0, time, state, 1, time + interval '2 days',
+            CASE WHEN state <> 'EXPIRED' THEN decided END, CASE state WHEN 'CONSUMED' THEN decided END,
+            CASE state WHEN 'CONSUMED' THEN 'tokens:backend' END, CASE state WHEN 'DENIED' THEN decided END,
+            CASE WHEN state = 'CONSUMED' AND n % 29 = 0 THEN 'FAILED' END
+        FROM (VALUES ('run_command', 'tree', 412), ('deploy', 'w1', 100), ('delete_workspace', 'w1', {others})) AS a (action, workspace, count)
+        CROSS JOIN LATERAL generate_series(1, count) AS n
+        CROSS JOIN LATERAL (SELECT now() - (hashtext(action || n) & 1023) * interval '39 minutes' - n * interval '2 milliseconds' AS time,
+            CASE WHEN action = 'deploy' AND n <= 30 THEN 'EXPIRED' WHEN action = 'delete_workspace' AND n % 3 = 0 THEN 'DENIED'
+                ELSE 'CONSUMED' END AS state) AS t
+        CROSS JOIN LATERAL (SELECT time + CASE action WHEN 'run_command' THEN 4 ELSE n % 90 * 40 END * interval '1 second' AS decided) AS d"
+    );
+    database.connect().await.batch_execute(&fill).await.expect("filled");
+}
+
+#[tokio::test]
+async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
+    let (database, server) = TestServer::new().await;
+    fill(&database, 4_500).await;
+    let (viewer, tree) =
+        (Person::of("viewer", server.address), Person::of("tree-approver", server.address));
+    let all = viewer.runs(&["stats"]).await;
+    let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
+    for words in [
+        "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 cancelled, 0 pending)",
+        "\nrun_command 412 100 % 0 % 0 % 0 14 4 s 0\n",
+        "\nrun_command: 412 of 412 approved, median 4 s. Consider a case or a budget.\n",
+        "\ndeploy: 30 % expire undecided.",
+    ] {
+        assert!(text.contains(words), "{words}: {all:?}");
+    }
+    assert!(!text.contains("tokens:") && all.err.is_empty(), "{all:?}");
+
+    for ran in [tree.runs(&["stats"]).await, viewer.runs(&["stats", "--workspace", "tree"]).await] {
+        assert!(ran.out.contains("requests: 412 ") && !ran.out.contains("deploy"), "{ran:?}");
+    }
+    let hidden = tree.runs(&["stats", "--workspace", "w1"]).await;
+    assert!(hidden.out.ends_with(": no requests\n"), "{hidden:?}");
+    let too_long = viewer.runs(&["stats", "--since", "2001-01-01"]).await;
+    assert!(too_long.code != Some(0) && too_long.err.contains("400 days"), "{too_long:?}");
+}
+
+#[tokio::test]
+async fn count_that_runs_out_of_time_says_where_it_begins() {
+    let database = Database::new().await;
+    fill(&database, 4_500).await;
+    let (store, namespace) = (database.store(), Namespace::default_namespace());
+    let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
+    let counted =
+        store.stats(&namespace, &Selection::All, period, Duration::ZERO).await.expect("counted");
+    let (since, counted_requests) =
+        (counted.stats.period.start, i64::from(counted.stats.total.requests()));
+    let later =
+        format!("SELECT count(*) FROM approval_authority.approvals WHERE create_time >= '{since}'");
+    assert!(counted.is_truncated && counted_requests > 0 && counted.stats.days.len() < 20);
+    assert_eq!(counted_requests, database.count(&later).await);
+}
+
+/// The fields of `Stats` in JSON, in the order of [`Counts`].
+const FIELDS: [&str; 10] = [
+    "requests",
+    "approved",
+    "denied",
+    "expired",
+    "cancelled",
+    "pending",
+    "used",
+    "unused",
+    "failed",
+    "budgetUses",
+];
+
+/// By day, by action, and for "total".
+type Counts = BTreeMap<String, [i64; 10]>;
+
+/// The same counts from the events alone, and then the median and the 90th percentile.
+const FROM_THE_LOG: &str = "
+    WITH story AS (
+        SELECT to_char(min(e.event_time) AT TIME ZONE 'UTC', 'YYYY-MM-DD') AS day,
+            coalesce(min(a.action), min(e.budget_use ->> 'action')) AS action,
+            array_agg(e.type) AS types, bool_or(e.result = 'FAILED') AS failed,
+            bool_or(e.type = 'EXPIRED' AND e.actor IS NULL) AS lapsed,
+            floor(extract(epoch FROM min(e.event_time) FILTER (WHERE e.type IN ('APPROVED', 'DENIED')) - min(e.event_time)))::bigint AS seconds
+        FROM approval_authority.events AS e LEFT JOIN approval_authority.approvals AS a ON a.id = e.approval_id
+        WHERE e.stop_id IS NULL GROUP BY coalesce(e.approval_id::text, e.revision::text))
+    SELECT coalesce(day, action, 'total'), ARRAY[
+        count(*) FILTER (WHERE types @> '{REQUESTED}'), count(*) FILTER (WHERE types @> '{APPROVED}'),
+        count(*) FILTER (WHERE types @> '{DENIED}'), count(*) FILTER (WHERE seconds IS NULL AND lapsed),
+        count(*) FILTER (WHERE seconds IS NULL AND NOT lapsed AND types && '{EXPIRED,WITHDRAWN}'),
+        count(*) FILTER (WHERE types <@ '{REQUESTED,ESCALATED}'), count(*) FILTER (WHERE types @> '{CONSUMED}'),
+        count(*) FILTER (WHERE types @> '{APPROVED}' AND types && '{EXPIRED,WITHDRAWN,REVOKED}'),
+        count(*) FILTER (WHERE failed), count(*) FILTER (WHERE types @> '{ALLOWED}')],
+        percentile_disc(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY seconds)
+    FROM story GROUP BY GROUPING SETS (day, action, ())";
+
+/// One day of traffic, `days_ago`. The day and a request's number choose its fate.
+async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: i64) {
+    let (mut requester, mut approver) = (backend.approvals.clone(), alice.approvals.clone());
+    let mut requests = Vec::new();
+    database.move_clock(&format!("{} hours", -24 * days_ago)).await;
+    for n in 0..3 + days_ago % 4 {
+        let workspace = format!("w{days_ago}-{n}");
+        let action = if n % 2 == 0 { "delete_workspace" } else { "secret_write" };
+        requests.push((id(&backend.require(&workspace, action).await), workspace, action));
+    }
+    for _ in 0..days_ago % 3 {
+        backend.ask(refund("w1", 5.0)).await.expect("allowed");
+    }
+    database.move_clock(&format!("{} seconds", -86_400 * days_ago + 7 * days_ago)).await;
+    for (n, (approval_id, workspace, action)) in (0..).zip(requests) {
+        let (fate, reason) = ((days_ago + 2 * n) % 9, "a test".to_owned());
+        if fate >= 4 {
+            alice.approve(&approval_id).await;
+        }
+        match fate {
+            1 => drop(alice.deny(&approval_id).await),
+            2 | 4 => {
+                let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+                requester.withdraw_approval(withdraw).await.expect("withdrawn");
+            }
+            3 => {
+                let stop = StopRequest {
+                    workspace_id: workspace,
+                    reason: reason.clone(),
+                    ..Default::default()
+                };
+                let stop_id =
+                    approver.stop(stop).await.expect("stopped").into_inner().stop.expect("it").id;
+                let resume = ResumeRequest { stop_id, reason, ..Default::default() };
+                approver.resume(resume).await.expect("resumed");
+            }
+            5 => {
+                let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
+                approver.revoke_approval(revoke).await.expect("revoked");
+            }
+            6 | 7 => {
+                backend.require(&workspace, action).await;
+                let result = if fate == 6 { Reported::Failed } else { Reported::Succeeded };
+                let report = ReportResultRequest {
+                    approval_id,
+                    result: result.into(),
+                    ..Default::default()
+                };
+                requester.report_result(report).await.expect("reported");
+            }
+            // It expires, undecided or unused.
+            _ => {}
+        }
+    }
+}
+
+fn from_the_export(csv: &str) -> Counts {
+    let mut counts = Counts::new();
+    for row in csv::Reader::from_reader(csv.as_bytes()).deserialize() {
+        let row: BTreeMap<String, String> = row.expect("a row");
+        let (outcome, is_decided) = (&*row["outcome"], !row["decided_utc"].is_empty());
+        let is_closed = ["expired", "withdrawn", "revoked"].contains(&outcome);
+        let is_lapsed = outcome == "expired" && row["closed_by"].is_empty();
+        let facts = [
+            row["budget"].is_empty(),
+            is_decided && outcome != "denied",
+            outcome == "denied",
+            !is_decided && is_lapsed,
+            !is_decided && is_closed && !is_lapsed,
+            outcome == "pending",
+            outcome == "consumed",
+            is_decided && is_closed,
+            row["result"] == "failed",
+            !row["budget"].is_empty(),
+        ];
+        for key in [&row["requested_utc"][..10], row["action"].as_str(), "total"] {
+            let counts = counts.entry(key.to_owned()).or_default();
+            counts.iter_mut().zip(facts).for_each(|(count, fact)| *count += i64::from(fact));
+        }
+    }
+    counts
+}
+
+#[tokio::test]
+async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
+    let database = Database::new().await;
+    database.move_clock("-720 hours").await;
+    let server =
+        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    for days_ago in (0..=30).rev() {
+        one_day(&database, [&backend, &alice], days_ago).await;
+    }
+    // Requests of yesterday expire now, and nothing else for an hour.
+    database.move_clock("10 minutes").await;
+    let unsettled = "SELECT (SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept) + count(*)
+        FROM approval_authority.approvals WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
+    while database.count(unsettled).await > 0 {
+        crate::poll::pause().await;
+    }
+
+    let day = |days: i64| {
+        (Timestamp::now() + SignedDuration::from_hours(24 * days)).strftime("%F").to_string()
+    };
+    let (viewer, since, until) = (Person::of("viewer", server.address), day(-32), day(2));
+    let run = async |command, format| {
+        viewer.runs(&[command, "--since", &since, "--until", &until, "--output", format]).await
+    };
+    let exported = from_the_export(&run("list", "csv").await.out);
+    let stats: Value = serde_json::from_str(&run("stats", "json").await.out).expect("JSON");
+    let mut groups = BTreeMap::from([("total", &stats["total"])]);
+    for (list, key) in [("days", "date"), ("actions", "action")] {
+        let list = stats[list].as_array().expect("a list");
+        groups.extend(list.iter().map(|one| (one[key].as_str().expect("a key"), &one["stats"])));
+    }
+    let counts = |stats: &Value| FIELDS.map(|field| stats[field].as_i64().unwrap_or(0));
+    let mut counted: Counts =
+        groups.iter().map(|(key, stats)| ((*key).to_owned(), counts(stats))).collect();
+    counted.retain(|_, counts| *counts != [0; 10]);
+
+    let mut logged = Counts::new();
+    for row in database.connect().await.query(FROM_THE_LOG, &[]).await.expect("counted") {
+        let (key, counts, seconds): (&str, Vec<i64>, Option<Vec<i64>>) =
+            (row.get(0), row.get(1), row.get(2));
+        logged.insert(key.to_owned(), counts.try_into().expect("ten counts"));
+        let expected: Vec<String> =
+            seconds.iter().flatten().map(|seconds| format!("{seconds}s")).collect();
+        let times = ["decisionMedian", "decisionP90"].map(|field| groups[key][field].as_str());
+        assert_eq!(Vec::from_iter(times.into_iter().flatten()), expected, "{key}");
+    }
+    assert!(logged.len() > 30 && !logged["total"].contains(&0), "{logged:?}");
+    assert_eq!(counted, logged);
+    assert_eq!(exported, logged);
+
+    let namespace = Namespace::default_namespace();
+    database.store().cut_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
+    assert!(viewer.runs(&["stats"]).await.err.contains("retention has deleted"));
+    let since_time = Some(std::time::SystemTime::now().into());
+    let recent = alice
+        .approvals
+        .clone()
+        .get_stats(GetStatsRequest { since_time, ..Default::default() })
+        .await;
+    assert_eq!(recent.expect("counted").into_inner().deleted_until_time, None);
+}
