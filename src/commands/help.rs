@@ -81,8 +81,11 @@ mod tests {
     use super::{super::CommandLine, *};
 
     #[test]
-    fn every_command_is_in_a_group() {
-        assert_eq!(ungrouped(&CommandLine::command()), [""; 0], "add these to GROUPS");
+    fn every_command_is_in_exactly_one_group() {
+        let root = CommandLine::command();
+        assert_eq!(ungrouped(&root), [""; 0], "add these to GROUPS");
+        let grouped: usize = GROUPS.iter().map(|(_, names)| names.len()).sum();
+        assert_eq!(grouped, root.get_subcommands().count(), "a name is unknown or repeated");
     }
 
     #[test]

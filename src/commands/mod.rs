@@ -141,8 +141,8 @@ Examples:
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]
     Audit(evidence::AuditArgs),
-    /// Erase the names, reasons and context of a closed approval or a budget use. All proofs stay
-    /// valid. Needs the schema owner's login.
+    /// Erase the details of a closed approval or a budget use. Removes its names, reasons and
+    /// context, but all proofs stay valid. Needs the schema owner's login.
     #[command(
         after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]

@@ -25,11 +25,11 @@ Examples:
   approval-authority stats --since 2026-10-01 --until 2027-01-01
   approval-authority stats --workspace acme --descendants --output json")]
 pub struct Stats {
-    /// The start of the period: a UTC date, or a time with an offset. Default: 30 days before its
-    /// end.
+    /// The start of the period: a UTC date, or a time with an offset [default: 30 days before its
+    /// end]
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     since: Option<Timestamp>,
-    /// The end of the period, exclusive. Default: the end of today, UTC.
+    /// The end of the period, exclusive [default: the end of today, UTC]
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     until: Option<Timestamp>,
     #[command(flatten)]

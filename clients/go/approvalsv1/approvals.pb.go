@@ -455,11 +455,11 @@ const (
 	EventType_EVENT_TYPE_REPLACED EventType = 13
 	// A budget allowed an operation: an AllowedEvent.
 	EventType_EVENT_TYPE_ALLOWED EventType = 14
-	// Somebody stopped operations: a StopEvent.
+	// Operations were stopped: a StopEvent.
 	EventType_EVENT_TYPE_STOPPED EventType = 15
-	// Somebody lifted a stop: a StopEvent.
+	// Operations were resumed: a StopEvent.
 	EventType_EVENT_TYPE_RESUMED EventType = 16
-	// A workspace got another parent: a WorkspaceEvent.
+	// A workspace was moved: a WorkspaceEvent.
 	EventType_EVENT_TYPE_WORKSPACE_MOVED EventType = 17
 	// A workspace was deleted: a WorkspaceEvent.
 	EventType_EVENT_TYPE_WORKSPACE_DELETED EventType = 18

@@ -165,7 +165,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         lines.push(format!("valid until {}", time(*expire_time)));
     }
     if *kind == EventKind::Denied {
-        lines.extend(cooldown_end.map(|end| format!("the same is refused until {}", time(end))));
+        lines.extend(cooldown_end.map(|end| format!("cooldown until {}", time(end))));
     }
     lines
 }
@@ -236,7 +236,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         }),
         Some(format!("approvers needed: {approvals_required}")),
         (!groups.is_empty()).then(|| format!("at least one from each of: {groups}")),
-        self_approval.then(|| "the person it is for may approve".to_owned()),
+        self_approval.then(|| "self-approval is allowed".to_owned()),
         condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
         Some(format!("an approval lasts {ttl}, a denial {cooldown}")),
         (!steps.is_empty()).then(|| format!("escalates after {}", steps.join(", "))),
@@ -311,7 +311,7 @@ first requested at 1970-01-01 03:00:00 UTC
 denials of this action and workspace in the 24 hours before: 3
 approvers needed: 2
 at least one from each of: corp:finance
-the person it is for may approve
+self-approval is allowed
 under the case context.amount > 20
 an approval lasts 15m, a denial 1h
 escalates after 1m
@@ -331,7 +331,7 @@ approval id: 00000000-0000-0000-0000-000000000007"
 also known as kim
 as an approver of team › w1
 as a member of corp:finance
-the same is refused until 1970-01-01 01:00:00 UTC";
+cooldown until 1970-01-01 01:00:00 UTC";
         assert_eq!(printed(&leaf, private), expected);
     }
 
