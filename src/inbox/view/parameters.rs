@@ -53,7 +53,7 @@ pub(in crate::inbox) fn change(line: &Line) -> (&'static str, &'static str) {
     }
 }
 
-/// The first highlighted lines, each with the name of its value and shortened around its match.
+/// The first highlighted lines, each with its place and shortened around its match.
 pub(in crate::inbox) fn excerpts(parameters: &Parameters) -> Vec<(String, Html)> {
     let excerpts = parameters.highlighted().take(MAX_EXCERPTS).map(|(name, line)| {
         let text = with_emphasis(line);
@@ -62,7 +62,7 @@ pub(in crate::inbox) fn excerpts(parameters: &Parameters) -> Vec<(String, Html)>
         let to = text.ceil_char_boundary(line.emphasis.end + EXCERPT_MARGIN_BYTES);
         let [head, tail] = [from > 0, to < text.len()].map(|is_cut| if is_cut { "…" } else { "" });
         let name = match line.change {
-            Change::Same => name.to_owned(),
+            Change::Same => name,
             Change::Removed => format!("{name}, removed"),
             Change::Added => format!("{name}, added"),
         };

@@ -191,9 +191,9 @@ async fn request_page_shows_the_summary_before_the_details() {
         "1 to destroy",
         link,
         "worker[0]",
-        "111 more lines",
+        "114 more lines",
         "worker[119]",
-        "Folded above: 111 lines of <bdi>plan.changes</bdi>",
+        "Folded above: 114 lines of <bdi>plan.changes</bdi>",
         "Approve once",
         "run this once, within an hour of the last approval",
     ];

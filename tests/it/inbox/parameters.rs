@@ -56,6 +56,9 @@ const VISIBLE_LINES: &str = "return await page.evaluate(() => [
     document.documentElement.scrollWidth - innerWidth,
 ])";
 
+const COLLAPSED_INDENTS: &str = "return await page.locator('.indent').evaluateAll((all) =>
+    all.filter((indent) => indent.checkVisibility() && indent.offsetWidth === 0).length)";
+
 #[tokio::test]
 async fn dangerous_line_is_visible_without_a_tap() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
@@ -67,7 +70,7 @@ async fn dangerous_line_is_visible_without_a_tap() {
     for (name, asked, dangerous, most_lines) in [
         ("migration", migration(), ["! drop table customers;", "COMMIT;"], 60),
         ("plan", terraform_plan(), ["! • delete", database], 25),
-        ("manifest", scale_to(0), ["− replicas: 12", "+ replicas: 0"], 25),
+        ("manifest", scale_to(0), ["− replicas: 12", "+ replicas: 0"], 30),
     ] {
         browser.open(&site.ask(asked).await.url).await;
         for ((width, height), scheme) in
@@ -85,9 +88,10 @@ async fn dangerous_line_is_visible_without_a_tap() {
             assert!(lines.len() <= most_lines && overflow == 0, "{name}, {overflow}: {lines:#?}");
             browser.check().await;
         }
+        assert_eq!(browser.run(COLLAPSED_INDENTS).await, json!(0), "{name}");
     }
     browser.run("await page.locator('.code summary').first().click()").await;
-    browser.see("namespace: shop").await;
+    browser.see("example.com/owner").await;
 }
 
 #[tokio::test]
@@ -101,7 +105,11 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let (count, line) = ("1 highlighted line contains", "<mark>drop</mark> table customers;");
     let page = alice.read(&format!("/approvals/{held}")).await;
-    check(&page, &[count, line, "BEGIN;", line, "COMMIT;", count, "value=\"approve\""], &[]);
+    check(
+        &page,
+        &[count, "sql, line 37", line, "BEGIN;", line, "COMMIT;", count, "value=\"approve\""],
+        &[],
+    );
 
     let marked = "\n            !| drop table customers;\n";
     check(&show(&site, &[&held]).await, &[warning, "  | BEGIN;", marked], &[]);

@@ -59,7 +59,7 @@ pub(super) fn block(block: &Block, unchanged: Unchanged) -> String {
                 Change::Added => '+',
             };
             let flag = if line.is_highlighted { '!' } else { ' ' };
-            let (bar, style) = (if line.is_verbatim { "| " } else { "" }, style(line));
+            let (bar, style) = (if line.is_verbatim() { "| " } else { "" }, style(line));
             format!("{style}{sign}{flag}{}{bar}{}{style:#}", line.indent(), line.text)
         }));
     }

@@ -1,5 +1,7 @@
 //! Lays out the lines of a value or a diff. Changed and highlighted lines are never folded.
 
+use std::iter::successors;
+
 use super::tree::{Change, Line};
 
 /// Lines that stay visible before and after a changed or highlighted line.
@@ -12,7 +14,7 @@ const MIN_FOLDED_LINES: usize = 4;
 /// dangerous a line is, and no list of highlights is complete.
 const MAX_UNFOLDED_LINES: usize = 100;
 
-/// The lines that stay visible at the ends of a longer value.
+/// The lines that stay visible at the start of a longer value, and at the end of a string.
 const HEAD_LINES: usize = 6;
 const TAIL_LINES: usize = 3;
 
@@ -21,6 +23,9 @@ const MAX_EMPTY_LINES: usize = 3;
 
 /// Fields that say which object a change belongs to, as in Terraform and Kubernetes.
 const IDENTIFYING_FIELDS: [&str; 4] = ["address: ", "id: ", "kind: ", "name: "];
+
+/// A longer line is not used to identify an object.
+const MAX_IDENTITY_BYTES: usize = 200;
 
 /// A value or a diff of several lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +56,25 @@ impl Block {
 
     pub fn lines(&self) -> impl Iterator<Item = &Line> {
         self.sections.iter().flat_map(|section| &section.lines)
+    }
+
+    /// The highlighted lines, each with its place: `line 37`, or the field that identifies its
+    /// object. The place is empty if there is neither.
+    pub(super) fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+        let lines: Vec<&Line> = self.lines().collect();
+        let outline = Outline::new(&lines);
+        (0..lines.len()).filter_map(move |at| {
+            let line = Some(lines[at]).filter(|line| line.is_highlighted)?;
+            let mut objects = successors(Some(at), |at| outline.parents[*at]);
+            let place = match line.number {
+                Some(number) => format!("line {number}"),
+                None => match objects.find_map(|object| outline.identities[object]) {
+                    Some(identity) => lines[identity].text.clone(),
+                    None => String::new(),
+                },
+            };
+            Some((place, line))
+        })
     }
 
     /// How many lines are folded.
@@ -87,7 +111,7 @@ fn merge_bullets(lines: Vec<Line>) -> Vec<Line> {
         match merged.last_mut() {
             Some(last)
                 if last.text.is_empty()
-                    && !last.is_verbatim
+                    && !last.is_verbatim()
                     && last.change == line.change
                     && last.depth + last.bullets == line.depth =>
             {
@@ -101,7 +125,10 @@ fn merge_bullets(lines: Vec<Line>) -> Vec<Line> {
 
 /// Keeps a requester from pushing a line off the screen with empty ones.
 fn count_empty_lines(lines: Vec<Line>) -> Vec<Line> {
-    let runs = lines.chunk_by(|one, next| one.is_verbatim && one.text.is_empty() && one == next);
+    let key = |line: &Line| {
+        (line.is_verbatim() && line.text.is_empty()).then_some((line.change, line.depth))
+    };
+    let runs = lines.chunk_by(|one, next| key(one).is_some() && key(one) == key(next));
     let runs = runs.flat_map(|run| match run {
         // In a value, the bracket is escaped.
         [first, ..] if run.len() > MAX_EMPTY_LINES => {
@@ -131,10 +158,12 @@ fn fold(lines: Vec<Line>) -> Vec<Section> {
 fn visible(lines: &[Line]) -> Vec<bool> {
     let count = lines.len();
     let has_changes = lines.iter().any(|line| line.change != Change::Same);
-    let is_positional =
-        |at| count <= MAX_UNFOLDED_LINES || at < HEAD_LINES || at + TAIL_LINES >= count;
-    let mut visible: Vec<bool> = (0..count).map(|at| !has_changes && is_positional(at)).collect();
-    let parents = parents(lines);
+    let by_position = lines.iter().enumerate().map(|(at, line)| {
+        let is_at_end = at < HEAD_LINES || line.is_verbatim() && at + TAIL_LINES >= count;
+        !has_changes && (count <= MAX_UNFOLDED_LINES || is_at_end)
+    });
+    let mut visible: Vec<bool> = by_position.collect();
+    let Outline { parents, identities } = Outline::new(&Vec::from_iter(lines));
     let mut is_ancestor = vec![false; count];
     for (at, line) in lines.iter().enumerate() {
         if line.change == Change::Same && !line.is_highlighted {
@@ -147,27 +176,51 @@ fn visible(lines: &[Line]) -> Vec<bool> {
         }
     }
     for (at, line) in lines.iter().enumerate() {
-        let names_ancestor = parents[at].is_some_and(|parent| is_ancestor[parent])
-            && IDENTIFYING_FIELDS.iter().any(|field| line.text.trim_start().starts_with(field));
-        visible[at] |= is_ancestor[at] || names_ancestor;
+        // A Kubernetes object has its name one level further down.
+        let is_metadata = line.text.trim_start() == "metadata:"
+            && parents[at].is_none_or(|parent| is_ancestor[parent]);
+        if is_ancestor[at] || is_metadata {
+            visible[at] = true;
+            visible[identities[at].unwrap_or(at)] = true;
+        }
+        visible[at] |= parents[at].is_none() && line.bullets == 0 && is_identity(line);
     }
     visible
 }
 
-/// For each line, the nearest earlier line that is indented less.
-fn parents(lines: &[Line]) -> Vec<Option<usize>> {
-    let mut open: Vec<((usize, usize), usize)> = Vec::new();
-    let parents = lines.iter().enumerate().map(|(at, line)| {
-        let code = line.source.trim_start();
-        if line.is_verbatim && code.is_empty() {
-            return None;
+fn is_identity(line: &Line) -> bool {
+    line.text.len() <= MAX_IDENTITY_BYTES
+        && IDENTIFYING_FIELDS.iter().any(|field| line.text.trim_start().starts_with(field))
+}
+
+/// The nesting of lines, by their indentation. Both lists have an entry for each line.
+struct Outline {
+    /// The nearest earlier line that is indented less.
+    parents: Vec<Option<usize>>,
+    /// The first identifying field of the object that starts on this line.
+    identities: Vec<Option<usize>>,
+}
+
+impl Outline {
+    fn new(lines: &[&Line]) -> Self {
+        let (mut parents, mut identities) = (vec![None; lines.len()], vec![None; lines.len()]);
+        let mut open: Vec<((usize, usize), usize)> = Vec::new();
+        for (at, line) in lines.iter().enumerate() {
+            let code = line.source.trim_start();
+            if line.is_verbatim() && code.is_empty() {
+                continue;
+            }
+            let spaces = if line.is_verbatim() { line.source.len() - code.len() } else { 0 };
+            let indentation = (line.depth, spaces);
+            open.truncate(open.partition_point(|(other, _)| *other < indentation));
+            parents[at] = open.last().map(|(_, parent)| *parent);
+            open.push((indentation, at));
+            // The first field of a list item shares its line with the bullet.
+            let object = if line.bullets > 0 { Some(at) } else { parents[at] };
+            if let Some(object) = object.filter(|_| is_identity(line)) {
+                identities[object].get_or_insert(at);
+            }
         }
-        let spaces = if line.is_verbatim { line.source.len() - code.len() } else { 0 };
-        let indentation = (line.depth, spaces);
-        open.truncate(open.partition_point(|(other, _)| *other < indentation));
-        let parent = open.last().map(|(_, parent)| *parent);
-        open.push((indentation, at));
-        parent
-    });
-    parents.collect()
+        Self { parents, identities }
+    }
 }

@@ -107,7 +107,7 @@ impl Differ {
         for (tag, old_range, new_range) in self.align(old, new)? {
             let (old, new) = (&old[old_range], &new[new_range]);
             if tag == DiffTag::Equal {
-                self.lines.extend(lines(old));
+                self.lines.extend(lines(new));
             } else if old.len() == new.len() {
                 for (old, new) in old.iter().zip(new) {
                     self.values(Label::Item, depth, old, new)?;
@@ -121,13 +121,13 @@ impl Differ {
 
     fn by_line(&mut self, old: &[Line], new: &[Line]) -> Result<(), TimedOut> {
         fn key(line: &Line) -> (usize, usize, bool, &str, &str) {
-            (line.depth, line.bullets, line.is_verbatim, &line.text, &line.source)
+            (line.depth, line.bullets, line.is_verbatim(), &line.text, &line.source)
         }
         let [old_keys, new_keys] = [old, new].map(|lines| Vec::from_iter(lines.iter().map(key)));
         for (tag, old_range, new_range) in self.align(&old_keys, &new_keys)? {
             let (mut old, mut new) = (old[old_range].to_vec(), new[new_range].to_vec());
             if tag == DiffTag::Equal {
-                self.lines.append(&mut old);
+                self.lines.append(&mut new);
                 continue;
             }
             if old.len() == new.len() {

@@ -56,8 +56,9 @@ pub struct Line {
     pub change: Change,
     /// Escaped, and without line breaks.
     pub text: String,
-    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
-    pub is_verbatim: bool,
+    /// For a line of a multi-line string: its number, from 1. Only a removed line has its number in
+    /// the old value.
+    pub number: Option<usize>,
     /// Whether it contains one of the policy's `highlight` strings.
     pub is_highlighted: bool,
     /// The bytes of `text` that are highlighted, or else those that changed. May be empty.
@@ -70,6 +71,11 @@ pub struct Line {
 }
 
 impl Line {
+    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
+    pub fn is_verbatim(&self) -> bool {
+        self.number.is_some()
+    }
+
     /// The indentation and the bullets that precede the text.
     pub fn indent(&self) -> String {
         "  ".repeat(self.depth) + &"• ".repeat(self.bullets)
@@ -82,7 +88,9 @@ pub(super) fn parse(context: &Context) -> Fields {
     let root = serde_json::from_str(context.as_str()).ok().map(Node::new);
     let Some(Node::Object { mut fields, .. }) = root else { return Fields::new() };
     if let Some(Node::Object { fields: request, .. }) = fields.get_mut("request") {
-        for (_, node) in request.iter_mut().filter(|(name, _)| ENCODED_FIELDS.contains(&&***name)) {
+        for (_, node) in
+            request.iter_mut().filter(|(name, _)| ENCODED_FIELDS.contains(&name.as_str()))
+        {
             if let Some(fields) = node.decoded() {
                 *node = Node::Object { fields, is_encoded: true };
             }
@@ -159,10 +167,10 @@ impl Node {
         let depth = label.inner_depth(depth);
         match self {
             Self::String(text) if text.contains('\n') => {
-                lines.extend(text.split('\n').map(|line| Line {
+                lines.extend(text.split('\n').zip(1..).map(|(line, number)| Line {
                     text: exact_line(line),
                     source: line.to_owned(),
-                    is_verbatim: true,
+                    number: Some(number),
                     depth,
                     ..Line::default()
                 }));

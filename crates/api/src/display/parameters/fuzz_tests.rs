@@ -65,7 +65,7 @@ fn tokens(line: &Line) -> Tokens {
     let mut tokens: Tokens =
         (depth - indent.matches('•').count()..depth).map(|at| (at, Token::Bullet)).collect();
     let empty = line.text.strip_prefix('⟨').and_then(|rest| rest.split(' ').next()?.parse().ok());
-    match (line.is_verbatim, empty) {
+    match (line.is_verbatim(), empty) {
         (true, Some(count)) => {
             tokens.extend(repeat_n((depth, Token::Verbatim(String::new())), count))
         }

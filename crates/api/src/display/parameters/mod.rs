@@ -100,12 +100,16 @@ impl Parameters {
         self.diff.iter().map(|diff| (&*diff.name, &diff.block)).chain(rows)
     }
 
-    /// The highlighted lines, each with the name of its value.
-    pub fn highlighted(&self) -> impl Iterator<Item = (&str, &Line)> {
-        let rows = self.rows.iter().map(|row| (&*row.name, &row.line));
-        let blocks =
-            self.blocks().flat_map(|(name, block)| block.lines().map(move |line| (name, line)));
-        rows.chain(blocks).filter(|(_, line)| line.is_highlighted)
+    /// The highlighted lines, each with its place: `sql, line 37`.
+    pub fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+        let rows = self.rows.iter().filter(|row| row.line.is_highlighted);
+        let blocks = self.blocks().flat_map(|(name, block)| {
+            block.highlighted().map(move |(place, line)| match place.is_empty() {
+                true => (name.to_owned(), line),
+                false => (format!("{name}, {place}"), line),
+            })
+        });
+        rows.map(|row| (row.name.clone(), &row.line)).chain(blocks)
     }
 }
 
@@ -125,7 +129,7 @@ impl Highlights {
         let mut in_diff: HashMap<(usize, String), [usize; 2]> = HashMap::new();
         for (side, node) in sides.iter().enumerate() {
             let lines = node.iter().flat_map(|node| node.lines(Label::None, 0));
-            for line in lines.filter(|line| is_match(line)) {
+            for line in lines.filter(&mut is_match) {
                 in_diff.entry((line.depth, line.text)).or_default()[side] += 1;
             }
         }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Map, json};
 
 use super::*;
 use crate::{
@@ -31,7 +31,7 @@ fn visible(block: &Block) -> Vec<String> {
             Change::Added => '+',
         };
         let flag = if line.is_highlighted { '!' } else { ' ' };
-        let bar = if line.is_verbatim { "| " } else { "" };
+        let bar = if line.is_verbatim() { "| " } else { "" };
         format!("{sign}{flag}{}{bar}{}", line.indent(), line.text)
     };
     let sections = block.sections.iter().flat_map(|section| match section.is_folded {
@@ -176,6 +176,24 @@ fn changed_line_stays_visible_with_its_parents() {
 }
 
 #[test]
+fn change_and_highlight_name_their_object() {
+    let manifest = |replicas| {
+        let labels: Map<_, _> = (1..=9).map(|n| (format!("label{n}"), json!(n))).collect();
+        let metadata = json!({"labels": labels, "name": "web"});
+        json!({"kind": "Deployment", "metadata": metadata, "spec": {"a": labels, "replicas": replicas}})
+    };
+    assert_eq!(
+        diff(manifest(12), manifest(0))[..5],
+        ["  kind: Deployment", "  metadata:", "10 unchanged lines", "    name: web", "  spec:"]
+    );
+    let change = |address, action| json!({"address": address, "change": {"actions": [action]}});
+    let plan = json!({"plan": [change("a", "keep"), change("b", "drop")], "sql": "a\ndrop b"});
+    let parameters = Parameters::new(&context(&plan), &rule(&["DROP "]));
+    let places: Vec<String> = parameters.highlighted().map(|(place, _)| place).collect();
+    assert_eq!(places, ["plan, address: b", "sql, line 2"]);
+}
+
+#[test]
 fn missing_side_of_a_diff_is_named() {
     let note = |value| Parameters::new(&context(&value), &rule(&[])).diff.map(|diff| diff.note);
     assert_eq!(note(json!({"after": 1})).as_deref(), Some("The requester sent no \"before\""));
@@ -229,8 +247,7 @@ fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
         "rm -rf\n/",
     ] {
         for value in [json!(sql), json!([sql]), json!([{ "b": sql }]), json!({ sql: 1 })] {
-            let is_split_name = value.is_object() && sql.contains('\n');
-            assert!(count(json!({ "a": value })) == 1 || is_split_name, "{sql:?}");
+            assert_eq!(count(json!({ "a": value })), 1, "{value}");
         }
     }
     assert_eq!(count(json!({"args": ["rm", "-rf", "/"], "options": {"force": true}})), 2);
