@@ -1,8 +1,8 @@
 //! The text search of the inbox and the history.
 
-use approval_api::{display::groups::fields, escape::exact};
+use approval_api::{display::groups::fields, escape::exact, names::Text};
 use approval_core::{
-    approval::Approval,
+    approval::{Approval, Operation, budget::AllowedEvent},
     policy::{Policy, routes::without_hidden_values},
 };
 
@@ -11,19 +11,30 @@ use crate::proto::convert;
 /// Whether each word occurs, in any case, in the title, the workspace, the requester, the reasons
 /// or the parameters. Hidden values never match.
 pub(super) fn matches(approval: &Approval, policy: &Policy, words: &str) -> bool {
-    if words.is_empty() {
-        return true;
-    }
-    let (request, operation) = (&approval.request, &approval.request.operation);
+    let reasons = [&approval.request.reason].into_iter().chain(&approval.status.further_reasons);
+    words.is_empty() || operation_matches(&approval.request.operation, reasons, policy, words)
+}
+
+/// The same for the use of a budget.
+pub(super) fn matches_use(event: &AllowedEvent, policy: &Policy, words: &str) -> bool {
+    words.is_empty()
+        || operation_matches(&event.operation(), [&event.reason].into_iter(), policy, words)
+}
+
+fn operation_matches<'a>(
+    operation: &Operation,
+    reasons: impl Iterator<Item = &'a Text>,
+    policy: &Policy,
+    words: &str,
+) -> bool {
     let rule = convert::presentation(policy.rule(&operation.action));
     let mut texts = vec![
         policy.title(operation),
         operation.workspace_id.to_string(),
         operation.requested_by.to_string(),
-        request.reason.to_string(),
     ];
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
-    texts.extend(approval.status.further_reasons.iter().map(ToString::to_string));
+    texts.extend(reasons.map(ToString::to_string));
     texts.extend(fields(&operation.context, &rule).into_iter().flat_map(<[String; 2]>::from));
     let text = without_hidden_values(&texts.join("\n")).to_lowercase();
     // Parameters are escaped, and the other texts are not.

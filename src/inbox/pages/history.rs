@@ -22,6 +22,7 @@ use crate::{
         Inbox,
         auth::session::CurrentUser,
         form::FormFields,
+        search::{matches, matches_use},
         view::{
             budget_use::BudgetUseRow,
             buttons::Buttons,
@@ -36,6 +37,9 @@ use crate::{
 
 /// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;
+
+/// How many rows one page of a search for words reads. The database has no index for words.
+const SEARCH_SIZE: usize = 500;
 
 /// The states to choose from. Pending requests are on the list.
 const STATES: [ApprovalState; 6] = [
@@ -62,6 +66,9 @@ struct HistoryPage {
     namespace: String,
     /// Whether the person can choose an organisation.
     has_namespaces: bool,
+    words: String,
+    /// Whether a filter other than the words is set.
+    has_filters: bool,
     rows: Vec<HistoryRow>,
     export_link: String,
     retention_warning: Option<String>,
@@ -118,8 +125,12 @@ pub(in crate::inbox) async fn page(
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
     let (search, before) = search_by_state(&query, &STATES).map_err(problem)?;
-    let found = inbox.find(&user, search, before, PAGE_SIZE).await.map_err(problem)?;
+    let words = query.get("words");
+    let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
+    let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
     let (policy, now) = (&user.caller.policy, user.now);
+    found.approvals.retain(|approval| matches(approval, policy, words));
+    found.uses.retain(|logged| matches_use(&logged.event, policy, words));
     let mut rows = Vec::new();
     for approval in &found.approvals {
         let card = Card::new(approval, Buttons::Nothing(""), policy, now);
@@ -135,13 +146,19 @@ pub(in crate::inbox) async fn page(
     let fields: Vec<_> = fields.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let older = found.rest.map(|last| {
         let last = last.to_string();
-        link("/history", &user.namespace, &[&fields[..], &[("before", last.as_str())]].concat())
+        link(
+            "/history",
+            &user.namespace,
+            &[&fields[..], &[("words", words), ("before", last.as_str())]].concat(),
+        )
     });
     let states = STATES.iter().map(|state| state.as_str()).chain([AllowedEvent::TYPE_NAME]);
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
         has_namespaces: user.caller.is_in_many_namespaces(),
+        words: words.to_owned(),
+        has_filters: !fields.is_empty(),
         export_link: link("/history.csv", &user.namespace, &fields),
         retention_warning: found.deleted_until.map(convert::timestamp).map(retention_warning),
         states: choices(&query, "state", states),

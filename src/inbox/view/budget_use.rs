@@ -37,7 +37,7 @@ impl BudgetUseRow {
         let receipt_path = format!("/approvals/{}/receipt", used.id);
         Ok(Self {
             heading: text::sentence(&policy.title_with(&event.operation(), text::name)),
-            requester: text::sentence(&record::budget_user(&used, text::name)),
+            requester: text::sentence(&text::requester(&used.actor, &used.on_behalf_of)),
             context: Sentence(event.used.context.as_str()).to_string(),
             receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
             line: Line {

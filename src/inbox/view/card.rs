@@ -103,7 +103,7 @@ impl Card {
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
-            requester: sentence(&requester(&summary)),
+            requester: sentence(&text::requester(&summary.requested_by, &summary.on_behalf_of)),
             title_has_values: summary.title != policy.title_alone(&request.operation),
             title_has_workspace: rule
                 .and_then(|rule| rule.title.as_ref())
@@ -164,15 +164,6 @@ impl Card {
     /// Whether "Select all" skips it.
     pub(in crate::inbox) fn is_flagged(&self) -> bool {
         self.is_severe || !self.flags.is_empty()
-    }
-}
-
-/// `backend for agent-7`. The details have the complete principal.
-fn requester(summary: &proto::Approval) -> String {
-    let principal = text::name(display::subject(&summary.requested_by));
-    match summary.on_behalf_of.as_str() {
-        "" => principal,
-        name => format!("{principal} for {}", text::name(name)),
     }
 }
 

@@ -63,6 +63,14 @@ pub(in crate::inbox) fn person(principal: &str) -> Html {
     HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(principal).0, name.0))
 }
 
+/// `backend for agent-7`, for a [`sentence`]. The principal is shown without its authenticator.
+pub(super) fn requester(principal: &str, on_behalf_of: &str) -> String {
+    match on_behalf_of {
+        "" => name(subject(principal)),
+        person => format!("{} for {}", name(subject(principal)), name(person)),
+    }
+}
+
 /// The letter in an avatar.
 pub(in crate::inbox) fn initial(name: &str) -> String {
     name.chars().find(|c| c.is_alphanumeric()).unwrap_or('?').to_uppercase().collect()

@@ -64,15 +64,17 @@ async fn search_finds_titles_and_parameters_but_no_hidden_values() {
     let hash = "0123456789abcdef".repeat(2);
     let context = json!({ "plan": { "table": "Invoices" }, "pin": format!("hidden {hash}") });
     let approval = id(&site.ask(request_with("w1", "secret_write", context)).await);
-    site.request("w2", "delete_workspace").await;
+    let other = site.request("w2", "delete_workspace").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    for list in ["/"] {
+    for list in ["/", "/history"] {
         for words in ["invoices", "write+a+SECRET"] {
             let page = alice.read(&format!("{list}?words={words}")).await;
             check(&page, &["Write a secret in <bdi>w1"], &["<bdi>w2"]);
         }
         check(&alice.read(&format!("{list}?words={hash}")).await, &["No matching"], &["<bdi>w1"]);
-        site.process.caller("bob").await.deny(&approval).await;
+        for id in [&approval, &other] {
+            site.process.caller("bob").await.deny(id).await;
+        }
     }
 }
 

@@ -16,6 +16,7 @@ const ACTIONS: &str = r#"
 title = "Deploy {service} {version} to {workspace}"
 description = "Replaces the running version of a service"
 members = { service = "text", version = "text" }
+diff = ["before", "after"]
 
 [actions.drop_database]
 title = "Drop database {database} in {workspace}"
@@ -49,8 +50,13 @@ async fn fill(site: &Site) -> String {
     previews(1_001..1_140).await;
     let odd = clean_up(site, "payments-prod").await;
     previews(1_140..1_183).await;
-    let deploy =
-        json!({ "service": "checkout", "version": "v42", "replicas": 12, "strategy": "rolling" });
+    site.database.move_clock("25 minutes").await;
+    let deploy = json!({
+        "service": "checkout",
+        "version": "v42",
+        "before": { "image": "checkout:v41", "port": 8080, "replicas": 12 },
+        "after": { "image": "checkout:v42", "port": 8080, "replicas": 0 },
+    });
     for (agent, reason, workspace, action, context) in [
         (
             "db-agent",
@@ -94,7 +100,7 @@ async fn fill(site: &Site) -> String {
         let asked = request_with("edge", "rotate_key", json!({ "key": format!("tls-{number}") }));
         ask(site, "cert-bot", "The certificate expires in 7 days.", asked).await;
     }
-    site.database.move_clock("12 minutes").await;
+    site.database.move_clock("28 minutes").await;
     odd
 }
 
@@ -165,8 +171,13 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
     browser.run(keys).await;
     assert_eq!(count(&site, "PENDING").await, 200);
     browser.press("button", "Approve once").await;
+    browser.see("Next request").await;
+    browser.picture("decided").await;
     browser.press("link", "Next request").await;
     browser.see("Drop database orders in prod-eu?").await;
+    browser.press("link", "Deploy checkout").await;
+    browser.see("Deploy checkout v42 to prod-eu?").await;
+    browser.picture("deploy").await;
 }
 
 #[tokio::test]
@@ -209,6 +220,8 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         highlight = ["sudo"]
         [actions.wipe]
         severity = "high"
+        [actions.guarded]
+        confirm = "login"
 "#;
     let site = Site::with_policy(rules).await;
     let run = async |workspace: &str, command: &str| {
@@ -242,4 +255,7 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
         &[],
     );
     assert_eq!(selected("wipe").await.0, json!([]));
+    // A fresh sign-in counts only for the review page.
+    site.ask(request("w1", "guarded")).await;
+    check(&selected("guarded").await.1, &["action=\"/review\""], &["Deny all", "Select all"]);
 }

@@ -172,7 +172,9 @@ async fn the_history_says_who_decided_what_when_and_why() {
     for shown in ["Delete workspace w1", "Denied by bob", "as discussed", "Write a secret in w2"] {
         assert!(text.contains(shown), "{shown}: {text}");
     }
+    browser.run("await page.getByText('Filter').click()").await;
     browser.run("await page.getByLabel('Result').selectOption('DENIED')").await;
+    browser.picture("history").await;
     browser.press("button", "Apply").await;
     let titles =
         "await page.waitForURL(/DENIED/); return await page.locator('.line a').allInnerTexts()";

@@ -122,3 +122,17 @@ async fn forged_session_confirms_nothing() {
     decide("noor").await.assert_refused("Your session has expired");
     decide("token").await.assert_refused("Your session has expired");
 }
+
+#[tokio::test]
+async fn one_prompt_denies_a_group() {
+    let site = Site::new().await;
+    let Some(mut phone) = site.phone_of("maria").await else { return };
+    for workspace in ["w1", "w2", "w3"] {
+        site.request(workspace, "drop_database").await;
+    }
+    phone.open(&site.url("/?action=drop_database&requester=tokens:backend")).await;
+    phone.run("await page.getByLabel('Reason').fill('not tonight')").await;
+    phone.press("button", "Deny all 3").await;
+    phone.see("3 of 3 decisions recorded").await;
+    assert_eq!(site.count("used_challenges").await, 1);
+}
