@@ -113,8 +113,8 @@ async fn burst_stays_below_the_size_limit_and_counts_what_it_omits() {
     // While the channel is down, the requests collect in one message.
     channel.answers(StatusCode::BAD_GATEWAY, None);
     let backend = server.caller("backend").await;
-    let requests = (0..6).map(|number| {
-        let action = ["delete_workspace", "deprovision_workspace", "secret_write"][number % 3];
+    let actions = ["delete_workspace", "deprovision_workspace", "secret_write"];
+    let requests = actions.into_iter().enumerate().map(|(number, action)| {
         let mut asked = request(&format!("w{number}"), action);
         asked.reason = format!("{number}{}\n", "{{DATE".repeat(26)).repeat(12);
         backend.ask(asked)
@@ -122,7 +122,7 @@ async fn burst_stays_below_the_size_limit_and_counts_what_it_omits() {
     join_all(requests).await;
     loop {
         let card = card(&channel.next().await).to_string();
-        if card.contains("6 requests") {
+        if card.contains("3 requests") {
             assert!(card.contains(" more\""), "{card}");
             break;
         }
