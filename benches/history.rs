@@ -35,9 +35,17 @@ const WORKSPACES: usize = 100;
 
 const ROUNDS: usize = 5;
 
-const INSERT_SESSION: &str =
-    "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, use_time)
-    VALUES (sha256('bench'), 'tokens:viewer', '[]', true, now())";
+const VIEWER_BINDING: &str =
+    "[[bindings]]\nrole = 'viewer'\nprincipals = ['passkeys:viewer']\nworkspaces = ['*']\n";
+
+/// Signs the viewer in, as if with a passkey.
+const INSERT_SESSION: &str = "WITH passkey AS (
+        INSERT INTO approval_authority.passkeys (id, principal, user_handle, invitation_hash, invite_time, expire_time, credential_id,
+            credential, register_time)
+        VALUES (gen_random_uuid(), 'passkeys:viewer', gen_random_uuid(), sha256(''), now(), now(), 'bench', '{}', now())
+        RETURNING id, principal)
+    INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)
+    SELECT sha256('bench'), p.principal, '[]', true, p.id, now() FROM passkey AS p";
 
 /// A server with its database and its inbox page.
 struct Site {
@@ -121,6 +129,7 @@ impl Site {
         let address = free.expect("a free port");
         let inbox_url = format!("http://localhost:{}", address.port());
         let mut deployment = Deployment::default();
+        deployment.policy += VIEWER_BINDING;
         deployment.config += &format!(
             "[inbox]\nlisten = \"{address}\"\npublic_url = \"{inbox_url}\"\nlogin = \"passkeys\"\n"
         );
