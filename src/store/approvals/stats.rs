@@ -26,7 +26,7 @@ use crate::store::{
 };
 
 /// Rows that one statement reads.
-const CHUNK_SIZE: usize = 2_000;
+const CHUNK_SIZE: usize = 1_000;
 
 /// Most rows that one call reads. This bounds its memory.
 const MAX_ROWS: usize = 1_000_000;
