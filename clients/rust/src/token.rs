@@ -55,8 +55,21 @@ impl Token {
 
     /// Like [`current`](Self::current), but reads the file only about once a second.
     pub(super) async fn recent(&self) -> Credential {
-        let (token, read_time) = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if read_time.elapsed() < MAX_AGE { token } else { self.current().await }
+        match self.cached() {
+            Some(token) => token,
+            None => self.current().await,
+        }
+    }
+
+    /// `None` tells one caller to read the file. The others keep the last token meanwhile, because
+    /// each concurrent read would occupy a thread.
+    fn cached(&self) -> Option<Credential> {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.1.elapsed() < MAX_AGE {
+            return Some(last.0.clone());
+        }
+        last.1 = Instant::now();
+        None
     }
 }
 
@@ -85,6 +98,14 @@ fn credential(text: &str) -> Option<Credential> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_one_caller_reloads_an_old_token() {
+        let token = Token::fixed("one").expect("a token");
+        token.last.lock().expect("not poisoned").1 -= MAX_AGE;
+        assert!(token.cached().is_none());
+        assert!(token.cached().is_some());
+    }
 
     #[tokio::test]
     async fn token_file_is_reloaded_and_invalid_content_is_ignored() {
