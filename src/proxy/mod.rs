@@ -34,7 +34,7 @@ use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
     extensions::Extensions,
-    observe::{Observed, gate_outcome},
+    observe::{CountOnDrop, Observed, gate_outcome},
     other_headers::other_headers,
     response::{Hints, Rejection, ResponseFormat},
     user::user,
@@ -180,10 +180,13 @@ impl AuthorizationService {
                 let policy = caller.policy.clone();
                 let (namespace, held) = (call.namespace.clone(), call.operation.clone());
                 let (consumes, may_consume) = (call.consumes, call.consumes.may_consume());
+                let request = counted.take_if(|_| wait != Wait::default());
+                let mut waiting = CountOnDrop { traffic: &self.approvals.traffic, request };
                 let answer =
                     self.waiters.ask(&self.approvals, wait, deadline, &slot, caller, *call);
                 // Boxed, so that other requests need no memory for it.
                 let answer = Box::pin(answer).await;
+                counted = waiting.request.take().or(counted);
                 let outcome = gate_outcome(&answer, consumes, idempotent || has_proxy_key);
                 counted = counted.zip(outcome).map(|(mut counted, (outcome, rule))| {
                     counted.set_outcome(outcome, rule);

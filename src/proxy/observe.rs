@@ -8,7 +8,7 @@ use approval_api::{
     proto::{self, RequireApprovalResponse},
 };
 use approval_core::{
-    approval::{gate::Consumes, stop::Stop},
+    approval::{State, gate::Consumes, stop::Stop},
     error::Error,
     policy::{
         Requirement,
@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     auth::Caller,
-    background::traffic::CheckedRequest,
+    background::traffic::{CheckedRequest, Traffic},
     proto::envoy::CheckResponse,
     rpc::require::{ParsedRequire, requirement},
 };
@@ -133,6 +133,20 @@ impl AuthorizationService {
     }
 }
 
+/// Counts a held request whose client disconnects while it waits, which drops its check.
+pub(super) struct CountOnDrop<'a> {
+    pub(super) traffic: &'a Traffic,
+    pub(super) request: Option<CheckedRequest>,
+}
+
+impl Drop for CountOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(request) = self.request.take() {
+            self.traffic.count(request);
+        }
+    }
+}
+
 /// The outcome of a call to the gate. `may_replay`: a repeated key lets the request pass again.
 ///
 /// `None` for a check that only prepares or follows another one about the same request.
@@ -145,6 +159,12 @@ pub(super) fn gate_outcome(
         Ok(answer) => answer,
         Err(Error::Stopped { .. } | Error::StoppedAfterUse { .. }) => {
             return Some((Outcome::Stopped, None));
+        }
+        // The request waited, and its approval expired or was cancelled. Nothing was repeated.
+        Err(Error::NotApproved(state))
+            if consumes.named().is_none() && *state != State::Consumed =>
+        {
+            return Some((Outcome::Held, None));
         }
         Err(error) => {
             let rule = refusing_rule(error);
@@ -178,5 +198,19 @@ fn refusing_rule(error: &Error) -> Option<RefusalRule> {
         | Error::ApprovalNotFound
         | Error::OtherOperation => Some(RefusalRule::Repeated),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiter_counts_as_repeated_only_if_its_approval_was_used() {
+        let outcome = |state| gate_outcome(&Err(Error::NotApproved(state)), Consumes::Any, false);
+        for state in [State::Expired, State::Withdrawn, State::Revoked] {
+            assert_eq!(outcome(state), Some((Outcome::Held, None)));
+        }
+        assert_eq!(outcome(State::Consumed), Some((Outcome::Refused, Some(RefusalRule::Repeated))));
     }
 }

@@ -105,6 +105,17 @@ async fn approval_is_not_consumed_for_a_client_that_has_gone() {
 }
 
 #[tokio::test]
+async fn waiter_is_counted_as_held_when_its_client_gives_up() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    client.abort();
+    let held = "approval_authority_proxy_requests_total{outcome=\"held\"}";
+    until_page(admin, |page| page[held] >= 1.0).await;
+}
+
+#[tokio::test]
 async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
     let (scene, admin) = scene().await;
     let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
