@@ -26,6 +26,9 @@ const MAX_REFERENCE_HOPS: usize = 16;
 /// A longer name is ignored, because each pointer below the field would repeat it.
 const MAX_NAME_BYTES: usize = 256;
 
+/// The keywords with the schema of a list's items and of a map's values.
+const ELEMENT_KEYWORDS: [&str; 2] = ["items", "additionalProperties"];
+
 const PASSWORD_WORDS: [&str; 3] = ["password", "passwd", "passphrase"];
 
 /// Searches the schemas of one document.
@@ -72,11 +75,12 @@ impl<'a> SecretFinder<'a> {
         target
     }
 
-    /// Whether a field or a parameter with this name and schema is a secret.
+    /// Whether a field or a parameter with this name and schema is a secret, or a list or a map of
+    /// secrets.
     pub(super) fn is_secret(&mut self, name: &str, schema: &'a Value) -> Result<bool, String> {
         // Many descriptions give passwords no format. `must_change_password` is a boolean.
         let is_password = words::split(name).pop().is_some_and(|w| PASSWORD_WORDS.contains(&&*w));
-        Ok(self.expand(schema)?.iter().any(|schema| {
+        Ok(self.expand(schema, &ELEMENT_KEYWORDS)?.iter().any(|schema| {
             let types = schema["type"].as_array().into_iter().flatten();
             let is_string = types.chain([&schema["type"]]).any(|kind| kind == "string");
             schema["format"] == "password"
@@ -115,9 +119,15 @@ impl<'a> SecretFinder<'a> {
             return Ok(found.clone());
         }
         let mut found = Vec::new();
-        for part in self.expand(schema)? {
+        for part in self.expand(schema, &[])? {
             if let Some(items) = part.get("items") {
                 found.extend(self.pointers(items, depth + 1)?);
+            }
+            if let Some(values) = part.get("additionalProperties") {
+                let below = self.pointers(values, depth + 1)?;
+                let warning =
+                    |one: String| format!("the secret {one} in a map's values cannot be hidden");
+                self.warnings.extend(below.into_iter().map(warning));
             }
             let fields = part["properties"].as_object().into_iter().flatten();
             for (name, field) in fields.filter(|(name, _)| name.len() <= MAX_NAME_BYTES) {
@@ -142,8 +152,9 @@ impl<'a> SecretFinder<'a> {
         Ok(found)
     }
 
-    /// A schema, and those that it refers to or combines, each once.
-    fn expand(&mut self, schema: &'a Value) -> Result<Vec<&'a Value>, String> {
+    /// A schema, and those that it refers to or combines, each once. It also follows the keywords
+    /// in `nested`.
+    fn expand(&mut self, schema: &'a Value, nested: &[&str]) -> Result<Vec<&'a Value>, String> {
         let (mut found, mut seen, mut next) = (Vec::new(), HashSet::new(), vec![schema]);
         while let Some(schema) = next.pop() {
             self.steps += 1;
@@ -153,6 +164,7 @@ impl<'a> SecretFinder<'a> {
             if seen.insert(ptr::from_ref(schema)) {
                 found.push(schema);
                 next.extend(schema["$ref"].as_str().and_then(|reference| self.target(reference)));
+                next.extend(nested.iter().filter_map(|keyword| schema.get(*keyword)));
                 for keyword in ["allOf", "anyOf", "oneOf"] {
                     next.extend(schema[keyword].as_array().into_iter().flatten());
                 }

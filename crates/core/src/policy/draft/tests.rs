@@ -202,6 +202,22 @@ fn passwords_and_write_only_fields_are_hidden() {
 }
 
 #[test]
+fn lists_and_maps_of_passwords_are_hidden() {
+    let password = json!({"type": "string", "format": "password"});
+    let schema = json!({"properties": {
+        "codes": {"type": "array", "items": password},
+        "labels": {"additionalProperties": {"type": "string"}},
+        "logins": {"additionalProperties": password},
+        "users": {"additionalProperties": {"properties": {"pin": password}}},
+    }});
+    let draft =
+        with_paths(json!({"/a": {"post": {"parameters": [{"in": "body", "schema": schema}]}}}));
+    assert!(draft.text.contains("hide = [\"body:/codes\", \"body:/logins\"]"), "{}", draft.text);
+    assert_eq!(draft.warnings.len(), 1, "{:?}", draft.warnings);
+    assert!(draft.warnings[0].starts_with("the secret /pin in a map"), "{:?}", draft.warnings);
+}
+
+#[test]
 fn swagger_bodies_and_forms_hide_passwords() {
     let body = json!({"in": "body", "schema": {"properties": {"password": {"type": "string"}}}});
     let form = json!({"in": "formData", "name": "pin", "type": "string", "format": "password"});
