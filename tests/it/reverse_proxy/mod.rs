@@ -37,6 +37,7 @@ use crate::{
 
 mod forwarding;
 mod lifecycle;
+mod observing;
 mod users;
 pub mod waiting;
 

@@ -1,0 +1,49 @@
+//! The proxy and `wait` in front of a backend that is only observed.
+
+use super::{
+    DELETE, Scene,
+    waiting::{approvals, until_waiting},
+};
+use crate::server::policy_text;
+
+const OBSERVED: &str = r#"
+[backends.api]
+mode = "observe"
+wait = "50s"
+
+[[backends.api.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+enforce = true
+
+[[backends.api.routes]]
+request = "PUT /files/{workspace_id}"
+action = "delete_workspace"
+"#;
+
+#[tokio::test]
+async fn only_enforced_routes_wait_and_nothing_passes_without_the_authority() {
+    let mut scene = Scene::with(&(policy_text() + OBSERVED), "").await;
+    let admin = scene.server.admin().await;
+    let proxy = scene.proxy().await;
+    let headers = [("content-type", "application/octet-stream"), ("x-approval-id", "forged")];
+    // The second body is too long for a check.
+    for body in ["short".to_owned(), "x".repeat(1_000_000)] {
+        assert_eq!(proxy.send("PUT /files/w1", &headers, &body).await.status, 200);
+        let got = scene.backend.last();
+        assert!(got.body() == body.as_bytes());
+        assert!(!got.headers().contains_key("x-approval-id"));
+    }
+    assert!(approvals(&scene.alice).await.is_empty());
+
+    let (answer, approval) = tokio::join!(proxy.send(DELETE, &[], ""), async {
+        until_waiting(admin, 1).await;
+        scene.alice.approve(&approvals(&scene.alice).await[0].id).await
+    });
+    assert_eq!(answer.status, 200);
+    assert_eq!(scene.backend.last().headers()["x-approval-id"], approval.id);
+
+    scene.server.stop().await;
+    assert_eq!(proxy.send("PUT /files/w1", &[], "").await.outcome(), "503 unavailable");
+    assert_eq!(scene.backend.count(), 3);
+}
