@@ -444,7 +444,11 @@ impl ParsedRequest<'_> {
     /// Refuses a request that names a second path or method. Returns whether some backends find a
     /// gated path in it.
     fn check_fields(&self) -> Result<bool, Refusal> {
-        let Self { policy, request, path, query, destination, body, gates, .. } = self;
+        self.check_fields_against(&self.gates)
+    }
+
+    fn check_fields_against(&self, gates: &[&Template]) -> Result<bool, Refusal> {
+        let Self { policy, request, path, query, destination, body, .. } = self;
         let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
         let fields = query.iter().chain(&body.form);
         let mut is_on_gated_path = path.segments.is_none();

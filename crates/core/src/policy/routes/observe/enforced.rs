@@ -5,7 +5,7 @@
 
 use crate::policy::routes::{
     GateRule, ParsedRequest, Route, Routes, Template, Tool, Transport, closed::may_share_handler,
-    form_fields::is_field,
+    form_fields::is_field, path::Path,
 };
 
 impl Routes {
@@ -26,6 +26,19 @@ impl Routes {
         let has_gates = copy.gate_rules().next().is_some();
         has_gates.then_some(copy)
     }
+
+    /// Whether a server may take a name for that of a gated tool.
+    pub(super) fn may_be_gated_tool(&self, name: &str) -> bool {
+        if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
+            return tool.gate.is_some();
+        }
+        // Some servers ignore white space, a prefix such as `server.`, or `-` and `_`.
+        let last = name.trim().rsplit('.').next().unwrap_or_default().replace('-', "_");
+        let names = [name, name.trim(), last.as_str()];
+        let mut found = names.into_iter().filter_map(|name| self.find_tool(name));
+        found.any(|tool| tool.gate.is_some())
+            || self.tools.iter().any(|tool| tool.gate.is_some() && is_field(&tool.tool, name))
+    }
 }
 
 impl ParsedRequest<'_> {
@@ -37,11 +50,11 @@ impl ParsedRequest<'_> {
             Transport::McpStdio if !has_tools => return false,
             Transport::McpStdio => self.check_stdio(),
             Transport::Http => {
-                let is_gated = match self.route_unless_mcp() {
-                    Ok(route) => route.is_some_and(|route| self.is_gated_or_longer(route)),
-                    Err(_) => self.gates.iter().any(|gate| self.may_have_path_of(gate)),
-                };
-                let Ok(is_on_gated_path) = self.check_fields() else { return true };
+                let longer = self.longer_gates();
+                let mut gates: Vec<&Template> = longer.iter().collect();
+                gates.extend_from_slice(&self.gates);
+                let is_gated = self.may_have_route_of(&gates);
+                let Ok(is_on_gated_path) = self.check_fields_against(&gates) else { return true };
                 // Another method matters only on a gated path, and a tool can be on any path.
                 let has_other_header = match is_on_gated_path || has_tools {
                     true => self.request.check_headers().is_err(),
@@ -55,32 +68,41 @@ impl ParsedRequest<'_> {
         };
         match call {
             Ok(None) => false,
-            Ok(Some(call)) => self.may_be_gated_tool(&call.name),
+            Ok(Some(call)) => self.policy.may_be_gated_tool(&call.name),
             Err(_) => true,
         }
     }
 
-    /// An operator can enforce `{name}` and forget its copy with `{name...}`.
-    fn is_gated_or_longer(&self, route: &Route) -> bool {
-        let is_copy = |gate: &&Template| gate.with_rest().as_ref() == Some(&route.request);
-        route.gate.is_some() || route.request.is_wildcard() && self.gates.iter().any(is_copy)
+    /// The gated routes with `{name...}` as their last field, if that field may hold slashes: no
+    /// route continues the path, or the policy has such a copy without `enforce = true`.
+    fn longer_gates(&self) -> Vec<Template> {
+        let longer = self.gates.iter().filter_map(|gate| {
+            let longer = gate.with_rest()?;
+            let has_copy = self.routes.iter().any(|route| route.request == longer);
+            (has_copy || self.policy.is_leaf(gate)).then_some(longer)
+        });
+        longer.collect()
     }
 
-    /// For a request without a route.
-    fn may_have_path_of(&self, gate: &Template) -> bool {
-        let (method, path) = (self.request.method, &self.path);
-        let is_longer = || gate.with_rest().is_some_and(|longer| longer.is_in(path));
-        may_share_handler(gate, method) && gate.is_in(path)
-            || gate.is_for(method) && is_longer() && self.policy.is_leaf(gate)
-    }
-
-    fn may_be_gated_tool(&self, name: &str) -> bool {
-        if let Some(tool) = self.policy.find_tool(name) {
-            return tool.gate.is_some();
+    /// Whether the method and the path may lead to one of `gates`, which include the longer ones.
+    fn may_have_route_of(&self, gates: &[&Template]) -> bool {
+        let method = self.request.method;
+        let has_gate =
+            |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
+        match self.route_unless_mcp() {
+            Ok(None) => false,
+            Ok(Some(route)) if route.gate.is_some() => true,
+            Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
+            // An observed route with `{+name}` must not hide a gate behind encoded slashes.
+            Ok(Some(_)) => {
+                let readings = self.path.readings();
+                let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
+                plain.any(|path| has_gate(&path))
+            }
+            Err(_) => {
+                let mut shared = self.gates.iter().filter(|gate| may_share_handler(gate, method));
+                has_gate(&self.path) || shared.any(|gate| gate.is_in(&self.path))
+            }
         }
-        // Some servers ignore white space, a prefix such as `server.`, or `-` and `_`.
-        let trimmed = self.policy.find_tool(name.trim());
-        let mut gated = self.policy.tools.iter().filter(|tool| tool.gate.is_some());
-        gated.any(|tool| trimmed == Some(tool) || is_field(&tool.tool, name))
     }
 }

@@ -350,3 +350,44 @@ fn report_sorts_requests_into_its_sections() {
     ];
     assert_eq!((report.requests, report.unreached), (8, unreached.map(String::from).to_vec()));
 }
+
+/// An observed route or tool, to append to the policy.
+fn observed_table(list: &str, key: &str, value: &str) -> String {
+    let gate = "action = \"write\"\nworkspace_id = \"git\"";
+    format!("[[backends.git.{list}]]\n{key} = \"{value}\"\n{gate}\n")
+}
+
+#[test]
+fn overridden_method_on_a_longer_path_is_not_waived() {
+    let (policy, path) = (enforcing("#branch"), "/api/repos/a/b/branches/feature/x");
+    assert!(decide(&policy, &format!("POST {path}")).is_waived);
+    assert!(!decide(&policy, &format!("POST {path}?_method=DELETE")).is_waived);
+    assert!(!decide(&policy, &format!("DELETE /index.php?s={path}")).is_waived);
+    let header = [("x-http-method-override", "DELETE")];
+    assert!(!decide_with(&policy, &format!("POST {path}"), &header, "").is_waived);
+}
+
+#[test]
+fn observed_wildcard_or_encoded_slash_hides_no_enforced_route() {
+    for (request, hidden) in [
+        ("DELETE /api/{rest...}", "DELETE /api/repos/a/b/branches/feature/x"),
+        ("DELETE /api/{+name}", "DELETE /api/repos%2Fa%2Fb%2Fbranches%2Fc"),
+    ] {
+        let more = observed_table("routes", "request", request);
+        let policy = policy(&(POLICY.replace("#branch", "enforce = true") + &more));
+        assert!(!decide(&policy, hidden).is_waived, "{request}");
+        assert!(decide(&policy, "DELETE /api/a%2Fb").is_waived, "{request}");
+    }
+}
+
+#[test]
+fn tool_patterns_hide_no_enforced_tool() {
+    for enforced in ["drop_table", "drop_*"] {
+        let text = POLICY.replace("#tool", "enforce = true").replace("drop_table", enforced);
+        let policy = policy(&(text + &observed_table("tools", "tool", "*")));
+        for (name, is_waived) in [("db.drop_table", false), ("drop-table", false), ("list", true)] {
+            let decision = decide(&policy, &format!("tool {name}"));
+            assert_eq!(decision.is_waived, is_waived, "{enforced} {name}");
+        }
+    }
+}
