@@ -1,7 +1,7 @@
 //! Advice for a group of refused requests, with TOML to append to the policy where that helps.
 //!
-//! The sender chose these requests. So a suggestion holds every write, is no wider than the
-//! template, and is tried on a copy of the routes before it is made.
+//! The sender chose these requests. So a suggestion holds every write, says if it is wider than
+//! the template, and is tried on a copy of the routes before it is made.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,9 @@ use super::{
 use crate::policy::{
     Policy, Role, Selector,
     backend::Backend,
-    routes::{GateRule, Route, Routes, Source, Template, Tool, Wait, path::Path},
+    routes::{
+        GateRule, HttpRequest, Route, Routes, Settings, Source, Template, Tool, Wait, path::Path,
+    },
 };
 
 /// The most suggestions in one response. Each copies the routes of its backend.
@@ -138,26 +140,41 @@ impl<'a> Adviser<'a> {
             let keys = longer.gate.as_ref().map(|gate| gate_keys(backend, gate));
             let keys = keys.unwrap_or_else(|| "allow = true\n".to_owned());
             return Advice {
-                text: format!("The last field of {shorter} seems to contain slashes."),
+                text: format!(
+                    "The last field of {shorter} seems to contain slashes. This route also matches \
+                     all longer paths, and the path without that field.{warning}"
+                ),
                 toml: route_table(backend, &longer.request) + &keys,
             };
         }
         let Some(request) = literal_template(method, &group.target) else {
             return Advice::text("No policy allows this: a route cannot name this request.");
         };
-        let gate = match READS.contains(&method) {
+        if let Some(enforced) = continued_leaf(backend, &request) {
+            return Advice::text(format!(
+                "A route for this path would let longer paths of the enforced route {enforced} \
+                 pass. Add it by hand, and enforce a copy of that route that ends with {{name...}}."
+            ));
+        }
+        let is_encoded = group.target.contains('%');
+        // `allow` could open a gated read under another spelling, and `{+name}` can hold any path.
+        let may_be_gated = backend.routes.routes.iter().any(|Route { request, gate }| {
+            gate.is_some() && request.is_for(method) && (is_encoded || request.is_in(&path))
+        });
+        let is_read = READS.contains(&method);
+        let gate = match is_read && !may_be_gated {
             true => None,
             false => {
                 let word = request.last_literal().unwrap_or("root");
                 let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
                     return Advice::text("No route lists this.");
                 };
-                Some(gate)
+                // Otherwise its requests would begin to pass while the backend is observed.
+                Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
             }
         };
         let route = Route { request, gate };
         if !add_if_it_helps(routes, &route, method, &example) {
-            let is_encoded = group.target.contains('%');
             return Advice::text(match is_encoded {
                 true => {
                     "A route matches, but its field does not accept %2F, %25 or %23. Write that \
@@ -169,6 +186,10 @@ impl<'a> Adviser<'a> {
         }
         let table = route_table(backend, &route.request);
         let advice = match &route.gate {
+            Some(gate) if is_read => {
+                let text = "No route lists this read, and it could reach a gated one.";
+                self.hold(backend, text, &table, gate)
+            }
             Some(gate) => self.hold(backend, "No route lists this write.", &table, gate),
             None => Advice {
                 text: "No route lists this read.".to_owned(),
@@ -189,6 +210,8 @@ impl<'a> Adviser<'a> {
         let Some(gate) = self.new_gate(backend, name).filter(|_| is_name(name)) else {
             return Advice::text("The policy does not list the tool. Its name is not stored.");
         };
+        let enforce = backend.enforced.as_ref().is_some_and(|only| only.may_be_gated_tool(name));
+        let gate = GateRule { enforce, ..gate };
         routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()) });
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
         self.hold(backend, "The policy does not list this tool.", &table, &gate)
@@ -271,9 +294,28 @@ fn longer_route<'r>(
         let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
         // `{name...}` also matches the path without the field.
         let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
+        // A copy of an `allow` route must allow neither more writes nor every path.
+        let is_safe =
+            route.gate.is_some() || READS.contains(&method) && !request.matches(&Path::read("/"));
         let longer = Route { request, gate: route.gate.clone() };
-        (has_field && routes.is_leaf(&route.request)).then_some((&route.request, longer))
+        (has_field && is_safe && routes.is_leaf(&route.request)).then_some((&route.request, longer))
     })
+}
+
+/// The enforced route whose last field would stop holding slashes once `request` is added.
+fn continued_leaf<'b>(backend: &'b Backend, request: &Template) -> Option<&'b Template> {
+    let enforced = backend.enforced.as_ref()?;
+    let gated = enforced.routes.iter().filter(|route| route.gate.is_some());
+    gated.map(|route| &route.request).find(|gate| {
+        gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
+    })
+}
+
+/// Whether an observed backend may take a request for one of its enforced routes.
+fn may_reach_enforced(backend: &Backend, method: &str, target: &str) -> bool {
+    let (request, settings) =
+        (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
+    backend.enforced.as_ref().is_some_and(|only| only.parse(&request, &settings).may_reach_gate())
 }
 
 /// The template with a field for each `{id}`.

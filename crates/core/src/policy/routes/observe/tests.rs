@@ -391,3 +391,40 @@ fn tool_patterns_hide_no_enforced_tool() {
         }
     }
 }
+
+/// The policy with its suggestions for one request.
+fn with_suggestions(text: &str, line: &str) -> Policy {
+    let before = policy(text);
+    policy(&format!("{text}{}", toml(&report(&before, &before, &[line]))))
+}
+
+#[test]
+fn pasted_suggestions_open_no_way_to_what_is_enforced() {
+    let longer = "DELETE /api/repos/a/b/branches/feature/x";
+    for (marker, seen, later) in [
+        ("#delete", "DELETE /en/api/repos/A/B", "DELETE /en/api/repos/a/b"),
+        ("#delete", "POST /api/repos/A/B", "POST /api/repos/a/b"),
+        ("#branch", "OPTIONS /api/repos/A/B/branches/C/status", longer),
+        ("#tool", "tool db.drop_table", "tool db.drop_table"),
+    ] {
+        let pasted = with_suggestions(&POLICY.replace(marker, "enforce = true"), seen);
+        let decision = decide(&pasted, later);
+        assert!(!decision.is_waived && decision.treatment != Treatment::Ungated, "{seen}");
+    }
+}
+
+#[test]
+fn suggestions_allow_no_write_no_gated_read_and_not_every_path() {
+    let allowed =
+        |request: &str| format!("[[backends.git.routes]]\nrequest = \"{request}\"\nallow = true\n");
+    let export = observed_table("routes", "request", "GET /admin/export/all");
+    for (more, seen, later) in [
+        (allowed("POST /render/{kind}"), "POST /render/a/b", "POST /render/a/b"),
+        (allowed("GET /{user}"), "GET /sam/profile", "GET /admin/keys"),
+        (export.clone(), "GET /en/admin/export/all", "GET /en/admin/export/all"),
+        (export, "GET /admin/A%2FB", "GET /admin/export%2Fall"),
+    ] {
+        let pasted = with_suggestions(&format!("{POLICY}{more}"), seen);
+        assert_ne!(decide(&pasted, later).treatment, Treatment::Ungated, "{seen}");
+    }
+}
