@@ -4,7 +4,7 @@
 use super::path_template::example_path;
 use crate::policy::routes::{
     HttpRequest, ParsedRequest, Refusal, Route, Routes, Settings, Transport, Treatment,
-    form_fields::pairs, tool_call::ToolCall,
+    tool_call::ToolCall,
 };
 
 /// The method of a group of tool calls.
@@ -151,9 +151,13 @@ impl FieldNames {
         if request.transport == Transport::McpStdio {
             return Self::default();
         }
-        let query = pairs(request.query().unwrap_or_default());
-        // In `?SECRET`, the name is the value.
-        let query = query.iter().filter(|(name, value)| !value.is_empty() || name.len() <= 12);
+        // Not split at `;`, which can be part of a value.
+        let query = form_urlencoded::parse(request.query().unwrap_or_default().as_bytes());
+        let query: Vec<(String, String)> = query.into_owned().collect();
+        // In `?SECRET`, the name is the value, and Base64 can end with `==`.
+        let query = query
+            .iter()
+            .filter(|(name, value)| value.contains(|c: char| c != '=') || name.len() <= 12);
         Self {
             headers: names(request.headers.iter().map(|(name, _)| *name)),
             query: names(query.map(|(name, _)| name.as_str())),

@@ -428,3 +428,10 @@ fn suggestions_allow_no_write_no_gated_read_and_not_every_path() {
         assert_ne!(decide(&pasted, later).treatment, Treatment::Ungated, "{seen}");
     }
 }
+
+#[test]
+fn parts_of_query_values_are_not_kept_as_names() {
+    let target = "/?password=first;second&bGonZyBiYXJlIHNlYw==";
+    let names = FieldNames::of(&HttpRequest { target, ..Default::default() });
+    assert_eq!(names.query, ["password"]);
+}
