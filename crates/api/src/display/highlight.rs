@@ -1,7 +1,9 @@
 //! Finds the lines that contain one of an action's `highlight` strings.
 
+use std::ops::Range;
+
 use super::tree::Line;
-use crate::escape::is_invisible;
+use crate::escape::{is_invisible, is_mark};
 
 /// The `highlight` strings of an action.
 pub(super) struct Highlighter<'a> {
@@ -27,13 +29,27 @@ impl<'a> Highlighter<'a> {
     }
 
     pub(super) fn mark(&self, line: &mut Line) {
-        let Some(pattern) = self.matches(line).first().map(|text| text.trim()) else { return };
+        let Some(pattern) = self.matches(line).first().copied() else { return };
         line.is_highlighted = true;
         // An escape within the match leaves the line marked, but without emphasis.
-        if let Some(at) = line.text.to_ascii_lowercase().find(&pattern.to_ascii_lowercase()) {
-            line.emphasis = at..at + pattern.len();
+        if let Some(range) = find(&line.text, pattern) {
+            line.emphasis = range;
         }
     }
+}
+
+/// The first match in an escaped text, without the spaces around the pattern. `DROP ` skips
+/// `dropped`, because an excerpt around that word would make the warning look like a false alarm.
+fn find(text: &str, pattern: &str) -> Option<Range<usize>> {
+    // A space may be shown as a mark or an escape, and a value may end in a quote.
+    let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
+    let (text, word) = (text.to_ascii_lowercase(), pattern.trim().to_ascii_lowercase());
+    let (at, _) = text.match_indices(word.as_str()).find(|(at, _)| {
+        let (before, after) = (&text[..*at], &text[*at + word.len()..]);
+        (!pattern.starts_with(char::is_whitespace) || before.chars().next_back().is_none_or(is_gap))
+            && (!pattern.ends_with(char::is_whitespace) || after.chars().next().is_none_or(is_gap))
+    })?;
+    Some(at..at + word.len())
 }
 
 /// Folds case, drops invisible characters, and turns each run of white space into one space.

@@ -261,6 +261,19 @@ fn spacing_case_and_invisible_characters_do_not_evade_a_highlight() {
 }
 
 #[test]
+fn emphasis_is_on_the_match_and_not_on_a_similar_word() {
+    for (pattern, sql, expected) in [
+        ("DROP ", "SET dropped = 1; DROP TABLE a", 17..21),
+        ("DROP ", "dropped; drop\ta", 9..13),
+        (" rm ", "confirm it; rm", 12..14),
+        ("drop", "dropped", 0..4),
+    ] {
+        let parameters = Parameters::new(&context(&json!({ "sql": sql })), &rule(&[pattern]));
+        assert_eq!(parameters.rows[0].line.emphasis, expected, "{sql}");
+    }
+}
+
+#[test]
 fn requester_cannot_imitate_marks_or_hide_lines() {
     let text = format!("+ a\u{1b}[1A\u{2028}- b\r⟨9 empty lines⟩{}c", "\n".repeat(10));
     assert_eq!(
