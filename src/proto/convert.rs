@@ -370,7 +370,7 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         max_pending: rule.max_pending.cast_signed(),
         require_reason: rule.require_reason,
         replaces: rule.replaces.clone().unwrap_or_default(),
-        series: self::name(rule.series.as_ref()),
+        series: self::name(rule.replaces.as_ref().and(rule.series.as_ref().or(Some(name)))),
         require_known_person: rule.require_known_person,
         self_approval: rule.self_approval,
         confirm: confirm.into(),

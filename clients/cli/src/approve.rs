@@ -150,7 +150,7 @@ impl Verdict {
     /// Shows the approval and asks. Returns the hash of the shown request if the answer is yes.
     async fn confirm(&self, approval: &Approval) -> Result<String, CommandFailure> {
         let rule = self.authority.rule_of(&approval.action).await?;
-        let earlier = self.authority.to_compare_with(approval).await;
+        let earlier = self.authority.to_compare_with(approval, &rule).await;
         let text = describe::full(approval, &rule, earlier.as_ref(), Unchanged::Folded)?;
         page::print(&text, io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;

@@ -303,20 +303,25 @@ impl Authority {
     }
 
     /// For a pending request, the approval that the last run of its series consumed. Outside a
-    /// series, the newest approved request for the same workspace and action.
+    /// series, the newest earlier request for the same workspace and action that was approved.
     ///
     /// `None` also after an error, such as a missing role: a request can be decided without it.
-    pub(super) async fn to_compare_with(&self, approval: &Approval) -> Option<Approval> {
+    pub(super) async fn to_compare_with(
+        &self,
+        approval: &Approval,
+        rule: &ActionPolicy,
+    ) -> Option<Approval> {
         if approval.state() != ApprovalState::Pending {
             return None;
         }
         match &approval.last_run {
             Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.ok(),
-            None if approval.replaces.is_empty() => {
+            None if rule.series.is_empty() => {
                 let request = ListApprovalsRequest {
                     workspace_ids: vec![approval.workspace_id.clone()],
                     actions: vec![approval.action.clone()],
                     states: vec![ApprovalState::Approved.into(), ApprovalState::Consumed.into()],
+                    page_token: approval.id.clone(),
                     ..Default::default()
                 };
                 self.list(request, 1, Duration::ZERO).await.ok()?.approvals.pop()

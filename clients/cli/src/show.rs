@@ -36,7 +36,7 @@ impl Show {
         let text = match output {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
-                let earlier = authority.to_compare_with(&approval).await;
+                let earlier = authority.to_compare_with(&approval, &rule).await;
                 let unchanged = if self.full { Unchanged::Shown } else { Unchanged::Folded };
                 describe::full(&approval, &rule, earlier.as_ref(), unchanged)?
             }

@@ -5435,7 +5435,7 @@ type ActionPolicy struct {
 	// Operations with the same workspace and the same values of these fields form
 	// a series.
 	Replaces []string `protobuf:"bytes,40,rep,name=replaces,proto3" json:"replaces,omitempty"`
-	// The name under which actions share their series. Empty: the action's name.
+	// The name of its series, which actions can share. Empty: it has no series.
 	Series string `protobuf:"bytes,41,opt,name=series,proto3" json:"series,omitempty"`
 	// Empty, or the paths of two context fields that approvers see as one diff:
 	// the old value as the requester claims it, and the new value.

@@ -173,6 +173,23 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
 }
 
 #[tokio::test]
+async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run() {
+    let site = Site::with_policy("\n[actions.run]\n[actions.resize]\nreplaces = []\n").await;
+    let bob = site.process.caller("bob").await;
+    for (action, expected) in [("run", [false, true]), ("resize", [false, false])] {
+        let hold = async |size: u32| {
+            id(&site.ask(request_with("w1", action, json!({ "size": size }))).await)
+        };
+        let earlier = hold(1).await;
+        check(&show(&site, &[&earlier]).await, &["size: 1"], &["Compared with"]);
+        bob.approve(&hold(2).await).await;
+        let later = hold(3).await;
+        let shown = [show(&site, &[&earlier]).await, show(&site, &[&later]).await];
+        assert_eq!(shown.map(|text| text.contains("Compared with")), expected, "{action}");
+    }
+}
+
+#[tokio::test]
 async fn hidden_value_is_neither_shown_in_a_diff_nor_counted() {
     const ROUTE: &str = r#"
 [actions.configure]
