@@ -146,15 +146,12 @@ impl Inbox {
         let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
         let buttons = if needs_passkey { buttons.after_login() } else { buttons };
         let card = Card::new(&approval, buttons, &caller.policy, now);
-        let earlier = earlier.as_ref();
-        let mut details = OperationDetails::new(
-            &approval,
-            earlier,
-            breadcrumbs,
-            has_receipt,
-            &caller.policy,
-            now,
-        );
+        let (shown, policy) = (approval.clone(), caller.policy.clone());
+        // A requester can make each diff run until its timeout, and the gate shares these threads.
+        let details = tokio::task::spawn_blocking(move || {
+            OperationDetails::new(&shown, earlier.as_ref(), breadcrumbs, has_receipt, &policy, now)
+        });
+        let mut details = details.await.map_err(Error::internal)?;
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         details.stops = stop_links(&caller, &approval, &path);
         if can_list && card.is_pending {
