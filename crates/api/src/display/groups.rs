@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::parameters::{Parameters, Row};
+use super::parameters::{Line, Parameters, Row};
 use crate::{
     digest::Context,
     proto::{ActionPolicy, Approval, ApprovalState},
@@ -23,6 +23,9 @@ const MIN_HEX_ID_CHARS: usize = 4;
 /// Stands for the workspace among the fields. No parameter is displayed with an empty name.
 const WORKSPACE_FIELD: &str = "";
 
+/// Precedes each line of a multi-line string, which could otherwise pass for a field.
+const VERBATIM_MARK: &str = "| ";
+
 /// The label of a request that [`unusual`] has found.
 pub const UNUSUAL: &str = "Unlike the rest";
 
@@ -33,8 +36,13 @@ pub type Fields = BTreeMap<String, String>;
 pub fn fields(context: &Context, rule: &ActionPolicy) -> Fields {
     // Without the rule's `diff`, which would take its two fields out of the rows.
     let rule = ActionPolicy { money: rule.money.clone(), ..ActionPolicy::default() };
+    // Equal texts count as equal values, so a block must keep its structure.
+    let text = |line: &Line| {
+        let mark = if line.is_verbatim { VERBATIM_MARK } else { "" };
+        format!("{}{mark}{}\n", line.indent(), line.text)
+    };
     let field = |row: Row| match row.block {
-        Some(block) => (row.name, block.lines().flat_map(|line| [&*line.text, "\n"]).collect()),
+        Some(block) => (row.name, block.lines().map(text).collect()),
         None => (row.name, row.line.text),
     };
     Parameters::new(context, &rule).rows.into_iter().map(field).collect()
@@ -129,7 +137,8 @@ pub fn unusual<'a>(operations: impl Iterator<Item = (&'a str, &'a Context)>) -> 
 fn traits(fields: &Fields) -> Vec<(&str, Trait<'_>)> {
     let mut traits = Vec::new();
     for (name, value) in fields {
-        let prefix = value.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
+        let text = value.trim_start_matches(VERBATIM_MARK);
+        let prefix = text.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
         traits.push((name.as_str(), Trait::Value(value)));
         traits.push((name.as_str(), Trait::Pattern(pattern(value))));
         traits.extend((!prefix.is_empty()).then_some((name.as_str(), Trait::Prefix(prefix))));
@@ -227,6 +236,21 @@ mod tests {
             let parsed: Vec<_> = contexts.iter().map(|one| Context::from_canonical(one)).collect();
             let marks = unusual(parsed.iter().map(|context| ("w1", context)));
             assert_eq!(positions(marks), expected, "{contexts:?}");
+        }
+    }
+
+    #[test]
+    fn values_that_differ_only_in_structure_are_not_common() {
+        for pair in [
+            [r#"{"v":[{"a":{"b":1},"dry_run":true}]}"#, r#"{"v":[{"a":{"b":1,"dry_run":true}}]}"#],
+            [r#"{"v":[{"a":1,"b":2}]}"#, r#"{"v":[{"a":1},{"b":2}]}"#],
+            [r#"{"v":[{"a":{"b":1,"c":2}}]}"#, r#"{"v":[{"a":"b: 1\nc: 2"}]}"#],
+        ] {
+            let [usual, odd] = pair.map(Context::from_canonical);
+            let rule = ActionPolicy::default();
+            assert_ne!(fields(&usual, &rule), fields(&odd, &rule), "{pair:?}");
+            let marks = unusual([&usual, &odd, &usual].into_iter().map(|one| ("w1", one)));
+            assert_eq!(positions(marks), [1], "{pair:?}");
         }
     }
 
