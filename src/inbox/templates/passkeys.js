@@ -69,7 +69,7 @@ async function submit(form, button, isAutomatic) {
 }
 
 addEventListener("submit", (event) => {
-  if (!event.target.dataset.passkey) return;
+  if (!event.target.dataset.passkey || event.submitter?.hidden) return;
   event.preventDefault();
   submit(event.target, event.submitter, false);
 });

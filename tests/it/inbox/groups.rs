@@ -213,6 +213,26 @@ async fn group_is_decided_in_one_step_without_javascript() {
 }
 
 #[tokio::test]
+async fn enter_on_a_checkbox_decides_nothing() {
+    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let site = Site::with_policy(ACTIONS).await;
+    for workspace in ["preview-1", "preview-2", "preview-3"] {
+        clean_up(&site, workspace).await;
+    }
+    site.log_in(&mut browser, "alice", "/").await;
+    browser.press("link", "Delete workspace 3 requests").await;
+    let keys = "
+        await page.getByLabel('Reason').fill('looks fine');
+        await page.getByLabel('Select: Delete workspace preview-1').check();
+        await page.keyboard.press('Enter');
+        await page.getByLabel('Select: Delete workspace preview-2').check();
+        await page.getByRole('button', { name: 'Approve' }).press('Enter')";
+    browser.run(keys).await;
+    browser.see("2 of 2 decisions recorded").await;
+    assert_eq!([count(&site, "APPROVED").await, count(&site, "DENIED").await], [2, 0]);
+}
+
+#[tokio::test]
 async fn select_all_skips_requests_that_need_a_closer_look() {
     let rules = r#"
         [actions.run]
