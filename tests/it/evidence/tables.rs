@@ -181,6 +181,23 @@ async fn audit_reports_a_sweep_that_was_skipped() {
 }
 
 #[tokio::test]
+async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
+    let site = Site::new().await;
+    let server = server(&site).await;
+    let denied = fill(&site, &server, "w1").await;
+    let tree = site.until_signed().await;
+    server.stop().await;
+    // `erase` refuses a denial in force, but the schema's owner controls the clock.
+    site.database.move_clock("1 hour").await;
+    let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
+    let erased = owner.erase(&namespace, denied.parse().expect("an id")).await;
+    assert_eq!(erased.expect("an answer"), Ok(()));
+    site.database.move_clock("0 seconds").await;
+    let why = site.audit(&site.database.store(), &tree).await.expect_err("altered").to_string();
+    assert!(why.contains(&format!("approval {denied} was erased while")), "{why}");
+}
+
+#[tokio::test]
 async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer() {
     let site = Site::new().await;
     let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
@@ -195,6 +212,11 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     let alice = running.caller("alice").await;
     let outliving = stop(&alice, "old", "").await;
 
+    // This use belongs before the others, so their totals change.
+    site.database.move_clock("-30 seconds").await;
+    running.caller("backend").await.ask(refund("w1", 7.0)).await.expect("allowed");
+    verified(&site, "a step of the clock").await;
+
     site.database.move_clock("1 hour").await;
     let first_use = "SELECT id FROM approval_authority.budget_uses ORDER BY revision LIMIT 1";
     let first_use =
@@ -203,11 +225,6 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
         assert_eq!(owner.erase(&namespace, id).await.expect("an answer"), Ok(()));
     }
     assert!(verified(&site, "erasure").await.erased > 0);
-
-    // This use belongs before the others, so their totals change.
-    site.database.move_clock("-30 seconds").await;
-    running.caller("backend").await.ask(refund("w1", 7.0)).await.expect("allowed");
-    verified(&site, "a step of the clock").await;
 
     // New denials delete the rows of the old ones.
     site.database.move_clock("3 days").await;

@@ -319,6 +319,15 @@ impl Audit {
                 format!("approval {} was altered: {why}", approval.id())
             });
         }
+        // The hash in `denials` cannot be checked after an erasure, so a forged one would hide that
+        // the denial was retargeted. `erase` itself waits for the end of the cooldown.
+        let is_erased = *approval.request.operation.request_hash.as_bytes() == [0; 32];
+        let cooldown_end = approval.status.cooldown_end.map(Timestamp::as_microsecond);
+        if is_erased && cooldown_end > Some(self.log.time + MAX_DELAY_MICROS) {
+            self.record_error(AFTER_EVENTS, || {
+                format!("approval {} was erased while its denial is in force", approval.id())
+            });
+        }
         if !escalates_in_time(approval, events) {
             let id = approval.id();
             self.record_error(AFTER_EVENTS, || {
