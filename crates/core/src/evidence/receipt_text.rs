@@ -165,7 +165,10 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         lines.push(format!("valid until {}", time(*expire_time)));
     }
     if *kind == EventKind::Denied {
-        lines.extend(cooldown_end.map(|end| format!("cooldown until {}", time(end))));
+        lines.extend(cooldown_end.map(|end| match end > leaf.event_time {
+            true => format!("cooldown until {}", time(end)),
+            false => "no cooldown".to_owned(),
+        }));
     }
     lines
 }
@@ -333,6 +336,12 @@ as an approver of team › w1
 as a member of corp:finance
 cooldown until 1970-01-01 01:00:00 UTC";
         assert_eq!(printed(&leaf, private), expected);
+    }
+
+    #[test]
+    fn denial_without_a_cooldown_says_so() {
+        let text = printed(&json!({"type": "DENIED", "cooldown_end": 0}), Value::Null);
+        assert!(text.ends_with("no cooldown"), "{text}");
     }
 
     #[test]
