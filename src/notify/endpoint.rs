@@ -102,6 +102,11 @@ impl Endpoint {
         is_addressed && self.events.selects(&logged.entry.kind())
     }
 
+    /// Whether the endpoint is for all workspaces.
+    pub(super) fn has_all_workspaces(&self) -> bool {
+        matches!(self.workspaces, Selector::All(_))
+    }
+
     /// Whether a stop is in the endpoint's workspaces.
     pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
         match &self.workspaces {

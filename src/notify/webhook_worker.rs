@@ -6,7 +6,11 @@ use approval_api::{
     names::Namespace,
     proto::{AllowedEvent, StopEvent, WorkspaceEvent},
 };
-use approval_core::{approval::Entry, error::Error, policy::Policy};
+use approval_core::{
+    approval::{Entry, stop::is_everywhere},
+    error::Error,
+    policy::Policy,
+};
 use tokio::time::Instant;
 
 use super::{
@@ -86,7 +90,7 @@ impl EndpointWorker {
         // A restored database gives a revision to another event, so the tag tells them apart.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
         let policy = self.access.borrow().policy.clone();
-        let json = body(namespace, logged, &policy)?;
+        let json = body(namespace, logged, &policy, self.endpoint.has_all_workspaces())?;
         let mut backoff = Backoff::default();
         while !self.draining.is_cancelled() {
             match self.attempt(&mut backoff, webhook.send(&id, &json)).await {
@@ -99,7 +103,12 @@ impl EndpointWorker {
 }
 
 /// The event as protobuf JSON. Its `type` says which message it is.
-fn body(namespace: &Namespace, logged: &LoggedEvent, policy: &Policy) -> Result<String, Error> {
+fn body(
+    namespace: &Namespace,
+    logged: &LoggedEvent,
+    policy: &Policy,
+    has_all_workspaces: bool,
+) -> Result<String, Error> {
     let (revision, namespace) = (logged.revision, namespace.to_string());
     let json = match &logged.entry {
         Entry::Approval(event) => proto::line(&convert::event(revision, event, policy)?),
@@ -108,7 +117,16 @@ fn body(namespace: &Namespace, logged: &LoggedEvent, policy: &Policy) -> Result<
             ..convert::allowed_event(revision, event, policy)?
         }),
         Entry::Stop(event) => {
-            proto::line(&StopEvent { namespace, ..convert::stop_event(revision, event) })
+            let mut message = StopEvent { namespace, ..convert::stop_event(revision, event) };
+            // As in `WatchApprovals`: the reason can be about other workspaces.
+            let is_private = is_everywhere(&event.workspace_id) && event.requester.is_some();
+            if is_private
+                && !has_all_workspaces
+                && let Some(stop) = &mut message.stop
+            {
+                stop.reason.clear();
+            }
+            proto::line(&message)
         }
         Entry::Workspace(event) => {
             proto::line(&WorkspaceEvent { namespace, ..convert::workspace_event(revision, event) })

@@ -136,6 +136,26 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     assert!(!server.stop().await.concat().contains("s3cret"));
 }
 
+#[tokio::test]
+async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() {
+    let database = Database::new().await;
+    let (mut all, mut some) = (Receiver::new().await, Receiver::new().await);
+    let audit = Endpoint::audit(&all);
+    let selection = "events = [\"*\"]\nworkspaces = [\"w2\"]";
+    let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
+    let config = format!("{}{}", audit.config, filtered.config);
+    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    until_followed(&database, "audit").await;
+    until_followed(&database, "some").await;
+    let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
+    let stop = StopRequest { requester, reason, ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    assert_eq!(all.next().await.json()["stop"]["reason"], "a drill in w1");
+    let redacted = some.next().await.json();
+    assert_eq!(redacted["stop"]["requester"], "sam");
+    assert!(!redacted.to_string().contains("a drill"), "{redacted}");
+}
+
 /// Returns once a server has begun to notify an endpoint. Earlier events are not for it.
 pub async fn until_followed(database: &Database, endpoint: &str) {
     let cursors = format!(
