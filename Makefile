@@ -8,7 +8,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 checks := fmt check-architecture check-sql test-checks deploy check-workflows buf clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks linker help
+.PHONY: run check test docs update-docs agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
 
 run: linker ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo run --locked -- dev $(ARGS)
@@ -18,6 +18,13 @@ check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL
 
 test: linker ## run the tests; ARGS=NAME filters them, PG_BIN=DIR selects a PostgreSQL
 	scripts/test $(ARGS)
+
+docs: binary ## build the documentation site in target/docs/site, and check its links and anchors
+	scripts/docs build target/debug/approval-authority
+
+update-docs: binary ## regenerate the reference pages after a change to the commands, the proto or the metrics
+	scripts/docs update target/debug/approval-authority
+	UPDATE_DOCS=1 scripts/test every_metric_is_documented
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	scripts/test --ignored large_agents
@@ -80,6 +87,10 @@ test-checks: ## test check-architecture and check-sql
 # For .ci/run, which times each.
 list-checks:
 	@echo $(checks)
+
+# Builds it with the features of the tests, so that nothing is compiled twice.
+binary: linker
+	cargo test --workspace --locked --no-run --test it
 
 # Rust links with the C compiler, which a fresh Debian does not have.
 linker:

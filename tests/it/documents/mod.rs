@@ -8,8 +8,9 @@ use std::{
 
 use approval_core::approval::EventKind;
 
+mod production;
 mod shown_fields;
-mod walkthroughs;
+mod tutorials;
 
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -77,7 +77,7 @@ async fn the_owner_lifts_a_stop_as_the_runbook_says() {
     }
     let force = async |id: &str| {
         let fill = |command: &str| command.replace(" STOP ", &format!(" '{id}' "));
-        site.run_runbook("A stop that nobody can lift", "force-resume", fill).await
+        site.run_runbook("A stop that nobody can resume", "force-resume", fill).await
     };
 
     let as_service = site.run(&["force-resume", &stopped, "--reason", "a test"]).await;

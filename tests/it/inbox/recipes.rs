@@ -1,4 +1,4 @@
-//! The recipes of `docs/policy.md`, as an approver meets them on a phone.
+//! The recipes of `docs/deployments.md`, as an approver meets them on a phone.
 
 use approval_client::proto::{
     Decision, Outcome, ReportResultRequest, RequireApprovalRequest, Result as Reported,
@@ -99,7 +99,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
 #[tokio::test]
 async fn break_glass_approval_is_visible_to_everybody() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
-    let (site, mut chat, _endpoint) = with_chat(&recipe("Alone at night"), "APPROVED").await;
+    let (site, mut chat, _endpoint) = with_chat(&recipe("Emergency deployments"), "APPROVED").await;
     let asked = |reason| RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
         context: deploy("api", 42).context,

@@ -307,7 +307,7 @@ async fn prompt_from_before_the_warning_cannot_approve() {
 
 #[tokio::test]
 async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
-    let emergency = recipe("Alone at night").replace("confirm = ", "# confirm = ");
+    let emergency = recipe("Emergency deployments").replace("confirm = ", "# confirm = ");
     let scene = Scene::with(&emergency).await;
     let old = scene.request(41).await.id;
     scene.alice.approve(&old).await;
@@ -322,7 +322,7 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
 
 #[test]
 fn actions_of_one_series_need_the_same_replaces() {
-    let policy = recipe(HEADING) + &recipe("Alone at night");
+    let policy = recipe(HEADING) + &recipe("Emergency deployments");
     let parse = approval_core::policy::file::parse;
     parse(&policy).expect("the recipes agree");
     for (right, wrong, error) in [

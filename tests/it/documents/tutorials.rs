@@ -1,0 +1,114 @@
+//! Runs the quick start and the tutorials that start from `make run`, verbatim, on a terminal.
+
+use std::collections::HashMap;
+
+use tokio::process::Command;
+
+use super::read;
+use crate::{
+    cli::{Terminal, dev::Dev},
+    tool::tool,
+};
+
+/// A page's `bash` blocks and the commands of its `console` blocks, with the output that it shows.
+fn transcript(page: &str) -> (String, Vec<&str>) {
+    let (mut script, mut output) = (String::new(), Vec::new());
+    for block in page.split("```").skip(1).step_by(2) {
+        if let Some(code) = block.strip_prefix("bash\n") {
+            script += code;
+        }
+        for line in block.strip_prefix("console\n").unwrap_or_default().lines() {
+            match line.strip_prefix("$ ") {
+                Some(command) => script += &format!("{command}\n"),
+                None if line.is_empty() => {}
+                None => output.push(line),
+            }
+        }
+    }
+    (script, output)
+}
+
+/// Starts a shell in which the reader has pasted the line that `dev` prints.
+fn shell(dev: &Dev, script: &str) -> Terminal {
+    let [grpcurl, jq] = ["grpcurl", "jq"].map(tool);
+    let path = format!("PATH=$PATH:$(dirname '{grpcurl}'):$(dirname '{jq}')");
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &format!("{}\n{path}\n{script}", dev.environment())]).kill_on_drop(true);
+    Terminal::start(bash)
+}
+
+/// Numbers the short ids by their first appearance, so that the pages' ids compare with real ones.
+fn with_numbered_ids(text: &str) -> String {
+    let mut ids = HashMap::new();
+    let words = text.split(' ').map(|word| {
+        if word.len() != 8 || !word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return word.to_owned();
+        }
+        let next = ids.len();
+        format!("id-{}", ids.entry(word).or_insert(next))
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn assert_shown_in_order(screen: &str, lines: &[&str]) {
+    assert!(lines.len() >= 3, "the page shows no output: {lines:?}");
+    let screen = with_numbered_ids(screen);
+    let mut rest = screen.as_str();
+    for line in with_numbered_ids(&lines.join("\n")).lines() {
+        rest = rest.split_once(line).unwrap_or_else(|| panic!("no {line:?} in {screen}")).1;
+    }
+}
+
+async fn follow(path: &str) {
+    let (page, dev) = (read(path), Dev::start_fresh().await);
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    for question in output.iter().filter_map(|line| line.strip_suffix("[y/N] y")) {
+        terminal.shows(&format!("{question}[y/N] ")).await;
+        terminal.types("y\n");
+    }
+    assert_shown_in_order(&terminal.ends().await.1, &output);
+}
+
+#[tokio::test]
+async fn quick_start_works() {
+    follow("README.md").await;
+}
+
+#[tokio::test]
+async fn two_minute_tutorial_works() {
+    follow("docs/try-it.md").await;
+}
+
+#[tokio::test]
+async fn grpc_tutorial_works() {
+    let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    // The subscriber runs until the reader interrupts it.
+    terminal.shows(&output[output.len() - 2..].join("\r\n")).await;
+    assert_shown_in_order(&terminal.screen, &output);
+}
+
+#[tokio::test]
+async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
+    let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
+    let (script, _) = transcript(&page);
+    let (functions, _) = script.split_once("\ndelete_workspace\n").expect("the first call");
+    let script = format!(
+        r#"{functions}
+        BACKEND=unknown delete_workspace
+        delete_workspace
+        call "$BACKEND" Decide '{{"approval_id": "'$id'", "decision": "DECISION_APPROVE"}}'
+        delete_workspace
+        grpcurl -plaintext "$APPROVAL_AUTHORITY_SERVER" list"#
+    );
+    let (_, screen) = shell(&dev, &script).ends().await;
+    let waiting = "waiting for an approver";
+    let refusals = ["Unauthenticated", "not allowed", waiting, "PermissionDenied", waiting];
+    assert_shown_in_order(&screen, &refusals);
+    // This grpcurl uses the older reflection, v1alpha.
+    let services =
+        ["approvals.v1.ApprovalService", "grpc.health.v1.Health", "grpc.reflection.v1alpha."];
+    assert_shown_in_order(&screen, &services);
+}
