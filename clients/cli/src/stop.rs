@@ -43,7 +43,7 @@ pub struct Stop {
 
 #[derive(Args)]
 #[command(after_help = "\
-Requests and approvals that expired because of the stop are not restored.
+Requests and approvals that the stop cancelled are not restored.
 
 Examples:
   approval-authority resume --reason \"the agent is off\"

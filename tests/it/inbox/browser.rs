@@ -106,8 +106,8 @@ impl Browser {
     pub async fn see_one_request_end(&mut self) {
         self.run(
             "for (let tries = 0; tries < 5; tries++) {
-                const said = await page.getByText(/open requests? (or|and) approvals? will expire/i).first().innerText();
-                if (said.includes('1 open request or approval will expire.')) return;
+                const said = await page.getByText(/open requests? (or|and) approvals? will be cancelled/i).first().innerText();
+                if (said.includes('1 open request or approval will be cancelled.')) return;
                 await page.reload();
             }
             throw new Error('not counted')",

@@ -154,13 +154,13 @@ pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) 
 /// Whom a stop reaches. `ended`: how many requests and approvals it ends; `None`: nobody knows.
 pub fn reached(ended: Option<u32>, warning: &str) -> String {
     let ended = match ended {
-        None => "Open requests and approvals will expire".to_owned(),
+        None => "Open requests and approvals will be cancelled".to_owned(),
         Some(0) => "No requests or approvals are open".to_owned(),
-        Some(1) => "1 open request or approval will expire".to_owned(),
+        Some(1) => "1 open request or approval will be cancelled".to_owned(),
         Some(MAX_COUNTED_APPROVALS) => {
-            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals will expire")
+            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals will be cancelled")
         }
-        Some(count) => format!("{count} open requests and approvals will expire"),
+        Some(count) => format!("{count} open requests and approvals will be cancelled"),
     };
     if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
 }
