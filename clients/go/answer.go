@@ -2,8 +2,8 @@ package approvals
 
 import pb "example.com/approvals/approvalsv1"
 
-// read checks the authority's answer. It returns the consumed approval, or nil if the policy requires none. Every other answer
-// is an error.
+// read checks the authority's answer. It returns the consumed approval, or nil if the policy
+// requires none. Every other answer is an error.
 func read(asked *pb.RequireApprovalRequest, hash string, answer *pb.RequireApprovalResponse) (*pb.Approval, error) {
 	outcome, approval := answer.GetOutcome(), answer.GetApproval()
 	if approval == nil {
@@ -27,7 +27,8 @@ func read(asked *pb.RequireApprovalRequest, hash string, answer *pb.RequireAppro
 		if approval.GetState() != pb.ApprovalState_APPROVAL_STATE_CONSUMED {
 			return nil, untrue("its approval was not consumed")
 		}
-		// Everybody who requests the same operation sees its denial. Only the requester sees a permission.
+		// Anyone who requests the same operation sees its denial, but only the requester sees a
+		// permission.
 		if approval.GetOnBehalfOf() != asked.GetOnBehalfOf() {
 			return nil, untrue("its approval was requested on behalf of someone else")
 		}
@@ -36,7 +37,7 @@ func read(asked *pb.RequireApprovalRequest, hash string, answer *pb.RequireAppro
 	return nil, untrue("its outcome is unknown, or includes an approval although none is required")
 }
 
-// isAbout tells whether an approval is for the operation of a request.
+// isAbout reports whether an approval is for a request's operation.
 func isAbout(asked *pb.RequireApprovalRequest, hash string, approval *pb.Approval) bool {
 	return approval.GetId() != "" &&
 		approval.GetNamespace() == asked.GetNamespace() &&

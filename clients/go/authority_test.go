@@ -64,7 +64,8 @@ func pendingID(t *testing.T, gate *approvals.Gate, workspace string) string {
 	return pending.Approval.GetId()
 }
 
-// snippet builds a program of the README, as it stands there. It changes only where the servers are, and the port.
+// snippet builds a program from the README verbatim, changing only the server addresses and the
+// port.
 func snippet(t *testing.T, index int, port string) string {
 	t.Helper()
 	readme, err := os.ReadFile("README.md")
@@ -76,7 +77,7 @@ func snippet(t *testing.T, index int, port string) string {
 	text = strings.NewReplacer(
 		"https://approvals.example.com:50051", run.Authority, "/run/secrets/token", run.Tokens.Backend, "3000", port,
 	).Replace(text)
-	// Below this folder, where the modules are.
+	// Inside this directory, so that the modules resolve.
 	folder, err := os.MkdirTemp(".", "snippet")
 	if err != nil {
 		t.Fatal(err)
@@ -213,7 +214,7 @@ func TestAGateWaitsForTheDecisionAndASubscriptionGoesOnFromItsCursor(t *testing.
 			t.Error(event)
 		}
 	}
-	// The context of one Next does not end the subscription.
+	// Cancelling the context of one Next does not close the subscription.
 	short, cancel := context.WithTimeout(ctx, time.Millisecond)
 	defer cancel()
 	for {

@@ -20,17 +20,22 @@ import (
 
 // Config is the configuration of a gate.
 type Config struct {
-	// Endpoints are the servers of one authority, such as https://approvals.example.com:50051. They need not run yet.
+	// Endpoints are the servers of one authority, such as https://approvals.example.com:50051. They
+	// need not be running yet.
 	Endpoints []string
-	// TokenFile holds the bearer token. It is read for each call: to renew the token, replace the file.
+	// TokenFile holds the bearer token. It is read for each call: to renew the token, replace the
+	// file.
 	TokenFile string
-	// TLS verifies the servers and identifies the client. Default: the operating system's authorities.
+	// TLS verifies the servers and identifies the client. Default: the operating system's root CAs.
 	TLS *tls.Config
-	// AllowPlaintext allows endpoints without TLS on other hosts, for a service mesh that encrypts the connection.
+	// AllowPlaintext allows endpoints without TLS on other hosts, for a service mesh that encrypts the
+	// connection.
 	AllowPlaintext bool
-	// Deadline is the longest time for a call, with retries. At most an hour. Default: 10 s.
+	// Deadline is the maximum duration of a call, including retries. At most an hour. Default: 10
+	// s.
 	Deadline time.Duration
-	// Wait is how long the authority may wait for a decision: at most a minute, and less than the deadline. Default: no wait.
+	// Wait is how long the authority may wait for a decision: at most a minute, and less than the
+	// deadline. Default: no wait.
 	Wait time.Duration
 }
 
@@ -49,7 +54,7 @@ func (c *Config) check() error {
 	return nil
 }
 
-// connect returns a connection to one endpoint, which is made when it is needed.
+// connect returns a lazy connection to one endpoint.
 func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 	at, err := url.Parse(endpoint)
 	if err != nil {
@@ -76,11 +81,11 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 	}
 	return grpc.NewClient(net.JoinHostPort(host, port),
 		grpc.WithTransportCredentials(transport),
-		// Idle connections are pinged too, so that the next call does not meet a dead one.
+		// Idle connections are pinged too, so that the next call does not hit a dead one.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true,
 		}),
-		// Without this, a server that has come back is not asked for up to two minutes.
+		// Without this, a server that has recovered is not retried for up to two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 5 * time.Second},
 			MinConnectTimeout: 2 * time.Second,

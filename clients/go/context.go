@@ -21,7 +21,8 @@ const (
 	largestNumber  = 1<<53 - 1
 )
 
-// Canonical returns the canonical JSON (RFC 8785) of a context, which is hashed and which approvers see.
+// Canonical returns the canonical JSON (RFC 8785) of a context, which is hashed and which approvers
+// see.
 //
 // It fails if JSON would change the context, or if it is too long or too deep.
 func Canonical(context map[string]any) (string, error) {
@@ -35,7 +36,7 @@ func Canonical(context map[string]any) (string, error) {
 	return text.String(), nil
 }
 
-// RequestHash returns the hash that an approval is for.
+// RequestHash returns the hash that an approval is bound to.
 func RequestHash(workspaceID, action string, context map[string]any) (string, error) {
 	canonical, err := Canonical(context)
 	return hash(workspaceID, action, canonical), err
@@ -53,7 +54,7 @@ func write(text *strings.Builder, value any, level int) error {
 	case []any:
 		return writeList(text, value, level)
 	}
-	// It knows all kinds of numbers, and refuses values that are not JSON.
+	// NewValue handles all number types, and rejects values that are not JSON.
 	scalar, err := structpb.NewValue(value)
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func writeNumber(text *strings.Builder, number float64, written any) error {
 	if !(math.Abs(number) <= largestNumber) {
 		return fmt.Errorf("contains %v; numbers must be within +/-(2^53 - 1), so send it as a string", written)
 	}
-	// Adding zero makes minus zero plain. The rest is written as JavaScript does.
+	// Adding zero turns -0 into 0. Everything else is formatted as in JavaScript.
 	digits, err := json.Marshal(number + 0)
 	text.Write(digits)
 	return err

@@ -15,7 +15,7 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Gate stands in front of operations. One does for a process.
+// Gate guards operations. One Gate per process is enough.
 type Gate struct {
 	servers *servers
 }
@@ -34,17 +34,19 @@ func (g *Gate) Close() {
 	g.servers.close()
 }
 
-// Require returns no error if the operation may be executed now, once. Otherwise the error is *Pending, *Denied or *Unavailable, and
-// the operation must not be executed.
+// Require returns no error if the operation may be executed now, once. Otherwise the error is
+// *Pending, *Denied or *Unavailable, and the operation must not be executed.
 //
-// Each call is a new attempt with its own idempotency key. It repeats a request whose answer was lost under the same key. If the
-// context ends meanwhile, the approval may be used although nothing was executed.
+// Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
+// the same key. If the context is cancelled meanwhile, the approval may be consumed even though
+// nothing was executed.
 func (g *Gate) Require(ctx context.Context, operation Operation) (*Permit, error) {
 	return g.RequireApproval(ctx, operation, "")
 }
 
-// RequestApproval asks approvers about an operation that you want to execute later. Never execute it after this alone: call
-// RequireApproval with the approval's ID. The response has no approval if none is needed.
+// RequestApproval requests approval for an operation that you want to execute later. This alone
+// never permits the operation: call RequireApproval with the approval's ID first. The response has
+// no approval if none is needed.
 func (g *Gate) RequestApproval(ctx context.Context, operation Operation) (*pb.RequestApprovalResponse, error) {
 	asked, hash, err := ask(operation)
 	if err != nil {
@@ -64,8 +66,9 @@ func (g *Gate) RequestApproval(ctx context.Context, operation Operation) (*pb.Re
 	return answer, nil
 }
 
-// RequireApproval is Require after a pause: it uses the approval for which you have waited, and no other, and asks nobody again. If
-// the approval has ended, the error is *Unavailable with its State.
+// RequireApproval is Require for use after a pause. It consumes only the approval that you waited
+// for, and never creates a new request. If the approval is closed, the error is *Unavailable with
+// its State.
 func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approvalID string) (*Permit, error) {
 	request, hash, err := ask(operation)
 	if err != nil {
@@ -95,9 +98,10 @@ func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approva
 	return &Permit{gate: g, Operation: operation, Approval: approval}, nil
 }
 
-// Call makes another call of the contract, which its messages name, and fills in the answer. An error is *Unavailable.
+// Call makes any other API call, chosen by the message types, and fills in answer. Errors are
+// *Unavailable.
 //
-// It repeats the call after an error that may pass. An attempt without an answer may have succeeded.
+// It retries temporary errors. An attempt that got no response may still have succeeded.
 func (g *Gate) Call(ctx context.Context, request, answer proto.Message) error {
 	return g.servers.call(ctx, 0, func(time.Duration) proto.Message { return request }, answer)
 }
@@ -124,8 +128,9 @@ const (
 	Unknown = Result(pb.Result_RESULT_UNKNOWN)
 )
 
-// Run executes the operation and reports that it succeeded. It returns the error of execute. After an error such as a timeout the
-// operation may have taken effect, so the result is then Unknown. If you know that it failed, call Report in execute.
+// Run executes the operation and reports that it succeeded. It returns the error of execute. After
+// an error such as a timeout the operation may have taken effect, so the result is then Unknown. If
+// you know that it failed, call Report in execute.
 func (p *Permit) Run(ctx context.Context, execute func() error) error {
 	result := Unknown
 	defer func() { p.tryReport(ctx, result) }()
@@ -136,7 +141,7 @@ func (p *Permit) Run(ctx context.Context, execute func() error) error {
 	return err
 }
 
-// Report reports the operation's result. It has been executed, so an error here only needs to be logged.
+// Report reports the operation's result. The operation has already run, so just log any error.
 func (p *Permit) Report(ctx context.Context, result Result) error {
 	p.reported.Store(true)
 	if p.Approval == nil {
@@ -148,7 +153,8 @@ func (p *Permit) Report(ctx context.Context, result Result) error {
 	return p.gate.Call(ctx, report, &pb.ReportResultResponse{})
 }
 
-// tryReport reports a result, unless the operation has reported one. It does so even if the context has ended, and logs an error.
+// tryReport reports a result unless the operation already has. It does so even if the context is
+// done, and logs any error.
 func (p *Permit) tryReport(ctx context.Context, result Result) {
 	if p.reported.Load() {
 		return

@@ -20,7 +20,7 @@ type fields struct {
 	Namespace  *string
 }
 
-// nullable tells null from a missing member.
+// nullable distinguishes null from a missing field.
 type nullable struct {
 	set  bool
 	text string
@@ -52,7 +52,7 @@ func (f fields) over(operation approvals.Operation) approvals.Operation {
 	return operation
 }
 
-// told describes a gate's reaction in the words of the cases.
+// told describes a gate's reaction in the terms of the conformance cases.
 func told(err error) (gate, reason string, retryAfter time.Duration) {
 	var pending *approvals.Pending
 	var denied *approvals.Denied
@@ -70,7 +70,7 @@ func told(err error) (gate, reason string, retryAfter time.Duration) {
 	return err.Error(), "", 0
 }
 
-// TestEveryCase asks servers that behave as the shared cases say.
+// TestEveryCase calls servers that follow the shared conformance cases.
 func TestEveryCase(t *testing.T) {
 	type gates struct {
 		Operation fields

@@ -7,7 +7,7 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Pending is the error while approvers decide. Ask for the same operation again later.
+// Pending is the error returned while approvers decide. Retry the same operation later.
 type Pending struct {
 	Approval *pb.Approval
 }
@@ -38,12 +38,13 @@ func (d *Denied) Reason() string {
 	return ""
 }
 
-// Unavailable is the error if there is no valid answer from the authority.
+// Unavailable is the error returned when there is no valid response from the authority.
 type Unavailable struct {
 	Fault Fault
 	// The authority's ErrorReason. Empty if the error has another source, such as a proxy.
 	Reason string
-	// The state of the approval that the call named, such as "CONSUMED", if that is why. Do not repeat the call.
+	// The state of the approval that the call named, such as "CONSUMED", if that caused the error.
+	// Do not retry the call.
 	State   string
 	message string
 }
@@ -52,7 +53,7 @@ func (u *Unavailable) Error() string {
 	return u.message
 }
 
-// Fault tells why there is no valid answer.
+// Fault describes why there is no valid response.
 type Fault string
 
 const (
@@ -62,7 +63,7 @@ const (
 	Refused Fault = "refused"
 	// Unreachable means that no server answered in time.
 	Unreachable Fault = "unreachable"
-	// Untrue means that the answer contradicts the question or the contract.
+	// Untrue means that the response contradicts the request or violates the API.
 	Untrue Fault = "untrue"
 )
 

@@ -12,22 +12,24 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Ungated is the error with which your function says that a request needs no approval.
+// Ungated is the error that your function returns for a request that needs no approval.
 var Ungated = errors.New("no approval is needed")
 
 type permitKey struct{}
 
-// PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has let through, or nil.
+// PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has let
+// through, or nil.
 func PermitFrom(ctx context.Context) *Permit {
 	permit, _ := ctx.Value(permitKey{}).(*Permit)
 	return permit
 }
 
-// Middleware gates the handlers of an HTTP server. Your function names the operation of a request. With the error Ungated, the
-// request passes unchanged. With any other error it is refused.
+// Middleware gates the handlers of an HTTP server. Your function returns the operation for a
+// request. If it returns Ungated, the request passes through unchanged. Any other error refuses it.
 //
-// Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an approval. The handler finishes even if
-// the client disconnects. The status of its response becomes the reported result.
+// Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
+// approval. The handler finishes even if the client disconnects. The status of its response becomes
+// the reported result.
 func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -68,7 +70,7 @@ func (r *recorder) WriteHeader(status int) {
 	r.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap lets http.ResponseController find what else the writer can do.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (r *recorder) Unwrap() http.ResponseWriter {
 	return r.ResponseWriter
 }

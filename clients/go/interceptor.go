@@ -10,12 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// UnaryServerInterceptor gates the methods of a gRPC server. Your function names the operation of a request. With the error Ungated,
-// the request passes unchanged. With any other error it is refused.
+// UnaryServerInterceptor gates the methods of a gRPC server. Your function returns the operation
+// for a request. If it returns Ungated, the request passes through unchanged. Any other error
+// refuses it.
 //
-// Put it after the interceptors that authenticate and authorise. A pending operation becomes FAILED_PRECONDITION, a denied one
-// PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the approval's id; an invalid one INVALID_ARGUMENT, and an unreachable
-// authority UNAVAILABLE.
+// Put it after the interceptors that authenticate and authorise. A pending operation becomes
+// FAILED_PRECONDITION, a denied one PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the
+// approval's id; an invalid one INVALID_ARGUMENT, and an unreachable authority UNAVAILABLE.
 func UnaryServerInterceptor(
 	gate *Gate, operation func(ctx context.Context, request any, method string) (Operation, error),
 ) grpc.UnaryServerInterceptor {
@@ -45,7 +46,8 @@ func UnaryServerInterceptor(
 	}
 }
 
-// isRefusal tells whether a handler says that it did not execute the operation, as 4xx does in HTTP.
+// isRefusal reports whether a handler's error means that it did not execute the operation, like a
+// 4xx status in HTTP.
 func isRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied, codes.Unauthenticated,

@@ -16,7 +16,7 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// heldCases are cases of the scripted server, which the workspace names.
+// heldCases are the scripted server's cases, selected by workspace.
 var heldCases = []struct {
 	workspace string
 	http      int

@@ -7,22 +7,23 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Operation may need an approval, which covers exactly these values, except the reason.
+// Operation is an operation that may need approval. The approval covers exactly these values,
+// except the reason.
 type Operation struct {
 	WorkspaceID string
 	Action      string
-	// OnBehalfOf is the user who wants this, by the name with which they would approve, or Nobody. Users need their own
-	// approvals and cannot approve them.
+	// OnBehalfOf is the requesting user, under the name that they would approve with, or Nobody.
+	// Each user needs their own approval, and cannot approve it themselves.
 	OnBehalfOf string
 	// Context holds the parameters that decide what the operation does, as JSON.
 	Context map[string]any
 	// Reason tells approvers why the operation is wanted.
 	Reason string
-	// Namespace is the organisation, if the authority serves several.
+	// Namespace is the tenant, if the authority serves several.
 	Namespace string
 }
 
-// Nobody stands in place of a user: the backend acts for itself. It cannot be a user's name.
+// Nobody replaces a user when the backend acts for itself. It is never a valid user name.
 const Nobody = "\x00"
 
 // ask returns the request for an operation, without an idempotency key, and its hash.

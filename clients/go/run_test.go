@@ -9,7 +9,7 @@ import (
 	"example.com/approvals"
 )
 
-// run names the servers and the cases of this run. See ../conformance/README.md.
+// run holds the servers and the cases for this test run. See ../conformance/README.md.
 var run struct {
 	Authority string
 	Cases     string

@@ -64,8 +64,8 @@ func (s *servers) close() {
 	}
 }
 
-// currentToken reads the file for each call, so that a new token takes effect at once. While the file is replaced, the last token
-// does.
+// currentToken reads the file for each call, so that a new token takes effect at once. While the
+// file is being replaced, it returns the last token.
 func (s *servers) currentToken() string {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
@@ -77,12 +77,13 @@ func (s *servers) currentToken() string {
 	return s.token
 }
 
-// withMetadata adds the token, and the namespace of the request, so that a proxy can route the call.
+// withMetadata adds the token, and the namespace of the request, so that a proxy can route the
+// call.
 func withMetadata(ctx context.Context, token string, request proto.Message) context.Context {
 	if put, ok := request.(*pb.PutWorkspaceRequest); ok {
 		request = put.GetWorkspace()
 	}
-	// gRPC sends no other characters. Without the metadata, the authority refuses the name.
+	// gRPC cannot send other characters. The authority still rejects the name without the metadata.
 	if named, ok := request.(interface{ GetNamespace() string }); ok && isName.MatchString(named.GetNamespace()) {
 		ctx = metadata.AppendToOutgoingContext(ctx, "x-approval-namespace", cmp.Or(named.GetNamespace(), "default"))
 	}
@@ -92,8 +93,8 @@ func withMetadata(ctx context.Context, token string, request proto.Message) cont
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
-// call repeats a call until there is an answer, a permanent error or no time left. `message` returns the request for each attempt, from
-// the time that the authority may still wait for a decision.
+// call retries until it gets a response, hits a permanent error or runs out of time. `message`
+// builds the request for each attempt, given how long the authority may still wait for a decision.
 func (s *servers) call(
 	ctx context.Context, wait time.Duration, message func(time.Duration) proto.Message, answer proto.Message,
 ) error {
@@ -194,7 +195,7 @@ func explain(err error) refusal {
 	return refusal
 }
 
-// pauses double up to 5 s. They are shortened at random, so that callers do not all return at once.
+// pauses is an exponential backoff up to 5 s, with jitter so that callers do not all retry at once.
 type pauses struct {
 	longest time.Duration
 }
@@ -204,7 +205,7 @@ func (p *pauses) next() time.Duration {
 	return p.longest/2 + time.Duration(rand.Int63n(int64(p.longest/2)))
 }
 
-// sleep returns false if the context ends before.
+// sleep returns false if the context is done first.
 func sleep(ctx context.Context, pause time.Duration) bool {
 	select {
 	case <-ctx.Done():

@@ -14,12 +14,14 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// A stream that is silent for so long is dead, since a bookmark comes every 15 s.
+// A stream that is silent for this long is dead, because a bookmark arrives every 15 s.
 const quiet = time.Minute
 
-// Ended is the error of a subscription that cannot go on. It survives every other error.
+// Ended is the error of a subscription that cannot continue. Subscriptions recover from all other
+// errors.
 type Ended struct {
-	// Reason is the authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with START_PENDING.
+	// Reason is the authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again
+	// with START_PENDING.
 	Reason  string
 	message string
 }
@@ -28,10 +30,11 @@ func (e *Ended) Error() string {
 	return e.message
 }
 
-// Subscription follows the events of approvals. It reconnects by itself and goes on after the last message.
+// Subscription streams approval events. It reconnects automatically and resumes after the last
+// message.
 type Subscription struct {
-	// Beginnings counts how often the list of pending approvals has started. If it has grown with a message, forget the approvals
-	// that came before it.
+	// Beginnings counts how many times the list of pending approvals has started. When it
+	// increases, discard the approvals received before that message.
 	Beginnings int
 
 	servers    *servers
@@ -44,15 +47,17 @@ type Subscription struct {
 	cancel     context.CancelFunc
 }
 
-// Subscribe follows the events that a request asks for, on its own connection. Close the subscription at the end.
+// Subscribe streams the requested events on a dedicated connection. Close the subscription when you
+// are done.
 func (g *Gate) Subscribe(request *pb.WatchApprovalsRequest) *Subscription {
 	return &Subscription{servers: g.servers, request: proto.Clone(request).(*pb.WatchApprovalsRequest)}
 }
 
-// Next returns the next message with the cursor after it. Process the message, store the cursor, and start there next time.
+// Next returns the next message with the cursor after it. Process the message, store the cursor,
+// and start there next time.
 //
-// The cursor of a pending approval is empty; do not store it. The error is *Ended, or that of the context: then Next can be called
-// again, and nothing is missed.
+// The cursor of a pending approval is empty; do not store it. The error is either *Ended or the
+// context's error. After the latter, you can call Next again without missing anything.
 func (s *Subscription) Next(ctx context.Context) (*pb.WatchApprovalsResponse, error) {
 	for {
 		response, err := s.receive(ctx)
@@ -128,13 +133,14 @@ func (s *Subscription) open() (err error) {
 	return s.stream.CloseSend()
 }
 
-// interrupted notes when to go on after an error. It returns an error if that cannot help.
+// interrupted schedules the next attempt after an error. It returns an error if retrying cannot
+// help.
 func (s *Subscription) interrupted(err error) error {
 	refusal := explain(err)
 	if errors.Is(err, io.EOF) {
 		refusal.code = codes.Unavailable
 	}
-	// A missing credential or role is no reason to end: people renew them while subscribers run.
+	// A missing credential or role is not fatal, because people renew them while subscribers run.
 	isFinal := refusal.code == codes.InvalidArgument || refusal.code == codes.Unimplemented ||
 		refusal.reason == "CURSOR_EXPIRED" || refusal.reason == "HISTORY_CHANGED"
 	if isFinal {

@@ -13,7 +13,7 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// TestEverySubscription follows servers that behave as the shared cases say.
+// TestEverySubscription subscribes to servers that follow the shared conformance cases.
 func TestEverySubscription(t *testing.T) {
 	type subscriptions struct {
 		Cases []struct {

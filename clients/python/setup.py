@@ -1,4 +1,4 @@
-"""Adds the contract's messages to the package, generated from proto/."""
+"""Adds the API's messages to the package, generated from proto/."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-# Writes the code of the contract to src/gen.
+# Generates the protobuf code in src/gen.
 version: v2
 inputs:
   - directory: proto

@@ -25,7 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         requests.map(|request| format!("super::{}", request.name())).collect();
     fs::write(out.join("namespaced.rs"), format!("impl_namespaced!({});", requests.join(", ")))?;
     let mut config = prost_build::Config::new();
-    // A message finds its descriptor, and so its form in JSON, by its name.
+    // The type name lets a message look up its descriptor, which defines its JSON form.
     config.enable_type_names();
     // Contexts stay encoded: see src/proto/object.rs.
     config.extern_path(".google.protobuf.Struct", "crate::proto::Struct");

@@ -1,5 +1,5 @@
-//! `approve` and `deny`. Nobody decides unseen: in a terminal the command shows the whole approval
-//! and asks. Elsewhere the caller passes the hash that they have seen.
+//! `approve` and `deny`. Nobody decides without seeing the request: in a terminal, the command
+//! shows the complete approval and prompts. Otherwise the caller passes the hash that they saw.
 
 use std::io;
 
@@ -163,7 +163,7 @@ impl Verdict {
             _ if self.allow_retry => ("Deny, and allow asking again", "not denied"),
             _ => ("Deny", "not denied"),
         };
-        // Again, since the text above may have scrolled away.
+        // Repeat the notices, because the text above may have scrolled away.
         let notices: String =
             describe::notices(approval).into_iter().map(|line| line + "\n").collect();
         let question =

@@ -1,4 +1,4 @@
-//! Questions to the person at the terminal.
+//! Interactive prompts.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -9,13 +9,12 @@ use super::{
     output::wrap::wrapped,
 };
 
-/// Whether there is a terminal to ask on.
+/// Whether there is a terminal to prompt on.
 pub(super) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks, and returns the answer without spaces around it. Input from before the question is not an
-/// answer.
+/// Prompts, and returns the trimmed answer. Input typed before the prompt is discarded.
 pub(super) fn ask(question: &str) -> io::Result<String> {
     tcflush(io::stdin(), FlushArg::TCIFLUSH).map_err(io::Error::from)?;
     let mut terminal = io::stderr().lock();
@@ -31,7 +30,7 @@ pub(super) fn ask(question: &str) -> io::Result<String> {
 pub(super) struct Reason(Option<String>);
 
 impl Reason {
-    /// The reason of the command line. Without one, there must be a terminal to ask on.
+    /// Takes the reason from the command line. Without one, there must be a terminal to prompt on.
     pub(super) fn new(given: Option<String>) -> Result<Self, CommandFailure> {
         if given.is_none() && !is_interactive() {
             let why = "a reason is required, and there is no terminal to prompt in: add --reason";
@@ -40,7 +39,7 @@ impl Reason {
         Ok(Self(given))
     }
 
-    /// The reason. Asks for it if the command line has none.
+    /// Returns the reason, prompting for it if the command line has none.
     pub(super) fn or_ask(&self, question: &str) -> Result<String, CommandFailure> {
         match &self.0 {
             Some(reason) => Ok(reason.clone()),

@@ -275,8 +275,8 @@ impl Authority {
             .await
     }
 
-    /// Collects the pages of a list, up to a number of rows. After `timeout`, it returns those it
-    /// has found, with the token of the next page.
+    /// Collects the pages of a list, up to a row limit. After `timeout`, it returns the rows found
+    /// so far, with the next page's token.
     pub async fn list(
         &self,
         mut request: ListApprovalsRequest,

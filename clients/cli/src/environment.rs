@@ -1,4 +1,4 @@
-//! The system's user, and environment variables that have no command-line option.
+//! The operating system user, and environment variables that have no command-line option.
 
 use std::{env, io, path::PathBuf};
 
@@ -6,7 +6,7 @@ use nix::unistd;
 
 const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
 
-/// The token of a person. It is no argument: other users can read those.
+/// A person's token. It is not an argument, because other users can read a process's arguments.
 pub(crate) fn token() -> Option<String> {
     env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty())
 }
@@ -44,7 +44,7 @@ pub(crate) fn state_dir() -> Option<PathBuf> {
     state.or_else(home).map(|state| state.join("approval-authority"))
 }
 
-/// The name of the system's user. It ignores `$USER`, which an agent can set.
+/// The operating system user's name. Ignores `$USER`, which an agent can set.
 pub fn system_user() -> io::Result<String> {
     let id = unistd::getuid();
     // Containers can run as a user without a name.

@@ -1,4 +1,4 @@
-//! Failures of commands: the text for people, and the exit code for scripts.
+//! Command failures: a message for people and an exit code for scripts.
 
 use std::{
     error::Error,
@@ -39,7 +39,7 @@ impl Exit {
 #[derive(Debug)]
 pub struct CommandFailure {
     pub(super) exit: Exit,
-    /// Empty if the text was printed already.
+    /// Empty if the message was already printed.
     message: String,
     /// No authority answered.
     is_unreachable: bool,
@@ -50,7 +50,7 @@ impl CommandFailure {
         Self { exit, message: message.to_string(), is_unreachable: false }
     }
 
-    /// A failure whose text was printed already.
+    /// A failure whose message was already printed.
     pub(super) fn already_reported(exit: Exit) -> Self {
         Self::new(exit, "")
     }
@@ -151,7 +151,7 @@ impl From<Status> for CommandFailure {
     }
 }
 
-/// The first cause of a failed connection.
+/// The root cause of a failed connection.
 pub(super) fn root_cause(error: &impl Error) -> Option<String> {
     let mut cause = error.source()?;
     while let Some(deeper) = cause.source() {
@@ -160,7 +160,7 @@ pub(super) fn root_cause(error: &impl Error) -> Option<String> {
     Some(cause.to_string())
 }
 
-/// Advice for causes that do not name the mistake.
+/// Advice for errors whose message does not explain the problem.
 fn advice(cause: &str) -> &'static str {
     if cause.contains("CaUsedAsEndEntity") {
         "; the server uses a CA certificate: create one with basicConstraints=CA:FALSE"
@@ -229,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    /// The tests of the statuses check that every reason is here.
+    /// The status tests check that every reason is listed here.
     #[test]
     fn documented_exit_codes_match_the_code() {
         let text = include_str!("../../../docs/errors.md");

@@ -20,7 +20,7 @@ pub(super) async fn run(
     let shows_progress = io::stderr().is_terminal() && !io::stdout().is_terminal();
     let progress = |text: &str| {
         if shows_progress {
-            // Nobody may read stderr, so an error is ignored.
+            // Ignore errors, because stderr may be closed.
             let _ = write!(io::stderr(), "{text}");
         }
     };

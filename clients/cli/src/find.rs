@@ -1,5 +1,4 @@
-//! Finds the approval that a person names: by its id, by the beginning or end of its id, or by its
-//! workspace.
+//! Resolves a reference to an approval: its id, a prefix or suffix of its id, or its workspace.
 
 use approval_api::{
     display::{self, requester},
@@ -19,18 +18,18 @@ use super::{
     },
 };
 
-/// The fewest digits of an id, so that a typo rarely names another approval.
+/// Minimum number of id digits, so that a typo rarely matches another approval.
 const MIN_ID_DIGITS: usize = 4;
 
 /// How many approvals are searched after the open ones, so that a typo does not fetch the whole
-/// history. The server sends as many in one page.
+/// history. This is one full page from the server.
 const MAX_SEARCHED_APPROVALS: usize = 500;
 
-/// A name that a person typed.
+/// A reference to an approval, as the user typed it.
 #[derive(Clone)]
 pub(super) struct ApprovalRef {
     text: String,
-    /// The digits in lower case, without dashes, if it can be an id. Else empty.
+    /// The lower-case digits without dashes, if it can be an id. Otherwise empty.
     digits: String,
 }
 
@@ -45,7 +44,7 @@ impl ApprovalRef {
         Ok(Self { text: text.to_owned(), digits })
     }
 
-    /// The approvals that can be meant. Those in a workspace of this name must be in one of these
+    /// The approvals that it may refer to. Those matched by workspace must be in one of these
     /// states.
     fn candidates<'a>(
         &self,
@@ -139,7 +138,7 @@ impl Authority {
 
 fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
-        // If a short id was typed, another one does not help.
+        // If the user typed a short id, showing short ids would not disambiguate.
         let id =
             if target.digits.len() < SHORT_ID_DIGITS { short(&approval.id) } else { &approval.id };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));

@@ -1,7 +1,7 @@
 //! The commands that call the authority, for people and scripts.
 //!
-//! They see only the public API, as any client does. The binary `approval-authority` has them
-//! beside the operator's commands.
+//! They see only the public API, as any client does. The binary `approval-authority` includes them
+//! alongside the operator's commands.
 
 use std::process::ExitCode;
 
@@ -74,8 +74,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Call this before all else, also before there is a runtime. Returns the exit code for the
-    /// case that the command cannot begin.
+    /// Call this first, even before starting a runtime. Returns the exit code to use if the command
+    /// cannot start.
     pub fn prepare(&self) -> ExitCode {
         if let Self::Hook(hook) = self {
             return hook.prepare();

@@ -236,7 +236,7 @@ impl List {
     }
 }
 
-/// The pending requests by groups. In a pipe, each request keeps its own complete line.
+/// The pending requests, grouped. In a pipe, each request keeps its own complete line.
 fn grouped(approvals: &[Approval], is_abridged: bool) -> String {
     let all = display::groups::group(approvals.iter().collect(), |approval| *approval);
     let text = |group: Vec<&Approval>| {

@@ -11,7 +11,7 @@ use super::{
     output::{self, Output, describe::after, times},
 };
 
-/// The most unreached routes in the text. A drafted policy has hundreds.
+/// Maximum number of unreached routes to print. A drafted policy has hundreds.
 const MAX_UNREACHED_LINES: usize = 20;
 
 #[derive(Args)]
@@ -72,7 +72,7 @@ impl Observed {
     }
 }
 
-/// A line that stays a comment, whatever the text holds.
+/// A line that stays a comment, whatever the string contains.
 fn comment(text: &str) -> String {
     format!("# {}\n", Sentence(text))
 }

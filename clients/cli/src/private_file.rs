@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-/// Writes a line or more to a file, which is complete whenever somebody reads it.
+/// Writes a file atomically, so that readers never see partial contents.
 pub fn write(path: &Path, text: &str) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut options = OpenOptions::new();

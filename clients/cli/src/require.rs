@@ -86,7 +86,7 @@ impl Require {
             operation = operation.namespace(authority.namespace);
         }
         let validated = operation.ask()?;
-        // A key that this command has made itself has executed nothing yet.
+        // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");

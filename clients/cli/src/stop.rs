@@ -16,7 +16,7 @@ use super::{
 };
 use crate::table::Table;
 
-/// How long the command tries to stop something.
+/// How long the command keeps retrying a stop.
 const STOP_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -134,8 +134,8 @@ fn table(stops: &[Stopped]) -> String {
 }
 
 impl Authority {
-    /// Stops operations. Tries again if that takes long, and says why: the same stop begins only
-    /// once.
+    /// Stops operations. If that takes long, it prints why and retries, which is safe because the
+    /// call is idempotent.
     async fn begin_stop(&self, request: StopRequest) -> Result<StopResponse, CommandFailure> {
         let started = Instant::now();
         loop {
@@ -161,7 +161,7 @@ impl Authority {
         self.call(request, async |mut approvals, request| approvals.list_stops(request).await).await
     }
 
-    /// The only stop whose id has this text at its beginning or end.
+    /// The only stop whose id has this prefix or suffix.
     async fn stop(&self, id: &str) -> Result<Stopped, CommandFailure> {
         let mut found = self.stops().await?.stops;
         found.retain(|stop| stop.id.starts_with(id) || stop.id.ends_with(id));

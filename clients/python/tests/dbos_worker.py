@@ -1,4 +1,5 @@
-"""Runs the workflow of the module `deleting` for each workspace, or resumes it, and prints how each ends.
+"""Runs the workflow of the module `deleting` for each workspace, or resumes it, and prints how each
+ends.
 
 usage: dbos_worker.py DATABASE_FILE WORKSPACE...
 """

@@ -1,4 +1,5 @@
-"""Runs programs in forks of one process. Importing a framework takes much longer than an agent's run, so this process does it once.
+"""Runs programs in forks of one process. Importing a framework takes much longer than an agent's
+run, so this process does it once.
 
 It runs no agent itself, and opens no connection.
 """
@@ -15,7 +16,7 @@ from contextlib import contextmanager
 
 
 class Forks:
-    """The process that forks, as the tests see it. One program runs at a time."""
+    """The tests' handle to the forking process. One program runs at a time."""
 
     def __init__(self, python, home):
         variables = os.environ | {"HOME": str(home), "TMPDIR": str(home)}
@@ -23,7 +24,8 @@ class Forks:
 
     @contextmanager
     def start(self, code, folder, *command, **variables):
-        """Runs a program in a folder, after the imports in `code`. At the end of the block, it is killed.
+        """Runs a program in a directory, after the imports in `code`. At the end of the block, it
+        is killed.
 
         Yields the lines that it prints. The last one is `ended`, with the exit code or the signal.
         """
@@ -46,7 +48,8 @@ class Forks:
 
 
 def serve():
-    # The frameworks create millions of objects. Collecting them would take longer than the programs.
+    # The frameworks create millions of objects. Collecting them would take longer than the
+    # programs.
     gc.disable()
     for line in sys.stdin:
         imports, folder, variables, command = json.loads(line)
@@ -60,7 +63,7 @@ def serve():
             runpy.run_path(command[0], run_name="__main__")
             return
         print("\nended", os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT).si_status, flush=True)
-        # Until the test has sent its signal, no other process may get this id.
+        # The process id must not be reused until the test has sent its signal.
         sys.stdin.readline()
         os.wait()
 

@@ -1,4 +1,6 @@
-"""Scripted models for several frameworks. Each makes the calls of a function for the user's text, and then repeats the results as JSON."""
+"""Scripted models for several frameworks. Each makes the calls of a function for the user's text,
+and then repeats the results as JSON.
+"""
 
 import json
 from collections.abc import Callable, Iterable
@@ -154,7 +156,9 @@ def stream(respond: Callable[[dict], Iterable[dict]]) -> str:
 
 
 def claude_code_events(calls: list[tuple[str, str, dict]]) -> Iterable[dict]:
-    """A streamed message with tool calls, each an id, a name and an input. Without any, it ends the turn."""
+    """A streamed message with tool calls, each an id, a name and an input. Without any, it ends the
+    turn.
+    """
     blocks = [
         ({"type": "tool_use", "id": id, "name": name, "input": {}}, {"type": "input_json_delta", "partial_json": json.dumps(input)})
         for id, name, input in calls
@@ -171,13 +175,14 @@ def claude_code_events(calls: list[tuple[str, str, dict]]) -> Iterable[dict]:
 
 
 def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[str]) -> dict[str, str]:
-    """A model for Claude Code. In one message, it calls a tool with each of the inputs for the history. It adds the results to `results`.
+    """A model for Claude Code. In one message, it calls a tool with each of the inputs for the
+    history. It adds the results to `results`.
 
-    Returns the variables that lead to the model.
+    Returns the variables that point Claude Code at the model.
     """
 
     def respond(asked):
-        # A reminder for the model can stand below the user's message.
+        # A reminder for the model can follow the user's message.
         parts = [part for sent in asked["messages"][-2:] for part in sent["content"] if isinstance(part, dict)]
         results.extend(str(part["content"]) for part in parts if part["type"] == "tool_result")
         is_due = asked.get("tools") and not any(part["type"] == "tool_result" for part in parts)

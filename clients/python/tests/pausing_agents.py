@@ -2,9 +2,10 @@
 
 usage: pausing_agents.py FRAMEWORK begin|go_on MESSAGE...
 
-A message names workspaces: for `w1+w2`, the model calls the gated tool twice in one message. `begin` starts a run for each message, and
-prints the approvals for which it waits. `go_on` resumes each run in another process, and prints the same, or the results of the tools.
-The file `executed` has a line for each executed call. At the end of its step, the process kills itself.
+A message names workspaces: for `w1+w2`, the model calls the gated tool twice in one message.
+`begin` starts a run for each message, and prints the approvals for which it waits. `go_on` resumes
+each run in another process, and prints the same, or the results of the tools. The file `executed`
+has a line for each executed call. At the end of its step, the process kills itself.
 """
 
 import asyncio
@@ -47,8 +48,8 @@ def calls(message: str) -> dict[str, tuple[str, dict[str, object]]]:
     return {**gated, "other": ("other", {"workspace": message})}
 
 
-# Each starts a run, or goes on with a saved one. It returns the approvals for which the run waits, and what to save; or none, and the
-# results of the tools.
+# Each function starts a run or resumes a saved one. It returns either the approvals that the run
+# waits for and the state to save, or no approvals and the tool results.
 
 
 async def langgraph(message, saved):
@@ -166,7 +167,9 @@ async def strands(message, saved):
 
 
 async def mcp(message, saved):
-    """The client repeats each call, and the server asks it to show the approval's page. There is no model."""
+    """The client repeats each call, and the server asks it to show the approval's page. There is no
+    model.
+    """
     from approval_client.mcp import gated
     from mcp import Client
     from mcp.server.mcpserver import MCPServer

@@ -1,4 +1,5 @@
-"""Runs the snippets of a framework as they stand, in one session as of `python -m asyncio`. Before the last one, it approves the call.
+"""Runs the snippets of a framework verbatim, in one session like that of `python -m asyncio`.
+Before the last one, it approves the call.
 
 usage: snippets.py HEADING FRAMEWORK     (FRAMEWORK names the scripted model)
 """

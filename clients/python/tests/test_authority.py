@@ -1,4 +1,4 @@
-"""The client in front of the real server."""
+"""Tests the client against the real server."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor

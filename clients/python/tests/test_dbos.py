@@ -1,4 +1,4 @@
-"""The module for DBOS of docs/agent-frameworks.md, in processes that are killed."""
+"""The DBOS module in docs/agent-frameworks.md, run in processes that get killed."""
 
 import os
 import signal

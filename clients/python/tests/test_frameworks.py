@@ -1,4 +1,6 @@
-"""FastAPI endpoints and tools of agents, in front of the scripted server: the workspace names the case."""
+"""Tests FastAPI endpoints and agent tools against the scripted server. The workspace selects the
+case.
+"""
 
 import asyncio
 import enum
@@ -72,7 +74,7 @@ def test_tools(run):
     tool = tools.gated(gate, operation)(delete)
     assert (tool.__name__, tool.__doc__) == (delete.__name__, delete.__doc__)
     assert inspect.signature(tool) == inspect.signature(delete)
-    # smolagents sends this source away.
+    # smolagents sends this source to its executor.
     assert "permit" in inspect.getsource(tool) and "done" not in inspect.getsource(tool)
     as_list = tools.gated(gate, operation, lambda held: [tools.told(held)])(delete)
     assert "is pending" in as_list("the approval is pending", "p")[0]
@@ -82,7 +84,7 @@ def test_tools(run):
     assert tool("an approval is consumed", "p") == "deleted"
     assert done == ["p"]
 
-    # Some frameworks call each tool in an event loop of its own.
+    # Some frameworks call each tool in its own event loop.
     for function in (delete_later, lambda workspace, project: delete_later(workspace, project), delete):
         tool = tools.gated(later, operation)(function)
         assert asyncio.run(tool(workspace="the approval is pending", project="q")).startswith("Not executed: ")
@@ -174,7 +176,8 @@ def allowed(**_):
 
 
 def test_approvers_of_a_pydantic_ai_tool_see_what_it_gets(run):
-    """Also if another capability changes the arguments, and if the app has paused the call."""
+    """This holds even if another capability changes the arguments, or the app has paused the call.
+    """
     pydantic_ai = pytest.importorskip("pydantic_ai")
     from approval_client.pydantic_ai import Gated
     from pydantic_ai.capabilities import AbstractCapability

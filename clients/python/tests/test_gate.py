@@ -1,4 +1,4 @@
-"""The gates in front of servers that behave as the shared cases say."""
+"""Tests the gates against servers that follow the shared conformance cases."""
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +22,7 @@ def settings(run, case):
 
 
 def told(held):
-    """What a gate did, in the words of the cases."""
+    """What a gate did, in the terms of the conformance cases."""
     match held:
         case None:
             return {"gate": "permitted"}
@@ -77,7 +77,7 @@ def failures_with_asyncio(run):
 
 
 def test_every_case(run):
-    # At the same time, since some cases wait for seconds.
+    # Run concurrently, because some cases wait for seconds.
     with ThreadPoolExecutor() as threads:
         with_threads = threads.submit(failures_with_threads, run)
         assert failures_with_asyncio(run) == []

@@ -1,4 +1,4 @@
-"""Agents that pause while approvers decide, in front of the real server."""
+"""Tests agents that pause while approvers decide, against the real server."""
 
 import inspect
 import json

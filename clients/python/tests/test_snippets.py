@@ -1,4 +1,6 @@
-"""Each snippet of docs/agent-frameworks.md and of the README runs as it stands. Those of the large frameworks run in large/."""
+"""Each snippet of docs/agent-frameworks.md and of the README runs verbatim. Those of the large
+frameworks run in large/.
+"""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Subscriptions to servers that behave as the shared cases say."""
+"""Tests subscriptions against servers that follow the shared conformance cases."""
 
 import asyncio
 

@@ -1,5 +1,5 @@
-//! Checks the authority's answer. It permits an operation only if every field is known and matches
-//! the question.
+//! Validates the authority's response. It permits an operation only if every field is known and
+//! matches the request.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub enum Answer {
     Denied(Denied),
 }
 
-/// Reads the answer to this question. Fails with [`Fault::Untrue`] if it is inconsistent.
+/// Validates the response to a request. Fails with [`Fault::Untrue`] if it is inconsistent.
 pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Result<Answer, Fault> {
     let untrue = |why: &str| Fault::Untrue(why.to_owned());
     let outcome = Outcome::try_from(answer.outcome)
@@ -39,7 +39,7 @@ pub fn read(validated: &ValidOperation, answer: RequireApprovalResponse) -> Resu
         Outcome::Approved if approval.state() != ApprovalState::Consumed => {
             Err(untrue("its approval was not consumed"))
         }
-        // Everybody who requests the same operation sees its denial. Only the requester sees a
+        // Anyone who requests the same operation sees its denial, but only the requester sees a
         // permission.
         Outcome::Approved if approval.on_behalf_of != validated.message.on_behalf_of => {
             Err(untrue("its approval was requested on behalf of someone else"))

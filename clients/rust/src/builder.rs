@@ -7,11 +7,11 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use super::{Gate, Misconfigured, servers::Servers, token::Token};
 
-/// Longest time to connect, including the TLS handshake.
+/// The connection timeout, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time without data after which a connection is pinged, and the time to answer the ping. Idle
-/// connections are pinged too, so that the next call does not meet a dead one.
+/// connections are pinged too, so that the next call does not hit a dead one.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -98,7 +98,8 @@ impl Builder {
         self
     }
 
-    /// The longest time for a call, including retries and `wait`. At most an hour. Default: 10 s.
+    /// The maximum duration of a call, including retries and `wait`. At most an hour. Default: 10
+    /// s.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
@@ -111,7 +112,7 @@ impl Builder {
         self
     }
 
-    /// Makes the gate. It connects with the first call, so the authority may start later.
+    /// Builds the gate. It connects on the first call, so the authority may start later.
     ///
     /// Fails if a setting is invalid or the file holds no token.
     pub async fn connect(self) -> Result<Gate, Misconfigured> {

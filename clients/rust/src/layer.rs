@@ -1,6 +1,6 @@
 //! A tower layer that gates the routes of an HTTP server.
 //!
-//! Your function names the operation of a request. Requests without one pass unchanged. Held
+//! Your function returns the operation for a request. Requests without one pass unchanged. Held
 //! requests do not reach your handler; the layer answers them with JSON:
 //!
 //! | status | body | when |
@@ -49,7 +49,7 @@ pub enum Gating {
     Unclear(String),
 }
 
-/// Proof that the authority permitted a request. Only this layer makes it. Clones share the
+/// Proof that the authority permitted a request. Only this layer can create it. Clones share the
 /// operation.
 #[derive(Clone, Debug)]
 pub struct Clearance(Arc<Mutex<Option<Allowed>>>);
@@ -79,7 +79,7 @@ pub struct GateLayer<F> {
 }
 
 impl<F: Fn(&Parts) -> Gating> GateLayer<F> {
-    /// A layer that asks the authority about the operations of a function.
+    /// Creates a layer that asks the authority about the operations that `name` returns.
     pub fn new(gate: Gate, name: F) -> Self {
         Self { gate, name }
     }
@@ -118,7 +118,7 @@ where
     }
 
     fn call(&mut self, request: Request<ReqBody>) -> Self::Future {
-        // Calls the service that is ready, and keeps its clone.
+        // Call the instance that was polled ready, and keep its clone.
         let next = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, next);
         let (mut parts, body) = request.into_parts();

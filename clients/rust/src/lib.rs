@@ -87,11 +87,11 @@ pub enum Outcome {
 #[derive(Debug)]
 #[must_use = "tell the requester why the operation is held"]
 pub enum Held {
-    /// The approval is pending. Ask for the same operation again later.
+    /// The approval is pending. Retry the same operation later.
     Pending(Box<Approval>),
     /// An approver denied the request.
     Denied(Denied),
-    /// There is no valid answer from the authority.
+    /// There is no valid response from the authority.
     Unavailable(Fault),
 }
 
@@ -104,10 +104,10 @@ pub struct Denied {
     pub retry_after: Duration,
 }
 
-/// Why there is no valid answer.
+/// Why there is no valid response.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// The operation is invalid. The text names every mistake.
+    /// The operation is invalid. The message lists every problem.
     #[error("invalid operation: {0}")]
     Invalid(String),
     /// The authority refused the call and would refuse it again.
@@ -162,17 +162,17 @@ impl Gate {
 
     /// Asks for permission to execute an operation now, and uses its approval.
     ///
-    /// Each call is a new attempt with its own idempotency key. It repeats a request whose answer
-    /// was lost under the same key, and returns within the gate's deadline. If you drop the future,
-    /// the approval may be used although nothing was executed.
+    /// Each call is a new attempt with its own idempotency key. If a response is lost, it retries
+    /// with the same key. It returns within the gate's deadline. If you drop the future, the
+    /// approval may be consumed even though nothing was executed.
     pub async fn require(&self, operation: Operation) -> Outcome {
         self.require_approval(operation, "").await
     }
 
-    /// Asks approvers about an operation that you want to execute later.
+    /// Requests approval for an operation that you want to execute later.
     ///
-    /// Never execute it after this alone: call [`Gate::require_approval`] with the approval's id.
-    /// The response has no approval if none is needed.
+    /// This alone never permits the operation: call [`Gate::require_approval`] with the approval's
+    /// id first. The response has no approval if none is needed.
     pub async fn request_approval(
         &self,
         operation: &Operation,
@@ -207,8 +207,9 @@ impl Gate {
         }
     }
 
-    /// As [`Gate::require`] after a pause: uses the approval for which you have waited, and no
-    /// other, and asks nobody again. If the approval has ended, [`Fault::state`] tells how.
+    /// Like [`Gate::require`], for use after a pause. It consumes only the approval that you waited
+    /// for, and never creates a new request. If the approval is closed, [`Fault::state`] returns
+    /// its state.
     pub async fn require_approval(&self, operation: Operation, approval_id: &str) -> Outcome {
         match self.ask(&operation, approval_id).await {
             Ok(Answer::Through(approval)) => {
@@ -261,10 +262,10 @@ impl Gate {
         self.0.call(Duration::ZERO, |_| request.clone(), call).await
     }
 
-    /// As [`Gate::call`] for another service of the authority, such as Envoy's `Check`.
+    /// Like [`Gate::call`] for another service of the authority, such as Envoy's `Check`.
     ///
     /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
-    /// `request` makes the message of each attempt from the part of `wait` that is left.
+    /// `request` builds the message for each attempt from the part of `wait` that is left.
     pub async fn call_service<Request: Namespaced, Response, Responding>(
         &self,
         wait: Duration,
@@ -278,11 +279,11 @@ impl Gate {
         self.0.call_channel(wait, self.0.deadline + wait, request, call).await
     }
 
-    /// As [`Gate::call_service`] for a caller that makes thousands of calls a second: without
-    /// retries, and with a deadline of its own, at most an hour.
+    /// Like [`Gate::call_service`] for a caller that makes thousands of calls a second: without
+    /// retries, and with its own deadline of at most an hour.
     ///
-    /// It reads the token file once a second, and after the authority has refused the token. If
-    /// the file then has a new token, it calls `request` again and repeats the call.
+    /// It reads the token file once a second, and after the authority has refused the token. If the
+    /// file then has a new token, it calls `request` again and retries the call.
     pub async fn call_service_once<Request: Namespaced, Response, Responding>(
         &self,
         deadline: Duration,
@@ -296,7 +297,7 @@ impl Gate {
     }
 }
 
-/// The authority knows more rules than this crate, such as the fields that the policy requires.
+/// The authority checks more rules than this crate, such as the fields that the policy requires.
 fn invalid(fault: Fault) -> Fault {
     match fault {
         Fault::Refused(status) if status.code() == Code::InvalidArgument => {
@@ -367,8 +368,8 @@ impl Fault {
         }
     }
 
-    /// The state of the approval that the call named, such as `CONSUMED`, if that is why. Then do
-    /// not repeat the call.
+    /// The state of the approval that the call named, such as `CONSUMED`, if that caused the error.
+    /// If so, do not retry the call.
     pub fn state(&self) -> Option<String> {
         match self {
             Self::Refused(status) => status.get_details_error_info()?.metadata.remove("state"),

@@ -24,12 +24,13 @@ pub struct Operation {
     reason: String,
 }
 
-/// The user for whom a backend asks. Users need their own approvals and cannot approve them.
+/// The user that a backend acts for. Each user needs their own approval, and cannot approve it
+/// themselves.
 #[derive(Clone, Debug)]
 pub struct User(Option<String>);
 
 impl User {
-    /// A person or an agent, by the name with which they would approve.
+    /// A person or an agent, under the name that they would approve with.
     pub fn named(name: impl Into<String>) -> Self {
         Self(Some(name.into()))
     }
@@ -62,7 +63,7 @@ impl Operation {
         }
     }
 
-    /// Sets the organisation, if the authority serves several.
+    /// Sets the namespace, if the authority serves several.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = Some(namespace.into());
         self
@@ -106,7 +107,7 @@ impl Operation {
         self.context.as_ref().map_or("", Context::as_str)
     }
 
-    /// The request for this operation, or all its mistakes.
+    /// Builds the request for this operation, or fails with all its validation errors.
     pub fn ask(&self) -> Result<ValidOperation, Fault> {
         let namespace = self
             .namespace
@@ -114,7 +115,8 @@ impl Operation {
             .map_or_else(|| Ok(Namespace::default_namespace()), Namespace::parse);
         let workspace = WorkspaceId::parse(&self.workspace_id);
         let action = Action::parse(&self.action);
-        // An empty name is an error: the backend has lost its user, and does not act for itself.
+        // An empty name is an error: it means that the backend lost its user, not that it acts for
+        // itself.
         let on_behalf_of = self.user.0.as_ref().map(OnBehalfOf::parse).transpose();
         let reason = Text::parse(&self.reason);
         let wrong = |field: &str, why: Option<&String>| why.map(|why| format!("{field} {why}"));

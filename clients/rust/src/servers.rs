@@ -46,9 +46,9 @@ impl Servers {
         Self { endpoints, channels, preferred: AtomicUsize::new(0), token, deadline, wait }
     }
 
-    /// Repeats a call until there is an answer, a permanent error or no time left.
+    /// Retries a call until it gets a response, hits a permanent error or runs out of time.
     ///
-    /// `message` makes the request of each attempt from the time that it may still wait for a
+    /// `message` builds the request for each attempt, given how long it may still wait for a
     /// decision. An attempt without an answer may have succeeded, so requests need an idempotency
     /// key, or a caller that checks the state after an error.
     pub async fn call<Req, Resp, Fut>(
@@ -65,7 +65,7 @@ impl Servers {
         self.call_channel(wait, self.deadline, message, call).await
     }
 
-    /// [`Self::call`] for any service, with a deadline of its own.
+    /// [`Self::call`] for any service, with its own deadline.
     pub(super) async fn call_channel<Req, Resp, Fut>(
         &self,
         wait: Duration,
@@ -184,7 +184,7 @@ impl Servers {
         message: Req,
         credential: Option<Credential>,
     ) -> Request<Req> {
-        // The server refuses a namespace that cannot be metadata.
+        // The server rejects any namespace that is not valid metadata.
         let namespace = message.namespace().and_then(|namespace| namespace.parse().ok());
         let mut request = Request::new(message);
         if let Some(namespace) = namespace {
@@ -196,7 +196,7 @@ impl Servers {
         request
     }
 
-    /// A new connection to one of the servers, in turn.
+    /// A new connection to one of the servers, in rotation.
     pub(super) fn connection(&self, server: usize) -> Channel {
         self.endpoints[server % self.endpoints.len()].connect_lazy()
     }
@@ -209,7 +209,7 @@ impl fmt::Debug for Servers {
     }
 }
 
-/// Whether a repeated call may succeed.
+/// Whether a retry may succeed.
 pub fn is_temporary(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => true,

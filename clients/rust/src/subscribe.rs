@@ -1,4 +1,4 @@
-//! Follows the events of approvals. It reconnects by itself and continues after the last event.
+//! Streams approval events. It reconnects automatically and resumes after the last event.
 //!
 //! ```no_run
 //! # async fn example(
@@ -46,7 +46,7 @@ use crate::proto::{WatchApprovalsResponse, approval_service_client::ApprovalServ
 /// A stream that is silent for this long is dead, since a bookmark comes every 15 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why a subscription ended. It survives every other error.
+/// Why a subscription ended. Subscriptions recover from all other errors.
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
     /// The cursor belongs to another namespace.
@@ -102,7 +102,7 @@ impl fmt::Debug for StreamState {
 }
 
 impl Gate {
-    /// Follows the events that a request asks for, on its own connection.
+    /// Streams the requested events on a dedicated connection.
     pub fn subscribe(&self, from: WatchApprovalsRequest) -> Subscription {
         Subscription {
             servers: self.0.clone(),
@@ -122,7 +122,7 @@ impl Subscription {
     /// start there next time.
     ///
     /// The cursor of a pending approval is empty; do not store it. If the stream breaks before all
-    /// pending approvals have come, they come again, see [`beginnings`](Self::beginnings).
+    /// pending approvals have arrived, they are sent again: see [`beginnings`](Self::beginnings).
     /// Bookmarks are returned too: in a quiet namespace their cursors keep the stored one from
     /// expiring. You can drop this future without missing a message.
     pub async fn next(&mut self) -> Result<(Message, String), Ended> {
@@ -134,8 +134,8 @@ impl Subscription {
         }
     }
 
-    /// How often the list of pending approvals has started. If the number has grown with a message,
-    /// forget the approvals that came before it. The list is complete with the next bookmark.
+    /// How many times the list of pending approvals has started. When it increases, discard the
+    /// approvals received before that message. The next bookmark marks the end of the list.
     pub fn beginnings(&self) -> usize {
         self.beginnings
     }

@@ -34,8 +34,8 @@ impl Token {
         Some(Self { file: None, last: Mutex::new((credential(text)?, Instant::now())) })
     }
 
-    /// The token that the file holds now. If the file cannot be read, for example while it is
-    /// replaced, this is the last token.
+    /// The file's current token. If the file cannot be read, for example while it is being
+    /// replaced, returns the last token.
     pub(super) async fn current(&self) -> Credential {
         let read = match &self.file {
             Some(path) => Some(read(path).await),

@@ -1,4 +1,7 @@
-/** Gates the tools of the AI SDK. While approvers decide, the SDK asks the app for its own approval, and the app waits. */
+/**
+ * Gates the tools of the AI SDK. While approvers decide, the SDK asks the app for its own approval,
+ * and the app waits.
+ */
 
 import { type ModelMessage, type Tool, type ToolModelMessage, type ToolApprovalStatus, type ToolExecutionOptions, type ToolSet } from "ai";
 import { type Gate } from "./gate.js";
@@ -6,18 +9,23 @@ import { ApprovalState } from "./gen/approvals/v1/approvals_pb.js";
 import { Held, told } from "./held.js";
 import { type Operation } from "./operation.js";
 
-/** For each gated tool, a function that names the operation of a call. Without a context, the whole input becomes the context. */
+/**
+ * For each gated tool, a function that returns the operation for a call. If that has no context,
+ * the entire input becomes the context.
+ */
 export type Operations = Readonly<Record<string, (input: any) => Operation>>;
 
-/** What a call of the SDK tells about the tool call. */
+/** What the SDK passes about a tool call. */
 type Call = Pick<ToolExecutionOptions<any>, "toolCallId" | "messages">;
 
 /**
- * The tools with a gate, and how the SDK pauses for them: `generateText({ model, messages, ...gated(gate, tools, operations) })`.
+ * The tools with a gate, and how the SDK pauses for them:
+ * `generateText({ model, messages, ...gated(gate, tools, operations) })`.
  *
- * If a call waits for approvers, the result has a `tool-approval-request`, whose `reason` is the approval's id. Once all approvals of
- * the message are decided, go on with their `answers`, also in another process. That approves nothing by itself: the tool asks the
- * authority again before it executes.
+ * If a call waits for approvers, the result has a `tool-approval-request`, whose `reason` is the
+ * approval's id. Once all approvals of the message are decided, resume with their `answers`, in
+ * this or another process. That approves nothing by itself: the tool asks the authority again
+ * before it executes.
  */
 export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operations: Operations) {
   const toolApproval: Record<string, (input: unknown, call: Call) => Promise<ToolApprovalStatus>> = {};
@@ -32,7 +40,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
     };
 
     toolApproval[name] = async (input, { toolCallId, messages }) => {
-      // The SDK asks once more when the app goes on. Approvers were asked before.
+      // The SDK asks again when the app resumes. Approval was already requested.
       if (requested(messages, toolCallId)) return "user-approval";
       try {
         const { approval } = await gate.request(operation(input));
@@ -60,8 +68,9 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
 }
 
 /**
- * The answers to the `tool-approval-request`s of a paused run, for its next message: `{ role: "tool", content }`. Undefined while
- * approvers still decide about one of them: the SDK needs all answers at once. Also undefined if the run has ended.
+ * The answers to the `tool-approval-request`s of a paused run, for its next message:
+ * `{ role: "tool", content }`. Undefined while any of them is still pending, because the SDK needs
+ * all answers at once. Also undefined if the run has ended.
  */
 export async function answers(
   gate: Gate,
@@ -80,11 +89,11 @@ export async function answers(
   return { role: "tool", content };
 }
 
-/** The approval for which a tool call was paused, if the app now goes on with it. Empty: none. */
+/** The approval that a tool call was paused for, if the app is now resuming it. Otherwise empty. */
 function requested(messages: readonly ModelMessage[], toolCallId: string): string {
   const parts = messages.flatMap(({ role, content }) => (role === "assistant" && typeof content !== "string" ? content : []));
-  // Some models use the id of a tool call again, so an earlier call can have an approval too. The
-  // SDK goes on with the calls that the last message answers.
+  // Some models reuse tool call ids, so an earlier call can have an approval too. The SDK resumes
+  // the calls that the last message answers.
   const last = messages.at(-1);
   const answers = last?.role === "tool" ? last.content : [];
   const request = parts.find(
@@ -96,7 +105,7 @@ function requested(messages: readonly ModelMessage[], toolCallId: string): strin
   return request?.type === "tool-approval-request" ? (request.reason ?? "") : "";
 }
 
-/** The result of a tool that may return it in steps. */
+/** The final result of a tool that may stream partial results. */
 async function last(result: unknown): Promise<unknown> {
   if (typeof result !== "object" || result === null || !(Symbol.asyncIterator in result)) return result;
   let value: unknown;

@@ -1,11 +1,15 @@
-// Checks the authority's answer. It permits an operation only if every field is known and matches the question.
+// Validates the authority's response. It permits an operation only if every field is known and
+// matches the request.
 
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./gen/approvals/v1/approvals_pb.js";
 import { Denied, Pending, Unavailable } from "./held.js";
 import { type Asked } from "./operation.js";
 
-/** The consumed approval, or undefined if the policy requires none. Throws `Held` for every other answer. */
+/**
+ * The consumed approval, or undefined if the policy requires none. Throws `Held` for every other
+ * answer.
+ */
 export function read({ request, hash }: Asked, answer: RequireApprovalResponse): Approval | undefined {
   const { outcome, approval } = answer;
   if (!approval) {
@@ -21,7 +25,8 @@ export function read({ request, hash }: Asked, answer: RequireApprovalResponse):
     case Outcome.APPROVED:
       if (request.approvalId !== "" && request.approvalId !== approval.id) throw untrue("its approval is not the requested one");
       if (approval.state !== ApprovalState.CONSUMED) throw untrue("its approval was not consumed");
-      // Everybody who requests the same operation sees its denial. Only the requester sees a permission.
+      // Anyone who requests the same operation sees its denial, but only the requester sees a
+      // permission.
       if (approval.onBehalfOf !== request.onBehalfOf) throw untrue("its approval was requested on behalf of someone else");
       return approval;
     default:

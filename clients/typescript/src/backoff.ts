@@ -1,10 +1,10 @@
-// Pauses between attempts.
+// Delays between attempts.
 
-/** Pauses that double up to 5 s, shortened at random so that callers do not all return at once. */
+/** Exponential backoff up to 5 s, with jitter so that callers do not all retry at once. */
 export class Backoff {
   #longest = 100;
 
-  /** The next pause in milliseconds. */
+  /** The next delay in milliseconds. */
   next(): number {
     const pause = this.#longest * (0.5 + Math.random() / 2);
     this.#longest = Math.min(this.#longest * 2, 5_000);

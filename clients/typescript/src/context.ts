@@ -1,11 +1,15 @@
-// The parameters of an operation in their canonical form (RFC 8785), which is hashed and which approvers see.
+// The parameters of an operation in their canonical form (RFC 8785), which is hashed and which
+// approvers see.
 
 import { createHash } from "node:crypto";
 
 const LONGEST = 64 * 1024;
 const DEEPEST = 32;
 
-/** The canonical JSON of a context. Throws if JSON would change it, or if it is too long or too deep. */
+/**
+ * The canonical JSON of a context. Throws if JSON would change it, or if it is too long or too
+ * deep.
+ */
 export function canonical(context: object): string {
   if (!isPlain(context)) throw new TypeError("must be a plain object");
   const text = write(context, 1);
@@ -13,7 +17,7 @@ export function canonical(context: object): string {
   return text;
 }
 
-/** The hash that an approval is for. */
+/** The hash that an approval is bound to. */
 export function requestHash(workspaceId: string, action: string, context: object): string {
   return createHash("sha256").update([workspaceId, action, canonical(context)].join("\0")).digest("hex");
 }

@@ -9,9 +9,11 @@ import { type Operation } from "./operation.js";
 export { permitOf } from "./http.js";
 
 /**
- * A middleware for routes that may run only with an approval. `operation` names the operation of a request.
+ * A middleware for routes that may run only with an approval. `operation` returns the operation for
+ * a request.
  *
- * Authenticate, authorise and parse the body before it. The status of the response becomes the reported result.
+ * Authenticate, authorise and parse the body before it. The status of the response becomes the
+ * reported result.
  */
 export function gated(gate: Gate, operation: (request: Request) => Operation | Promise<Operation>): RequestHandler {
   return async (request: Request, response: Response, next: NextFunction) => {

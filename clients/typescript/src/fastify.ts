@@ -14,7 +14,8 @@ import { type Operation } from "./operation.js";
 export { permitOf } from "./http.js";
 
 /**
- * A `preHandler` for routes that may run only with an approval. `operation` names the operation of a request.
+ * A `preHandler` for routes that may run only with an approval. `operation` returns the operation
+ * for a request.
  *
  * Authenticate and authorise before it. The status of the response becomes the reported result.
  */
@@ -22,7 +23,8 @@ export function gated(
   gate: Gate,
   operation: (request: FastifyRequest) => Operation | Promise<Operation>,
 ): preHandlerHookHandler {
-  // With an async hook, Fastify before 5.12.9 goes on to the handler once the client has disconnected. Here it waits for `done`.
+  // With an async hook, Fastify before 5.12.9 continues to the handler once the client has
+  // disconnected. Here it waits for `done`.
   return (request: FastifyRequest, reply: FastifyReply, done: HookHandlerDoneFunction) => {
     const ask = async () => permitted(request, reply.raw, await gate.require(await operation(request)));
     ask().then(

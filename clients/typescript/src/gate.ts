@@ -34,8 +34,9 @@ export class Permit {
   }
 
   /**
-   * Executes the operation and reports that it succeeded. Returns what `execute` returns. If it throws, for example after a
-   * timeout, the operation may have taken effect, so the result is "unknown". If you know that it failed, call `report` there.
+   * Executes the operation and reports that it succeeded. Returns what `execute` returns. If it
+   * throws, for example after a timeout, the operation may have taken effect, so the result is
+   * "unknown". If you know that it failed, call `report` there.
    */
   async run<Value>(execute: () => Value | Promise<Value>): Promise<Value> {
     let result: keyof typeof RESULTS = "unknown";
@@ -56,7 +57,7 @@ export class Permit {
     });
   }
 
-  /** Reports the operation's result. It has been executed, so an error here only needs to be logged. */
+  /** Reports the operation's result. The operation has already run, so just log any error. */
   async report(result: keyof typeof RESULTS): Promise<void> {
     this.#reported = true;
     if (!this.approval) return;
@@ -66,12 +67,13 @@ export class Permit {
   }
 }
 
-/** A gate in front of operations. One does for a process. */
+/** Guards operations. One gate per process is enough. */
 export class Gate {
   readonly #servers: Servers;
 
   /**
-   * A gate to the servers of one authority, which need not run yet. Throws if a setting is invalid.
+   * A gate to the servers of one authority, which need not be running yet. Throws if a setting is
+   * invalid.
    *
    * The token file is read for each call: to renew the token, replace the file.
    */
@@ -80,12 +82,15 @@ export class Gate {
   }
 
   /**
-   * Resolves if the operation may be executed now, once. Throws `Held`, which says why, if it must not be executed.
+   * Resolves if the operation may be executed now, once. Throws `Held`, which says why, if it must
+   * not be executed.
    *
-   * Each call is a new attempt with its own idempotency key. It repeats a request whose answer was lost under the same key.
+   * Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
+   * the same key.
    *
-   * After a pause, name the approval for which you waited: `approvalId`. Then no other is used, and nobody is asked again. If it
-   * has ended, `Unavailable` tells its state.
+   * After a pause, pass the approval that you waited for as `approvalId`. The call then consumes
+   * only that approval, and never creates a new request. If it is closed, `Unavailable` carries its
+   * state.
    */
   async require(operation: Operation, approvalId = ""): Promise<Permit> {
     const { request, hash } = ask(operation);
@@ -98,9 +103,10 @@ export class Gate {
   }
 
   /**
-   * Asks approvers about an operation that you want to execute later. Throws `Unavailable`.
+   * Requests approval for an operation that you want to execute later. Throws `Unavailable`.
    *
-   * Never execute it after this alone: call `require` with the approval's id. The response has no approval if none is needed.
+   * This alone never permits the operation: call `require` with the approval's id first. The
+   * response has no approval if none is needed.
    */
   async request(operation: Operation): Promise<RequestApprovalResponse> {
     const asked = ask(operation);
@@ -112,9 +118,10 @@ export class Gate {
   }
 
   /**
-   * Makes another call of the contract: `gate.call((approvals, options) => approvals.getApproval({ approvalId }, options))`.
+   * Makes any other API call:
+   * `gate.call((approvals, options) => approvals.getApproval({ approvalId }, options))`.
    *
-   * It repeats the call after an error that may pass. An attempt without an answer may have succeeded.
+   * It retries temporary errors. An attempt that got no response may still have succeeded.
    */
   call<Answer>(
     call: (approvals: Client<typeof ApprovalService>, options: CallOptions) => Promise<Answer>,
@@ -122,7 +129,7 @@ export class Gate {
     return this.#servers.call(0, call);
   }
 
-  /** Follows the events that a request asks for, on its own connection. */
+  /** Streams the requested events on a dedicated connection. */
   subscribe(request: MessageInitShape<typeof WatchApprovalsRequestSchema>): Subscription {
     return new Subscription(this.#servers, request);
   }

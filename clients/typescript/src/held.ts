@@ -7,14 +7,17 @@ import { type Approval, ApprovalSchema, Decision } from "./gen/approvals/v1/appr
 export class Held extends Error {
   override readonly name: string = "Held";
 
-  /** The name, the message and the fields, for `JSON.stringify`. An approval is in protobuf JSON, because its times are bigints. */
+  /**
+   * The name, the message and the fields, for `JSON.stringify`. An approval is in protobuf JSON,
+   * because its times are bigints.
+   */
   toJSON(): JsonObject {
     const { approval, ...fields } = { ...this } as { approval?: Approval };
     return { ...fields, message: this.message, ...(approval && { approval: toJson(ApprovalSchema, approval) }) };
   }
 }
 
-/** Approvers have been asked. Ask for the same operation again later. */
+/** Approval has been requested. Retry the same operation later. */
 export class Pending extends Held {
   override readonly name = "Pending";
 
@@ -46,12 +49,12 @@ export class Denied extends Held {
 }
 
 /**
- * Why there is no valid answer: the operation is invalid; the authority refuses the call; no server answered in time; or the
- * answer contradicts the question or the contract.
+ * Why there is no valid response: the operation is invalid, the authority refused the call, no
+ * server answered in time, or the response contradicts the request or violates the API.
  */
 export type Fault = "invalid" | "refused" | "unreachable" | "untrue";
 
-/** There is no valid answer from the authority. */
+/** There is no valid response from the authority. */
 export class Unavailable extends Held {
   override readonly name: string = "Unavailable";
 
@@ -61,14 +64,17 @@ export class Unavailable extends Held {
     /** The authority's `ErrorReason`. Empty if the error has another source, such as a proxy. */
     readonly reason = "",
     options?: ErrorOptions,
-    /** The state of the approval, such as "CONSUMED", if that is why. */
+    /** The state of the approval, such as "CONSUMED", if that caused the error. */
     readonly state = "",
   ) {
     super(message, options);
   }
 }
 
-/** The approval that the call named has ended: it was used, or `state` tells otherwise. Do not repeat the call. */
+/**
+ * The approval that the call named is closed: it was consumed, unless `state` says otherwise. Do
+ * not retry the call.
+ */
 export class Closed extends Unavailable {
   override readonly name = "Closed";
 }

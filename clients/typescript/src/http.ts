@@ -1,4 +1,5 @@
-// What the middlewares share: the permit of a request, the result from its response, and the response to a held request.
+// What the middlewares share: the permit of a request, the result from its response, and the
+// response to a held request.
 
 import { type ServerResponse } from "node:http";
 import { type Permit } from "./gate.js";
@@ -17,7 +18,8 @@ export function permitOf(request: object): Permit {
 export function permitted(request: object, response: ServerResponse, permit: Permit): void {
   permits.set(request, permit);
   const end = response.end;
-  // Not an event: none comes for a client that has left, and the handler runs on.
+  // Wrap `end` instead of listening for an event: none fires if the client has disconnected, but
+  // the handler keeps running.
   response.end = function (this: ServerResponse, ...content: unknown[]) {
     response.end = end;
     void permit.tryReport(became(response.statusCode));
@@ -25,7 +27,10 @@ export function permitted(request: object, response: ServerResponse, permit: Per
   } as typeof end;
 }
 
-/** An error for a framework. After anything else, such as `undefined`, it would go on to the handler. */
+/**
+ * Ensures that the framework gets an `Error`. Given anything else, such as `undefined`, it would
+ * continue to the handler.
+ */
 export function errorOf(error: unknown): Error {
   return error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
 }

@@ -8,20 +8,23 @@ import { Unavailable } from "./held.js";
 /** In place of a user: the backend acts for itself. */
 export const NOBODY = Symbol("nobody");
 
-/** An operation that may need an approval. Its approval covers exactly these values, except the reason. */
+/**
+ * An operation that may need an approval. Its approval covers exactly these values, except the
+ * reason.
+ */
 export interface Operation {
   readonly workspaceId: string;
   readonly action: string;
   /**
-   * The user who wants this, by the name with which they would approve, or `NOBODY`. Users need their own approvals and cannot
-   * approve them.
+   * The requesting user, under the name that they would approve with, or `NOBODY`. Each user needs
+   * their own approval, and cannot approve it themselves.
    */
   readonly onBehalfOf: string | typeof NOBODY;
   /** The parameters that decide what the operation does, as JSON. Default: none. */
   readonly context?: object;
   /** Why the operation is wanted, for approvers to read. */
   readonly reason?: string;
-  /** The organisation, if the authority serves several. */
+  /** The namespace, if the authority serves several. */
   readonly namespace?: string;
 }
 
@@ -38,7 +41,7 @@ export function ask(operation: Operation): Asked {
     throw new Unavailable("invalid", "onBehalfOf is empty: set it to the user, or to NOBODY");
   }
   try {
-    // A copy of what was checked: the caller's object may change, or compute its members.
+    // Copy what was checked, because the caller's object may change or have computed properties.
     const checked = JSON.parse(canonical(context));
     const request = create(RequireApprovalRequestSchema, {
       namespace,

@@ -1,4 +1,4 @@
-// The servers of one authority: how to reach them, and what follows from an error.
+// The servers of one authority: connections, retries and error handling.
 
 import { readFileSync } from "node:fs";
 import { connect as connectPlain, isIP, isIPv4, type Socket } from "node:net";
@@ -12,7 +12,7 @@ import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { Closed, Unavailable } from "./held.js";
 import { Backoff } from "./backoff.js";
 
-/** The longest time to connect in milliseconds, including the TLS handshake. */
+/** The connection timeout in milliseconds, including the TLS handshake. */
 const CONNECT = 2_000;
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
 const SHORTEST_ATTEMPT = 500;
@@ -24,13 +24,13 @@ export interface Settings {
   readonly tls?: ConnectionOptions;
   /** Allows URLs without TLS to other hosts, for a service mesh that encrypts the connection. */
   readonly allowPlaintext?: boolean;
-  /** The longest time for a call in seconds, with retries. Default: 10. */
+  /** The maximum duration of a call in seconds, including retries. Default: 10. */
   readonly deadline?: number;
   /** How many of these seconds the authority may wait for a decision. At most 60. Default: 0. */
   readonly wait?: number;
 }
 
-/** A connection to one server, which is made when it is needed. */
+/** A lazy connection to one server. */
 export interface Connection {
   readonly approvals: Client<typeof ApprovalService>;
   close(): void;
@@ -64,10 +64,10 @@ export class Servers {
     this.#connections = this.#urls.map((_, server) => this.connect(server));
   }
 
-  /** A new connection to one of the servers, in turn. */
+  /** A new connection to one of the servers, in rotation. */
   connect(server: number): Connection {
     const baseUrl = this.#urls[server % this.#urls.length]!;
-    // Idle connections are pinged too, so that the next call does not meet a dead one.
+    // Idle connections are pinged too, so that the next call does not hit a dead one.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000, pingIdleConnection: true };
     const createConnection = (url: URL) => openSocket(url, this.#tls);
     const sessionManager = new Http2SessionManager(baseUrl, pings, { createConnection });
@@ -86,13 +86,13 @@ export class Servers {
     try {
       this.#token = readToken(this.#tokenFile);
     } catch {
-      // While the file is replaced, the last token does.
+      // Use the last token while the file is being replaced.
     }
     return { authorization: `Bearer ${this.#token}` };
   }
 
   /**
-   * Repeats a call until there is an answer, a permanent error or no time left.
+   * Retries a call until it gets a response, hits a permanent error or runs out of time.
    *
    * `call` gets the milliseconds that the authority may still wait for a decision.
    */
@@ -108,7 +108,8 @@ export class Servers {
       const now = performance.now();
       const waits = Math.max(begun + wait - now, 0);
       const left = Math.max(end - now, 0);
-      // Half of the remaining time, so that a server that never answers leaves time for the next one.
+      // Half of the remaining time, so that a server that never answers leaves time for the next
+      // one.
       const timeoutMs = Math.ceil(Math.min(Math.max(waits + (left - waits) / 2, SHORTEST_ATTEMPT), left));
       const headers = this.headers();
       let error: ConnectError;
@@ -125,7 +126,7 @@ export class Servers {
       const { reason, state, retryAfter, isTemporary } = explain(error);
       if (!isTemporary) {
         const fault = error.code === Code.InvalidArgument ? "invalid" : "refused";
-        // Errors about an approval tell its state.
+        // Errors about an approval include its state.
         const Kind = state ? Closed : Unavailable;
         throw new Kind(fault, `the authority refused the call: ${error.rawMessage}`, reason, { cause: error }, state);
       }
@@ -141,7 +142,10 @@ export class Servers {
   }
 }
 
-/** The authority's `ErrorReason`, after how many milliseconds it wants to be asked again, and whether that can help. */
+/**
+ * The authority's `ErrorReason`, the requested retry delay in milliseconds, and whether a retry can
+ * help.
+ */
 export function explain(error: ConnectError): {
   reason: string;
   state: string;
@@ -170,12 +174,16 @@ const sendNamespace: Interceptor = (next) => (request) => {
 /** The namespace of a request as metadata, so that a proxy can route the call. */
 export function namespaceHeader(request: object): Record<string, string> {
   const namespace = "namespace" in request ? request.namespace : undefined;
-  // Other names cannot all be headers. Without the header, the authority refuses the name.
+  // Other names may not be valid header values. The authority still rejects the name without the
+  // header.
   if (typeof namespace !== "string" || !/^[a-z0-9-]*$/.test(namespace)) return {};
   return { "x-approval-namespace": namespace || "default" };
 }
 
-/** Connects in time or fails. Node.js itself would try for minutes, and not exit until then. */
+/**
+ * Connects with a timeout. Node.js would otherwise keep trying for minutes, and not exit until
+ * then.
+ */
 function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): Socket {
   const isSecure = protocol === "https:";
   const host = hostname.replace(/^\[|\]$/g, "");

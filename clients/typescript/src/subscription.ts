@@ -1,4 +1,4 @@
-// Follows the events of approvals. It reconnects by itself and goes on after the last message.
+// Streams approval events. It reconnects automatically and resumes after the last message.
 
 import { setTimeout as pause } from "node:timers/promises";
 import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
@@ -7,15 +7,21 @@ import { Start, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type Wa
 import { explain, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
 
-/** A stream that is silent for so many milliseconds is dead, since a bookmark comes every 15 s. */
+/**
+ * A stream that is silent for this many milliseconds is dead, because a bookmark arrives every 15
+ * s.
+ */
 const QUIET = 60_000;
 
-/** The subscription cannot go on. It survives every other error. */
+/** The subscription cannot continue. Subscriptions recover from all other errors. */
 export class Ended extends Error {
   override readonly name = "Ended";
 
   constructor(
-    /** The authority's `ErrorReason`. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with `Start.PENDING`. */
+    /**
+     * The authority's `ErrorReason`. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with
+     * `Start.PENDING`.
+     */
     readonly reason: string,
     message: string,
     options?: ErrorOptions,
@@ -36,14 +42,15 @@ export interface Received {
 }
 
 /**
- * Iterates over messages, each with the cursor after it. Process the message, store the cursor, and start there next time.
+ * Iterates over messages, each with the cursor after it. Process the message, store the cursor, and
+ * start there next time.
  *
  * The cursor of a pending approval is empty; do not store it.
  */
 export class Subscription implements AsyncIterable<Received> {
   /**
-   * How often the list of pending approvals has started. If it has grown with a message, forget the approvals that came before
-   * it.
+   * How many times the list of pending approvals has started. When it increases, discard the
+   * approvals received before that message.
    */
   beginnings = 0;
   readonly #servers: Servers;
@@ -86,10 +93,10 @@ export class Subscription implements AsyncIterable<Received> {
   }
 }
 
-/** After how many milliseconds to go on. Throws `Ended` if that cannot help. */
+/** The retry delay in milliseconds. Throws `Ended` if retrying cannot help. */
 function interrupted(error: ConnectError): { retryAfter: number } {
   const { reason, retryAfter } = explain(error);
-  // A missing credential or role is no reason to end: people renew them while subscribers run.
+  // A missing credential or role is not fatal, because people renew them while subscribers run.
   const isFinal =
     [Code.InvalidArgument, Code.Unimplemented].includes(error.code) ||
     ["CURSOR_EXPIRED", "HISTORY_CHANGED"].includes(reason);

@@ -1,4 +1,4 @@
-// The tools of the AI SDK, with a scripted model, in front of the real server.
+// Tests AI SDK tools with a scripted model against the real server.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";

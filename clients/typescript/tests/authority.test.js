@@ -1,4 +1,4 @@
-// The client in front of the real server.
+// Tests the client against the real server.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

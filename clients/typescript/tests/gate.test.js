@@ -1,4 +1,4 @@
-// The gate in front of servers that behave as the shared cases say.
+// Tests the gate against servers that follow the shared conformance cases.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ function operation({ name, operation }) {
   return { workspaceId: name, onBehalfOf: on_behalf_of ?? NOBODY, ...fields };
 }
 
-/** What a gate did, in the words of the cases. */
+/** What a gate did, in the terms of the conformance cases. */
 async function told(gate, asked, approvalId) {
   try {
     await gate.require(asked, approvalId);

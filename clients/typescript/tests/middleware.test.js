@@ -1,4 +1,4 @@
-// Express and Fastify in front of the scripted server: the workspace names the case.
+// Tests Express and Fastify against the scripted server. The workspace selects the case.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -90,7 +90,7 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
     const app = framework();
     const executed = [];
     const sent = new Promise((resolve) => {
-      // Such as one that stores a session. The response is not finished meanwhile.
+      // For example, a hook that stores a session. The response stays unfinished while it runs.
       app.addHook("onSend", async (request, reply, content) => {
         await new Promise(setImmediate);
         setImmediate(resolve);
@@ -106,7 +106,7 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
     const gate = new Gate(run.endpoints.server);
     app.delete("/:id", { preHandler: forFastify.gated(gate, operation) }, async (request) => executed.push(request.params.id));
     const { port } = new URL(await app.listen({ port: 0, host: "127.0.0.1" }));
-    // A test that fails must end, too.
+    // A failing test must exit too.
     app.server.unref();
     const client = connect(port, "127.0.0.1");
     client.write("DELETE /the%20approval%20is%20pending HTTP/1.1\r\nHost: x\r\n\r\n");

@@ -1,6 +1,10 @@
-// A scripted model. In one message, it calls `deleteWorkspace` for each word of the user. Then it repeats the results.
+// A scripted model. In one message, it calls `deleteWorkspace` for each word of the user. Then it
+// repeats the results.
 
-/** For a version of the specification of models, which differ in how they count and end. */
+/**
+ * Builds the model for one specification version. Versions differ in how they report usage and the
+ * finish reason.
+ */
 const scripted = (specificationVersion, usage, reason) => ({
   specificationVersion,
   provider: "scripted",

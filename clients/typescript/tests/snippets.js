@@ -1,4 +1,5 @@
-// Compiles snippets of the README, as they stand, to the programs snippets/NAME.mjs. Only the server, the token and the port differ.
+// Compiles snippets of the README, verbatim, to the programs snippets/NAME.mjs. Only the server,
+// the token and the port differ.
 // usage: snippets.js NAME...
 
 import { execFileSync } from "node:child_process";

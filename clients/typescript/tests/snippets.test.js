@@ -1,4 +1,5 @@
-// Each snippet of the README runs as it stands. The first one is in authority.test.js, and Mastra's in large/.
+// Each snippet of the README runs verbatim. The first one is in authority.test.js, and Mastra's in
+// large/.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

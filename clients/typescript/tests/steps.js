@@ -26,7 +26,10 @@ export async function expire(workspaceId) {
 /** For each workspace, the results of its approvals. */
 export const results = (...workspaces) => Promise.all(workspaces.map(async (id) => (await approvals(id)).map(({ result }) => result)));
 
-/** Calls a function of a snippet for each argument, in a process that is then killed. Returns the results. */
+/**
+ * Calls a function of a snippet for each argument, in a process that is then killed. Returns the
+ * results.
+ */
 export function step(snippet, name, ...all) {
   const command = ["tests/step.js", snippet, name, ...all.map((argument) => JSON.stringify(argument))];
   const { signal, output } = spawnSync("node", command, { stdio: ["ignore", "pipe", "pipe", "pipe"], encoding: "utf8" });

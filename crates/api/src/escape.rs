@@ -1,5 +1,5 @@
-//! Makes hidden characters visible, so that a text can neither move the cursor of a terminal nor
-//! pass for another text.
+//! Makes hidden characters visible, so that a string can neither move a terminal's cursor nor
+//! impersonate another string.
 
 use std::{fmt, mem};
 
@@ -15,24 +15,24 @@ pub fn is_invisible(c: char) -> bool {
         | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// Whether nothing of a text can be seen.
+/// Whether a string has no visible characters.
 pub fn is_blank(text: &str) -> bool {
     text.chars().all(|c| c.is_whitespace() || c.is_control() || is_invisible(c))
 }
 
-/// The usual spaces: the plain one, and the wide one of East Asia. A row of them could push text to
-/// another line.
+/// The ASCII space and the East Asian full-width space. A run of them could push text onto another
+/// line.
 const SPACES: [char; 2] = [' ', '\u{3000}'];
 
-/// Displays a text on one line, with escapes as in Rust: `\n`, `\u{1b}`, `\\`. Also escapes spaces
-/// at the ends and after another space. Two different texts never look the same.
+/// Displays a string on one line, with escapes as in Rust: `\n`, `\u{1b}`, `\\`. Also escapes
+/// spaces at the ends and after another space. Two different strings never look the same.
 #[derive(Clone, Copy, Debug)]
 pub struct Visible<'a>(pub &'a str);
 
 impl fmt::Display for Visible<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = self.0.trim_end_matches(SPACES).len();
-        // The beginning of the text counts as a space.
+        // The start of the string counts as a space.
         let mut before = ' ';
         self.0.char_indices().try_for_each(|(at, c)| {
             let follows_space = SPACES.contains(&mem::replace(&mut before, c));
@@ -64,14 +64,14 @@ const MAX_SPACE_RUN: usize = 40;
 /// More empty lines than this in a row are shown as a number.
 const MAX_EMPTY_LINES: usize = 3;
 
-/// Whether a character of [`exact`] or [`quoted`] stands for one that is hard to see. Such a
-/// character of the text itself is escaped. Show it more faintly than the text, if you can.
+/// Whether a character in the output of [`exact`] or [`quoted`] is a marker for a hard-to-see
+/// character. Markers in the input are escaped. Render them dimmed if possible.
 pub fn is_mark(c: char) -> bool {
     "·⇥␍¦".contains(c)
 }
 
-/// Makes a hidden character visible. Those of ordinary texts have a mark: spaces, tabs, line ends
-/// of Windows, and the non-joiner of Persian.
+/// Makes a hidden character visible. Common ones get a marker: spaces, tabs, Windows line endings
+/// and the Persian non-joiner.
 fn push_visible(c: char, shown: &mut String) {
     match c {
         ' ' => shown.push('·'),
@@ -82,9 +82,9 @@ fn push_visible(c: char, shown: &mut String) {
     }
 }
 
-/// A person's words, with their lines and indentation. Escapes only what could hide something:
-/// control and direction characters. Mark or indent each line where it is shown, so that none looks
-/// like your own.
+/// Formats human-written text, preserving lines and indentation. Escapes only what could hide
+/// something: control and direction characters. Mark or indent each line where it is shown, so that
+/// none looks like your own.
 pub fn prose(text: &str) -> String {
     let text = text.replace('\t', "    ");
     let lines = text.split('\n').map(|line| line.trim_end_matches([' ', '\u{3000}', '\r']));
@@ -99,7 +99,7 @@ pub fn exact(text: &str) -> String {
     }
 }
 
-/// One line of a value that has several, as [`exact`] shows it.
+/// One line of a multi-line value, as [`exact`] shows it.
 pub fn exact_line(line: &str) -> String {
     escape_line(line, is_inexact, false)
 }
@@ -127,8 +127,8 @@ fn escape_lines(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
     lines.join("\n")
 }
 
-/// With `is_single_line`, the text has one line only. Its first spaces are no indentation, and the
-/// place where it is wrapped could hide a repeated one.
+/// `is_single_line` means that this is the value's only line. Its leading spaces are then not
+/// indentation, and wrapping could hide a repeated space.
 fn escape_line(line: &str, is_hidden: impl Fn(char) -> bool, is_single_line: bool) -> String {
     let end = line.trim_end_matches(SPACES).len();
     let mut shown = String::with_capacity(line.len());
@@ -147,7 +147,7 @@ fn escape_line(line: &str, is_hidden: impl Fn(char) -> bool, is_single_line: boo
             c if is_hidden(c) || is_at_end || is_space && follows_space => {
                 push_visible(c, &mut shown);
             }
-            // It would look like an escape of ours.
+            // It would look like one of our escapes.
             '\\' if rest.starts_with("u{") => shown.push_str("\\\\"),
             c => shown.push(c),
         }
@@ -203,7 +203,7 @@ mod tests {
                 | GeneralCategory::LineSeparator
                 | GeneralCategory::ParagraphSeparator => true,
                 GeneralCategory::SpaceSeparator => !matches!(c, ' ' | '\u{3000}'),
-                // A pattern of Braille without a dot is no space to Unicode.
+                // Unicode does not classify the blank Braille pattern as white space.
                 _ => c == '\u{2800}',
             };
             let unseen = unseen || ignorable.contains(c);

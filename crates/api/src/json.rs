@@ -1,4 +1,4 @@
-//! JSON without duplicate members. With duplicates, one reader takes the first and another the last
+//! JSON without duplicate keys. With duplicates, one parser takes the first and another the last
 //! (RFC 8259, section 4), so an operation could differ from the one that was checked or shown.
 
 use std::{
@@ -14,10 +14,10 @@ use serde_json::{Value, value::RawValue};
 
 use crate::digest::check_name;
 
-/// Deepest value that [`written`] returns. Its readers parse each level again.
+/// Maximum depth of a value that [`written`] returns. Its callers parse each level again.
 const MAX_DEPTH: usize = 32;
 
-/// Reads JSON. A duplicate member is an error of the category `Data`.
+/// Parses JSON. A duplicate key is an error of category `Data`.
 pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
     check(json, usize::MAX)?;
     serde_json::from_slice(json)
@@ -32,29 +32,29 @@ pub fn written(json: &[u8]) -> serde_json::Result<&RawValue> {
     serde_json::from_slice(json)
 }
 
-/// The members of an object. `None`: the value is no object.
+/// The fields of an object, or `None` if the value is not an object.
 pub fn members(json: &RawValue) -> Option<BTreeMap<String, &RawValue>> {
     serde_json::from_str(json.get()).ok()
 }
 
-/// The items of a list. `None`: the value is no list.
+/// The items of a list, or `None` if the value is not a list.
 pub fn items(json: &RawValue) -> Option<Vec<&RawValue>> {
     serde_json::from_str(json.get()).ok()
 }
 
-/// The text of a string. `None`: the value is no string.
+/// The decoded string, or `None` if the value is not a string.
 pub fn text(json: &RawValue) -> Option<String> {
     serde_json::from_str(json.get()).ok()
 }
 
-/// An object of members whose values are JSON already.
+/// Builds an object from fields whose values are already serialised.
 pub fn object(members: impl Iterator<Item = (String, String)>) -> String {
     let members = members.map(|(name, value)| format!("{}:{value}", Value::String(name)));
     format!("{{{}}}", members.collect::<Vec<_>>().join(","))
 }
 
-/// A value that [`written`] returned, without white space and with its members in order. Numbers
-/// stay as they were written.
+/// A value that [`written`] returned, without white space and with its keys sorted. Numbers stay as
+/// they were written.
 pub fn compact(json: &RawValue) -> String {
     let written = json.get();
     let text = match written.as_bytes().first() {
@@ -63,7 +63,7 @@ pub fn compact(json: &RawValue) -> String {
         Some(b'[') => items(json).map(|items| {
             format!("[{}]", items.into_iter().map(compact).collect::<Vec<_>>().join(","))
         }),
-        // One text has several spellings.
+        // The same string can be escaped in several ways.
         Some(b'"') => text(json).map(|text| Value::String(text).to_string()),
         Some(_) | None => None,
     };
@@ -76,7 +76,7 @@ fn check(json: &[u8], levels: usize) -> serde_json::Result<()> {
     reader.end()
 }
 
-/// Passes over a value without duplicate members, and with at most so many levels.
+/// Skips over a value, checking that it has no duplicate keys and at most `levels` levels.
 #[derive(Clone, Copy)]
 struct UniqueKeys {
     levels: usize,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Most decimals of a currency. Budgets add up amounts with the same precision.
+/// Maximum decimal places of a currency. Budgets sum amounts with the same precision.
 pub const MAX_DECIMALS: u32 = 18;
 
 /// Longest currency code, and longest amount, that is shown without quotes.

@@ -1,4 +1,4 @@
-//! Names, checked once where they enter. Each has its own type. All are cheap to clone.
+//! Name types, validated once at the boundary. All are cheap to clone.
 
 use std::{fmt, sync::Arc};
 
@@ -73,7 +73,7 @@ macro_rules! name {
 }
 
 name!(
-    /// A namespace, which is an organisation: 1 to 63 characters of a-z, 0-9 and '-'.
+    /// A namespace (a tenant): 1 to 63 characters of a-z, 0-9 and '-'.
     Namespace,
     check_namespace
 );
@@ -121,12 +121,12 @@ name!(
 );
 
 impl Text {
-    /// The longest text, in characters.
+    /// The maximum length, in characters.
     pub const MAX_CHARS: usize = MAX_TEXT_CHARS;
 }
 
 impl Namespace {
-    /// The namespace of deployments for one organisation.
+    /// The namespace of single-tenant deployments.
     pub fn default_namespace() -> Self {
         Self("default".into())
     }
@@ -163,7 +163,7 @@ impl Text {
         Self("".into())
     }
 
-    /// Whether nothing of it can be seen.
+    /// Whether it has no visible characters.
     pub fn is_blank(&self) -> bool {
         is_blank(&self.0)
     }
@@ -241,7 +241,7 @@ fn check_printable(text: &str, max_len: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Names of people hold no invisible characters, except those that belong to some languages.
+/// People's names may not contain invisible characters, except those that some languages need.
 fn check_visible(text: &str) -> Result<(), String> {
     if text.trim() != text {
         return Err("must not begin or end with whitespace".to_owned());

@@ -1,4 +1,4 @@
-//! Domain errors. One table has the message, the kind and the reason of each.
+//! Domain errors. A single table defines the message, kind and reason of each.
 
 use approval_api::names::{Principal, Text};
 
@@ -50,7 +50,7 @@ macro_rules! errors {
 errors! {
     #![derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 
-    /// Fields of the request are wrong. All are named.
+    /// The request has invalid fields. All of them are listed.
     #[error("the request is invalid: {}", describe(.0))]
     Invalid(Vec<Violation>) => InvalidArgument, "FIELD_INVALID";
     /// No credential, or one that is unknown, expired or not yet valid.
@@ -72,7 +72,7 @@ errors! {
     /// The caller cannot approve: `on_behalf_of` mentions it.
     #[error("on_behalf_of could refer to you; if it is someone else, list both in the policy")]
     RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
-    /// The action needs a login of the last minutes for each decision.
+    /// The action requires a login within the last few minutes for each decision.
     #[error("deciding on this action requires a login within the last five minutes")]
     LoginRequired => PermissionDenied, "LOGIN_REQUIRED";
     /// No such approval, or the caller may not see it.
@@ -93,7 +93,7 @@ errors! {
     /// Another result is on record.
     #[error("a different result is already recorded: {}", .0.as_str())]
     ResultRecorded(OperationResult) => FailedPrecondition, "RESULT_RECORDED";
-    /// The approver was shown another request than this one.
+    /// The approver was shown a different request.
     #[error("request_hash does not match this approval")]
     HashMismatch => Aborted, "HASH_MISMATCH";
     /// The request is stale, and the approver has not seen the run that matters.
@@ -108,20 +108,20 @@ errors! {
         by: Principal,
         reason: Text,
     } => FailedPrecondition, "STOPPED";
-    /// The call's idempotency key was allowed once, and a stop keeps it from being replayed. The
+    /// The call's idempotency key was allowed once, and a stop prevents it from being replayed. The
     /// operation may have run.
     #[error("stopped by {by}: {reason}")]
     StoppedAfterUse {
         by: Principal,
         reason: Text,
     } => FailedPrecondition, "STOPPED";
-    /// The caller is stopped itself.
+    /// The caller is itself the target of a stop.
     #[error("you cannot resume a stop that applies to you")]
     OwnStop => PermissionDenied, "SELF_APPROVAL";
-    /// No such stop, or it is not in force any more.
+    /// No such stop, or it is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
-    /// A change of the stops still waits for the log. The server keeps trying for a while.
+    /// A stop or resume is still waiting for the log's lock. The server keeps retrying for a while.
     #[error(
         "still waiting for the namespace's event log, which another server may have locked; \
          list the stops to check, or retry"
@@ -130,7 +130,7 @@ errors! {
     /// The idempotency key was used for another operation, or under another approval.
     #[error("the idempotency key was used for another operation or approval")]
     IdempotencyKeyReused => Aborted, "IDEMPOTENCY_KEY_REUSED";
-    /// The attempt of the idempotency key is over.
+    /// The attempt that used this idempotency key has finished.
     #[error("the idempotency key is spent: its attempt has finished or timed out")]
     IdempotencyKeySpent => Aborted, "IDEMPOTENCY_KEY_SPENT";
     /// The workspace has too many pending approvals.
@@ -142,13 +142,13 @@ errors! {
     /// The policy refuses actions that it does not list.
     #[error("the policy does not list this action, and refuses unlisted actions")]
     ActionUnknown => FailedPrecondition, "ACTION_UNKNOWN";
-    /// The cursor is damaged, or of another namespace.
+    /// The cursor is malformed, or belongs to another namespace.
     #[error("after_cursor is not a valid cursor for this namespace")]
     CursorInvalid => InvalidArgument, "CURSOR_INVALID";
     /// The log no longer reaches back to the cursor.
     #[error("after_cursor has expired; start again with START_PENDING")]
     CursorExpired => OutOfRange, "CURSOR_EXPIRED";
-    /// The cursor is of another log, or ahead of this one.
+    /// The cursor belongs to another log, or is ahead of this one.
     #[error("after_cursor belongs to a different history of the log; start again with START_PENDING")]
     HistoryChanged => FailedPrecondition, "HISTORY_CHANGED";
     /// No such workspace.
@@ -169,10 +169,11 @@ errors! {
     /// The database did not confirm a COMMIT, and its outcome could not be found.
     #[error("the database did not confirm the change; the outcome is unknown")]
     OutcomeUnknown => Unavailable, "STORE_UNAVAILABLE";
-    /// Policy and tokens were read again after the caller's rights were checked. Nothing was done.
+    /// The policy and tokens were reloaded after the caller's rights were checked. Nothing was
+    /// changed.
     #[error("the policy was reloaded during the call and nothing was changed; try again")]
     RightsChanged => Unavailable, "STORE_UNAVAILABLE";
-    /// The server has too much to do.
+    /// The server is overloaded.
     #[error("the server is overloaded; try again later, or use another server")]
     Overloaded => Unavailable, "OVERLOADED";
     /// One principal, or one connection without a credential, has too many calls in progress.
@@ -184,14 +185,14 @@ errors! {
     /// The stream was read too slowly.
     #[error("the stream was read too slowly; resume from the last cursor")]
     SubscriberTooSlow => Unavailable, "SUBSCRIBER_TOO_SLOW";
-    /// An internal error. Only the log may show it. The API has no reason for it, and
-    /// this one also means that nothing was decided.
+    /// An internal error, whose details may only be logged. The API has no dedicated reason for it,
+    /// and the one used here also means that nothing was decided.
     #[error("internal error: {0}")]
     Internal(String) => Internal, "STORE_UNAVAILABLE";
 }
 
 impl Error {
-    /// A fact for programs, with its name.
+    /// A machine-readable detail, as a key and a value.
     pub fn metadata(&self) -> Option<(&'static str, String)> {
         match self {
             Self::NotPending(state)
@@ -204,7 +205,7 @@ impl Error {
         }
     }
 
-    /// One wrong field.
+    /// An error for a single invalid field.
     pub fn invalid(field: &str, description: impl Into<String>) -> Self {
         Self::Invalid(vec![Violation { field: field.to_owned(), description: description.into() }])
     }
@@ -223,7 +224,7 @@ impl Error {
     }
 }
 
-/// The first few. The details of the status have all.
+/// Describes the first few violations. The status details contain all of them.
 fn describe(violations: &[Violation]) -> String {
     let each: Vec<String> =
         violations.iter().take(8).map(|v| format!("{} {}", v.field, v.description)).collect();

@@ -13,10 +13,10 @@ const DEFAULT_PERIOD_DAYS: i32 = 30;
 /// The retention that `init` writes.
 pub const MAX_PERIOD_DAYS: i32 = 400;
 
-/// Most actions that are counted separately. Requesters can invent any number of them.
+/// Maximum number of actions that are counted separately. Requesters can invent any number of them.
 const MAX_ACTIONS: usize = 200;
 
-/// A request or a budget use, as far as it is counted.
+/// The parts of a request or a budget use that are counted.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
     pub action: &'a str,
@@ -26,12 +26,12 @@ pub struct Record<'a> {
     pub status: Option<Status>,
 }
 
-/// What has become of a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Status {
     pub state: State,
     pub decide_time: Option<Timestamp>,
-    /// Whether a principal closed it. An expired request was then ended by a stop.
+    /// Whether a principal closed it. For an expired request, this means that a stop cancelled it.
     pub is_closed_by_principal: bool,
     pub result: Option<OperationResult>,
 }

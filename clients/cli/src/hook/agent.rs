@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::settings::{Entry, Format};
 use crate::environment::directory;
 
-/// The time beyond its wait that a hook gets from the agent. It needs 15 s at most: to read stdin,
-/// and for its last two calls.
+/// The extra time that the agent gives a hook beyond its wait. The hook needs at most 15 s, to read
+/// stdin and make its last two calls.
 pub(super) const TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -88,7 +88,7 @@ impl Agent {
         }
     }
 
-    /// The hooks for the settings file. With `all_tools`, they also run for other tools than the
+    /// The hooks for the settings file. With `all_tools`, they also run for tools other than the
     /// shell. `wake` is left out if the agent cannot be resumed.
     pub(super) fn entries(
         self,
@@ -114,7 +114,7 @@ impl Agent {
         // Agents run the call after any other exit code, such as that of a missing binary.
         let gate = HookLine { command: gate.command + " || exit 2", ..gate };
         let gate = match self {
-            // This also covers a timeout, in the versions that know it.
+            // This also covers a timeout, in the versions that support it.
             Self::Claude => self.handler(&gate, &[("onFailure", "block".into())]),
             _ => self.handler(&gate, &[]),
         };
@@ -138,7 +138,7 @@ impl Agent {
             Self::Claude | Self::Codex => {
                 json!({ "type": "command", "command": command, "timeout": seconds })
             }
-            // Qwen Code reads values from 1000 on as milliseconds, and smaller ones as seconds.
+            // Qwen Code reads values of 1000 or more as milliseconds, and smaller ones as seconds.
             Self::Gemini | Self::Qwen => {
                 json!({ "type": "command", "command": command, "timeout": seconds * 1_000 })
             }

@@ -77,7 +77,8 @@ impl GateArgs {
             return Ok(Verdict::Allow);
         }
         let session = Session::new(event.session_id.as_deref());
-        // An earlier, identical call may have ended without an event. This one's result is not its.
+        // An earlier identical call may have ended without an event. Do not attribute this call's
+        // result to it.
         session.take_running(&call);
 
         let authority = connection.open().await?;
@@ -164,7 +165,7 @@ impl GateArgs {
     }
 }
 
-/// Waits until the approval is no longer pending, and consumes nothing. It outlasts a restart of
+/// Waits until the approval is no longer pending, and consumes nothing. It survives a restart of
 /// the authority. After a permanent error it returns `true`, so that the next call reports it.
 async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
     let mut changes = Changes::new(authority, deadline);
@@ -181,7 +182,7 @@ async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bo
 /// A hook outlives an agent that was killed or interrupted. It would then use up the approval for a
 /// call that nobody runs.
 fn check_agent_is_waiting(parent: u32) -> Result<(), CommandFailure> {
-    // Agents ignore the empty line. Writing it fails if nobody reads the pipe any more.
+    // Agents ignore the empty line. Writing it fails if the pipe is closed.
     if parent_id() == parent && writeln!(io::stdout()).is_ok() {
         return Ok(());
     }

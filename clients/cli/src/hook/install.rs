@@ -193,7 +193,7 @@ fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailu
     Ok((file, had_hook.get()))
 }
 
-/// Replaces a file atomically. It keeps its mode, and a symbolic link to it stays one.
+/// Replaces a file atomically, preserving its mode and any symbolic link to it.
 fn write(file: &Path, text: &str) -> io::Result<()> {
     let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     file.parent().map_or(Ok(()), fs::create_dir_all)?;

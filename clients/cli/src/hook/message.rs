@@ -56,7 +56,7 @@ pub(super) fn closed(approval: &Approval, state: &str) -> String {
     format!("Not approved: the request {state}. {advice}\n{}", operation(approval))
 }
 
-/// The comments of those who approved. Empty if there are none.
+/// The approvers' comments. Empty if there are none.
 pub(super) fn comments(approval: &Approval) -> String {
     let verdicts = approval.verdicts.iter().filter(|v| v.decision() == Decision::Approve);
     match verdicts.map(|verdict| quotation(&verdict.reason)).collect::<String>() {
@@ -73,7 +73,8 @@ fn quotation(text: &str) -> String {
     format!("\nAn approver wrote:\n> {}", prose(text).replace('\n', "\n> "))
 }
 
-/// Passes a text to the model without a decision, which would switch off the agent's own prompt.
+/// Passes a message to the model without a decision, because a decision would disable the agent's
+/// own prompt.
 pub(super) fn add_to_context(event: &str, text: &str) {
     if !text.is_empty() {
         let output = json!({ "hookEventName": event, "additionalContext": text });

@@ -74,7 +74,7 @@ impl Hook {
     pub(super) fn prepare(&self) -> ExitCode {
         match self.command {
             None => {
-                // After Rust's own exit code, agents run the call.
+                // With Rust's default panic exit code, agents would run the call.
                 panic::set_hook(Box::new(|panic| {
                     refuse(&not_executed(panic));
                     process::exit(BLOCKING_EXIT as i32)
@@ -139,7 +139,7 @@ fn not_executed(why: impl std::fmt::Display) -> String {
     format!("approval-authority: not executed: {why}")
 }
 
-/// Prints a refusal in the forms of all agents at once. It must not have `hookSpecificOutput`,
+/// Prints a refusal in the formats of all agents at once. It must not have `hookSpecificOutput`,
 /// because Copilot CLI 1.0.102 then drops the reason.
 fn refuse(reason: &str) {
     let refusal = json!({

@@ -30,7 +30,7 @@ const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
 /// The API's limit for a reason.
 const MAX_REASON_CHARS: usize = 2_000;
 
-/// Reads stdin, with a timeout: an agent that left it open would run the call after its own.
+/// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
 pub(super) async fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
     let input = timeout(CALL_TIMEOUT, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
     let input = input.map_err(|_| invalid("stdin was not closed in time"))?;
@@ -68,7 +68,7 @@ pub(super) struct ToolCall {
     pub(super) tool: String,
     cwd: String,
     /// Set only for a shell tool. Otherwise a model could add a harmless `command` to any call, to
-    /// get past `--if` or to match a milder case of the policy.
+    /// get past `--if` or to match a less strict case of the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<String>,
     /// The rest of the input. It is omitted if empty, so that a case can allow a plain command

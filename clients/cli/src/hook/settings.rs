@@ -13,7 +13,7 @@ use toml_edit::{ArrayOfTables, DocumentMut, Item, Table};
 
 #[derive(Clone, Copy)]
 pub(super) enum Format {
-    /// An object `hooks`, with a list for each event. `empty` is the text of a file without
+    /// An object `hooks`, with a list for each event. `empty` is the content of a file without
     /// settings.
     Json { has_comments: bool, empty: &'static str },
     /// An array of tables `hooks`, each with its `event`.
@@ -138,7 +138,7 @@ fn check_hooks_are_enabled(settings: &CstObject) -> Result<(), String> {
     }
 }
 
-/// Of two equal keys, we would edit the first, and the agent would read the second.
+/// With duplicate keys, we would edit the first but the agent would read the second.
 fn check_unique_keys(object: &CstObject) -> Result<(), String> {
     let mut seen = HashSet::new();
     let mut keys = object.properties().into_iter().filter_map(|property| property.decoded_name());

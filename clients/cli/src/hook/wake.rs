@@ -38,7 +38,7 @@ struct StopEvent {
 }
 
 impl Wake {
-    /// Fails only to wake Claude Code, which takes an exit code for it.
+    /// Fails only in order to wake Claude Code, which is woken by an exit code.
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let agent = self.agent;
         match self.wait_for_decisions().await {
@@ -83,7 +83,7 @@ impl Wake {
                         }
                     }
                     Err(failure) if failure.exit == Exit::TryAgain => {
-                        // A long wait outlasts restarts. But only Claude Code waits in the
+                        // A long wait survives restarts. But only Claude Code waits in the
                         // background, and an outage must not block every turn of Codex.
                         if waiter.is_none() && self.agent != Agent::Claude {
                             return Err(failure);

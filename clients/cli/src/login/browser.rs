@@ -1,4 +1,4 @@
-//! The address at which the browser hands over the code.
+//! The local callback that receives the code from the browser.
 
 use std::{convert::Infallible, io, sync::OnceLock};
 
@@ -16,7 +16,7 @@ pub(super) async fn code(listener: TcpListener) -> io::Result<String> {
     loop {
         tokio::select! {
             Some(code) = codes.recv() => return Ok(code),
-            // Browsers open connections that they never use, so each has a task of its own.
+            // Browsers open connections that they never use, so each has its own task.
             accepted = listener.accept() => {
                 tokio::spawn(answer(accepted?.0, sender.clone()));
             }
@@ -24,8 +24,8 @@ pub(super) async fn code(listener: TcpListener) -> io::Result<String> {
     }
 }
 
-/// Answers one request. The code counts when the browser has the answer, because the command exits
-/// soon after that.
+/// Handles one request. The code is passed on only after the browser has the response, because the
+/// command exits soon afterwards.
 async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
     let received = OnceLock::new();
     let service = service_fn(async |request: Request<Incoming>| {
@@ -46,7 +46,7 @@ async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
     });
     let connection =
         http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(socket), service);
-    // A browser that disconnects early has sent its code all the same.
+    // A browser that disconnects early has still sent its code.
     let _ = connection.await;
     if let Some(code) = received.into_inner() {
         // Nobody waits for a second code.

@@ -1,7 +1,7 @@
 //! `login`, which signs a person in through the browser, and `logout`.
 //!
-//! The browser hands over a code. It is worth nothing without the verifier, which this command
-//! keeps to itself until it gets the token for both (RFC 7636; RFC 8252, section 7.3).
+//! The browser delivers a code. It is useless without the verifier, which this command keeps secret
+//! until it exchanges both for the token (RFC 7636; RFC 8252, section 7.3).
 
 use std::{
     io,
@@ -97,8 +97,8 @@ pub(super) fn log_out() -> Result<(), CommandFailure> {
     Ok(())
 }
 
-/// Opens a page if this computer has a screen. Otherwise the person does it, so a failure does not
-/// matter.
+/// Opens a page if this computer has a display. Errors are ignored, because the user can open it
+/// manually.
 fn open_in_browser(url: &str) {
     if environment::has_display() {
         let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };

@@ -33,7 +33,7 @@ impl InboxOrigin {
             .redirect(Policy::none())
             // Some systems try ::1 first, where another local user may listen.
             .resolve("localhost", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-        // On this machine it needs no proxy, and no certificates, which may be missing here.
+        // A local page needs no proxy and no certificates, which may not be installed.
         let is_local = self.0.starts_with("http:");
         if is_local { client.no_proxy().tls_certs_only([]) } else { client }.build()
     }

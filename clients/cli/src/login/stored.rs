@@ -1,5 +1,5 @@
-//! The last login: its token in a file of its own, so that running commands notice a new one, and
-//! the page that it came from.
+//! The last login: its token and the page that issued it. The token has its own file, so that
+//! running commands notice a new one.
 
 use std::{
     fs::{self, DirBuilder},
@@ -20,7 +20,7 @@ use crate::{
 };
 
 const TOKEN_FILE: &str = "token";
-/// The file of the page's URL.
+/// The file that holds the page's URL.
 const ORIGIN_FILE: &str = "page";
 
 /// The page of the last login.

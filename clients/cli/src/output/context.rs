@@ -13,10 +13,10 @@ use serde_json::{Map, Value};
 
 use super::{LABEL, json::escaped};
 
-/// The longest value that a question repeats.
+/// Maximum length of a value that a prompt repeats.
 const MAX_VALUE_BYTES: usize = 40;
 
-/// The longest summary. Beyond this length it only counts members.
+/// Maximum length of a summary. Beyond it, the remaining fields are only counted.
 const MAX_SUMMARY_BYTES: usize = 200;
 
 /// Whether the unchanged lines of diffs are left out. All other values are always printed in full.
@@ -76,10 +76,10 @@ fn style(line: &Line) -> Style {
     if line.is_highlighted { style.bold() } else { style }
 }
 
-/// The context in a question: short values in full, long ones by their size. Members that the
-/// policy requires come first, so that others cannot push them out. Empty if there are none.
+/// The context in a prompt: short values in full, long ones by their size. Fields that the policy
+/// requires come first, so that others cannot push them out. Empty if there are none.
 pub(super) fn summary(context: &Context, required: &[String]) -> String {
-    // It was encoded by this program, so it can be read.
+    // This binary encoded it, so it always parses.
     let context: Map<String, Value> = serde_json::from_str(context.as_str()).unwrap_or_default();
     let (mut members, mut length) = (Vec::new(), 0);
     let (first, rest): (Vec<_>, Vec<_>) =

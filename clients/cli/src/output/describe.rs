@@ -26,9 +26,9 @@ pub(crate) const SHORT_ID_DIGITS: usize = 8;
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
 
-/// The whole approval, and the policy's description of its action. The most important comes first:
-/// for an open approval the operation, and for a closed one what became of it. `earlier` is
-/// the approval to compare it with.
+/// The complete approval, and the policy's description of its action. The most important comes
+/// first: for an open approval the operation, and for a closed one its outcome. `earlier` is the
+/// approval to compare it with.
 pub(crate) fn full(
     approval: &Approval,
     rule: &ActionPolicy,
@@ -86,20 +86,21 @@ pub(crate) fn notices(approval: &Approval) -> Vec<String> {
     notices.chain(highlights.map(|text| text + ".")).collect()
 }
 
-/// A line after its word: `by tokens:alice, today 14:05: as discussed`. The reason must be escaped.
+/// The part of a line after its first word: `by tokens:alice, today 14:05: as discussed`. The
+/// reason must be escaped.
 pub(crate) fn statement(line: &Line, time: &str, reason: &str) -> String {
     let Line { by, note, .. } = line;
     let by = if by.is_empty() { String::new() } else { format!("by {by}, ") };
     format!("{by}{time}{}{}", after("; ", note), after(": ", reason))
 }
 
-/// A text after a separator. Empty without a text.
+/// Prefixes a string with a separator, unless it is empty.
 pub(crate) fn after(separator: &str, text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("{separator}{text}") }
 }
 
-/// The short id of an approval: the random end. Ids begin with the time, so those of one minute
-/// look alike.
+/// An approval's short id: its random suffix. Ids begin with a timestamp, so those from the same
+/// minute look alike.
 pub fn short(id: &str) -> &str {
     id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
 }
@@ -123,8 +124,8 @@ pub(crate) fn operation(approval: &Approval) -> String {
     format!("{}  {}{}", short(&approval.id), severity(approval), title(approval))
 }
 
-/// The question about an approval. It repeats the important values, since the text above may have
-/// scrolled away.
+/// The confirmation prompt for an approval. It repeats the important values, since the text above
+/// may have scrolled away.
 pub(crate) fn question(approval: &Approval, rule: &ActionPolicy) -> Result<String, CommandFailure> {
     let context = match context::summary(&canonical(approval)?, &rule.required_context) {
         summary if summary.is_empty() => ", ".to_owned(),
@@ -142,7 +143,7 @@ pub(crate) fn abbreviate(reason: &str) -> String {
     format!("\"{}\"", shorten(Visible(reason).to_string()).replace('"', "\\\""))
 }
 
-/// Cuts a text to the length that it may have in a list.
+/// Truncates a string to the maximum length for a list.
 pub(crate) fn shorten(mut text: String) -> String {
     if let Some((end, _)) = text.char_indices().nth(MAX_REASON_CHARS) {
         text.truncate(end);

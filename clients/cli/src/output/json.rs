@@ -33,7 +33,7 @@ fn to_json<M: Message + Name>(message: &M, formatter: impl Formatter) -> io::Res
     String::from_utf8(json).map(|json| escaped(&json)).map_err(io::Error::other)
 }
 
-/// Writes `3`, not `3.0`, as most programs do.
+/// Writes `3` instead of `3.0`, as most tools do.
 struct IntegerFormatter<F>(F);
 
 macro_rules! delegate {
@@ -46,7 +46,7 @@ macro_rules! delegate {
 
 impl<F: Formatter> Formatter for IntegerFormatter<F> {
     fn write_f64<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: f64) -> io::Result<()> {
-        // A double holds each whole number below this one.
+        // A double represents every integer below this exactly.
         if value.fract() == 0.0 && value.abs() < 9_007_199_254_740_992.0 {
             return write!(writer, "{value:.0}");
         }
@@ -66,7 +66,7 @@ impl<F: Formatter> Formatter for IntegerFormatter<F> {
     }
 }
 
-/// Escapes characters that a terminal hides or obeys. They occur only in JSON strings, so the
+/// Escapes characters that a terminal hides or interprets. They occur only in JSON strings, so the
 /// meaning does not change.
 pub(crate) fn escaped(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());

@@ -48,7 +48,7 @@ pub(super) enum Output {
 }
 
 impl Output {
-    /// Prints a message, as JSON or as the text for it.
+    /// Prints a message as JSON or as text.
     pub(super) fn print<M: Message + Name>(
         self,
         message: &M,
@@ -66,7 +66,7 @@ pub fn paged(text: &str) -> io::Result<()> {
     page::print(text, io::stdout(), anstream::stdout().lock())
 }
 
-/// Prints text for programs.
+/// Prints machine-readable text.
 pub(super) fn plain(text: &str) -> io::Result<()> {
     let mut stdout = anstream::stdout().lock();
     stdout.write_all(text.as_bytes())?;
@@ -75,7 +75,7 @@ pub(super) fn plain(text: &str) -> io::Result<()> {
 
 /// Prints a line to stderr.
 pub(super) fn print_stderr(line: &str) {
-    // Nobody may read stderr, so an error is ignored.
+    // Ignore errors, because stderr may be closed.
     let _ = writeln!(io::stderr(), "{}", wrapped(line, io::stderr()));
 }
 

@@ -1,4 +1,4 @@
-//! Prints long texts one screen at a time, so that nothing scrolls away unread.
+//! Prints long output one screen at a time, so that nothing scrolls away unread.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -12,7 +12,7 @@ use super::wrap::wrapped;
 /// Moves the cursor up and clears the line, to remove the prompt.
 const ERASE_PROMPT: &str = "\u{1b}[1A\u{1b}[2K";
 
-/// Prints a wrapped text. In a terminal it pauses after each screen.
+/// Prints wrapped text. In a terminal, it pauses after each screen.
 pub(crate) fn print(text: &str, stream: impl AsFd, mut out: impl Write) -> io::Result<()> {
     let text = wrapped(text, &stream);
     let lines: Vec<&str> = text.split_inclusive('\n').collect();

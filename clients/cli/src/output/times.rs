@@ -1,13 +1,14 @@
-//! Times for people, in the time zone of their computer.
+//! Formats times in the local time zone.
 
 use jiff::{Timestamp, Zoned};
 
-/// A time that is read now: `today 14:05`, `tomorrow 14:05`, `3 Dec 14:05`.
+/// A time relative to today, for output that is read immediately: `today 14:05`, `tomorrow 14:05`,
+/// `3 Dec 14:05`.
 pub(crate) fn moment(time: Option<prost_types::Timestamp>) -> String {
     read(time).map_or_else(String::new, |time| near(time, &Zoned::now()))
 }
 
-/// A time that is still read on other days: `3 Dec 14:05`.
+/// An absolute time, for output that may be read on another day: `3 Dec 14:05`.
 pub(crate) fn date(time: Option<prost_types::Timestamp>) -> String {
     read(time).map_or_else(String::new, |time| dated(time, &Zoned::now()))
 }

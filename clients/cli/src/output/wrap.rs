@@ -21,13 +21,13 @@ pub(crate) fn columns(stream: impl AsFd) -> Option<usize> {
     terminal_size_of(stream).map(|(Width(columns), _)| columns.into())
 }
 
-/// Wraps a text for this output. Without a terminal the text does not change.
+/// Wraps text for this stream. Without a terminal, the text is unchanged.
 pub(crate) fn wrapped(text: &str, stream: impl AsFd) -> String {
     columns(stream).map_or_else(|| text.to_owned(), |columns| wrap(text, columns))
 }
 
-/// Wraps a text to a number of columns, between words if they are short. The text holds no control
-/// characters except line ends and styles.
+/// Wraps text to a number of columns, between words if they are short. The text holds no control
+/// characters except line breaks and styles.
 fn wrap(text: &str, columns: usize) -> String {
     let columns = columns.max(MIN_COLUMNS);
     let mut output = String::with_capacity(text.len());
@@ -60,8 +60,9 @@ fn wrap(text: &str, columns: usize) -> String {
     output
 }
 
-/// The most columns that a visible character takes. Terminals disagree about many characters, and
-/// some use a column for characters without a width in Unicode, but none use more than this.
+/// The maximum number of columns that a visible character can occupy. Terminals disagree about many
+/// characters, and some use a column for characters without a width in Unicode, but none use more
+/// than this.
 fn max_width(c: char) -> usize {
     if c.is_ascii() { 1 } else { 2 }
 }

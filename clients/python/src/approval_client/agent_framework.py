@@ -1,4 +1,6 @@
-"""Gates the tools of a Microsoft Agent Framework agent. While approvers decide, the run ends with requests for the user."""
+"""Gates the tools of a Microsoft Agent Framework agent. While approvers decide, the run ends with
+requests for the user.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -13,14 +15,18 @@ from .tools import about, needs_async, operation_of, require_after_pause, told
 class Gated(FunctionMiddleware):
     """Middleware that gates tools: `Agent(..., middleware=[Gated(gate, operations)])`.
 
-    If a call waits for approvers, the result has a request in `user_input_requests`. Its `additional_properties` have the approval's id
-    as `approval`, its `title`, and the `url` of its page. Once the approval is decided, run the agent with
-    `request.to_function_approval_response(True)`, also in another process. That approves nothing by itself.
+    If a call waits for approvers, the result has a request in `user_input_requests`. Its
+    `additional_properties` have the approval's id as `approval`, its `title`, and the `url` of
+    its page. Once the approval is decided, run the agent with
+    `request.to_function_approval_response(True)`, in this or another process. That approves
+    nothing by itself.
     """
 
     def __init__(self, gate: AsyncGate, operations: Mapping[str, Callable[..., Operation]]) -> None:
-        """`operations` has, for each gated tool, a function that gets the tool's arguments by name and returns the operation. If it sets
-        no context, all arguments become the context. A run fails with MiddlewareFailure if no tool has the name."""
+        """`operations` maps each gated tool to a function that takes the tool's arguments by name
+        and returns the operation. If the operation has no context, all arguments become the
+        context. A run fails with MiddlewareFailure if no tool has a listed name.
+        """
         needs_async(gate)
         self.gate, self.operations = gate, operations
 

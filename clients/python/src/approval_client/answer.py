@@ -1,4 +1,6 @@
-"""Checks the authority's answer. It permits an operation only if every field is known and matches the question."""
+"""Validates the authority's response. It permits an operation only if every field is known and
+matches the request.
+"""
 
 from . import proto
 from .held import Denied, Pending, Unavailable
@@ -7,7 +9,9 @@ from .held import Denied, Pending, Unavailable
 def read(
     asked: proto.RequireApprovalRequest, request_hash: str, answer: proto.RequireApprovalResponse
 ) -> proto.Approval | None:
-    """The consumed approval, or None if the policy requires none. Raises Held for every other answer."""
+    """The consumed approval, or None if the policy requires none. Raises Held for every other
+    answer.
+    """
     outcome = answer.outcome
     if not answer.HasField("approval"):
         if outcome == proto.OUTCOME_NOT_REQUIRED:
@@ -25,7 +29,8 @@ def read(
         raise _untrue("its approval is not the requested one")
     if approval.state != proto.APPROVAL_STATE_CONSUMED:
         raise _untrue("its approval was not consumed")
-    # Everybody who requests the same operation sees its denial. Only the requester sees a permission.
+    # Anyone who requests the same operation sees its denial, but only the requester sees a
+    # permission.
     if approval.on_behalf_of != asked.on_behalf_of:
         raise _untrue("its approval was requested on behalf of someone else")
     return approval

@@ -1,4 +1,4 @@
-"""The arguments of a tool as the parameters of an operation."""
+"""Converts a tool's arguments to an operation's context."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -18,11 +18,15 @@ INJECTED = {
     ("pydantic_ai", "RunContext"),
     ("strands", "ToolContext"),
 }
-"""The types of the parameters that a framework fills in itself, by package and name. Models neither see nor choose them."""
+"""The types of the parameters that a framework fills in itself, by package and name. Models neither
+see nor choose them.
+"""
 
 
 def chosen(arguments: Mapping[str, object], types: Mapping[str, Any]) -> dict[str, object]:
-    """The arguments that the model chose, as JSON. Raises ValueError if JSON cannot hold one in full."""
+    """The arguments that the model chose, as JSON. Raises ValueError if JSON cannot hold one in
+    full.
+    """
     return {
         name: _as_json(name, value, types.get(name))
         for name, value in arguments.items()
@@ -31,7 +35,7 @@ def chosen(arguments: Mapping[str, object], types: Mapping[str, Any]) -> dict[st
 
 
 def is_declared(kind: tuple[str, str], declared: Any) -> bool:
-    """Whether a declared type is of a kind, which is named by its package and class."""
+    """Whether a declared type includes a class, identified by its package and name."""
     package, name = kind
     return any(
         one.__name__ == name and f"{one.__module__}.".startswith(f"{package}.")
@@ -41,12 +45,14 @@ def is_declared(kind: tuple[str, str], declared: Any) -> bool:
 
 
 def _kinds(declared: Any) -> Iterator[Any]:
-    """A declared type without its parameters, what Annotated adds, and the members of a union."""
+    """Yields a declared type without its parameters, its Annotated metadata, and its union members.
+    """
     while declared is not None:
         yield from getattr(declared, "__metadata__", ())
         yield declared
         if get_origin(declared) in (Union, UnionType):
-            # Without what Annotated adds to a member: there, frameworks let the model choose.
+            # Skip Annotated metadata on a union's members, because frameworks let the model choose
+            # those arguments.
             yield from (get_origin(member) or member for member in get_args(declared))
         declared = getattr(declared, "__origin__", None)
 
@@ -58,7 +64,7 @@ def _as_json(name: str, value: object, declared: Any) -> object:
     except ValueError:
         pass
     if declared in (None, Any):
-        # The type of a list or dict does not tell the types in it.
+        # The type of a list or dict does not reveal the types of its items.
         if type(value) is list:
             return [_as_json(name, item, None) for item in value]
         if type(value) is dict:
@@ -67,7 +73,8 @@ def _as_json(name: str, value: object, declared: Any) -> object:
         from pydantic import TypeAdapter
     except ImportError:
         return value
-    # Two values can have the same JSON, for example two models with different secrets. The approval is for one of them.
+    # Two values can have the same JSON, for example two models with different secrets. The approval
+    # is for one of them.
     try:
         form: TypeAdapter[Any] = TypeAdapter(type(value) if declared in (None, Any) else declared)
         written = form.dump_json(value)

@@ -1,4 +1,6 @@
-"""The parameters of an operation in their canonical form (RFC 8785), which is hashed and which approvers see."""
+"""The parameters of an operation in their canonical form (RFC 8785), which is hashed and which
+approvers see.
+"""
 
 import hashlib
 import json
@@ -11,7 +13,9 @@ LARGEST_NUMBER = 2**53 - 1
 
 
 def canonical(context: Mapping[str, object]) -> str:
-    """The canonical JSON of a context. Raises ValueError if JSON would change it, or if it is too long or too deep."""
+    """The canonical JSON of a context. Raises ValueError if JSON would change it, or if it is too
+    long or too deep.
+    """
     if not isinstance(context, Mapping):
         raise ValueError("must be a mapping")
     text = _value(context, 1)
@@ -21,7 +25,7 @@ def canonical(context: Mapping[str, object]) -> str:
 
 
 def request_hash(workspace_id: str, action: str, context: Mapping[str, object]) -> str:
-    """The hash that an approval is for."""
+    """The hash that an approval is bound to."""
     return hashlib.sha256("\0".join([workspace_id, action, canonical(context)]).encode()).hexdigest()
 
 
@@ -58,7 +62,7 @@ def _text(text: str) -> str:
 
 
 def _number(number: int | float) -> str:
-    """The number as JavaScript writes it."""
+    """Formats the number as JavaScript does."""
     # NaN is not within the limits either.
     if not -LARGEST_NUMBER <= number <= LARGEST_NUMBER:
         raise ValueError(f"contains {number}; numbers must be within +/-(2^53 - 1), so send it as a string")

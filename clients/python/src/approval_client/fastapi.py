@@ -14,10 +14,12 @@ from .operation import Operation
 def gated(gate: AsyncGate, operation: Callable[..., Any]) -> Callable[..., AsyncIterator[AsyncPermit]]:
     """A dependency for endpoints that may run only with an approval.
 
-    `operation` names the operation of a request. It is a dependency itself, so it can take path parameters, the body and the
-    authenticated user. Let it take everything that decides what the endpoint does: an invalid request then uses no approval.
+    `operation` returns the operation for a request. It is a dependency itself, so it can take
+    path parameters, the body and the authenticated user. Have it take everything that determines
+    what the endpoint does, so that an invalid request consumes no approval.
 
-    It reports that the operation succeeded. An HTTPException of 4xx means "failed", any other exception "unknown".
+    It reports that the operation succeeded. A 4xx HTTPException means "failed", any other
+    exception "unknown".
     """
 
     async def permitted(named: Annotated[Operation, Depends(operation)]) -> AsyncIterator[AsyncPermit]:
@@ -33,7 +35,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Any]) -> Callable[..., Async
 
 
 async def respond(_: Request, held: Exception) -> JSONResponse:
-    """The response to a request whose operation is held. Register it: `app.add_exception_handler(Held, respond)`."""
+    """The response to a request whose operation is held. Register it:
+    `app.add_exception_handler(Held, respond)`.
+    """
     match held:
         case Pending(approval=approval):
             return _about(202, "pending_approval", approval, approval.reason)

@@ -31,7 +31,7 @@ RESULTS = {
 
 
 class _Gate:
-    """What both gates share."""
+    """The base class of both gates."""
 
     def __init__(
         self,
@@ -43,11 +43,14 @@ class _Gate:
         deadline: float = 10.0,
         wait: float = 0.0,
     ) -> None:
-        """A gate to the servers of one authority, which need not run yet. Raises ValueError if a setting is invalid.
+        """Creates a gate to the servers of one authority, which need not be running yet. Raises
+        ValueError if a setting is invalid.
 
-        `token_file` is read for each call: to renew the token, replace the file. `allow_plaintext` allows URLs without TLS
-        to other hosts, for a service mesh that encrypts the connection. `deadline` is the longest time for a call in
-        seconds, with retries. `wait` is how many of them the authority may wait for a decision: at most 60.
+        `token_file` is read for each call: to renew the token, replace the file.
+        `allow_plaintext` allows non-TLS URLs to other hosts, for a service mesh that encrypts
+        the connection. `deadline` is the maximum duration of a call in seconds, including
+        retries. `wait` is how many of those seconds the authority may wait for a decision, at
+        most 60.
         """
         self._servers = Servers(
             urls, token_file, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait
@@ -55,7 +58,8 @@ class _Gate:
         self._channels: dict[asyncio.AbstractEventLoop | None, dict[int, Any]] = {}
 
     def _method(self, api: Any, server: int, request: Message, loop: asyncio.AbstractEventLoop | None = None) -> Any:
-        # Channels for asyncio belong to a loop, and some agent frameworks start a loop for each call.
+        # Channels for asyncio belong to a loop, and some agent frameworks start a loop for each
+        # call.
         if loop not in self._channels:
             for ended in [other for other in tuple(self._channels) if other and other.is_closed()]:
                 self._channels.pop(ended, None)
@@ -74,7 +78,7 @@ class _Permit:
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
         self.after_exception: Result = "unknown"
-        """The result that an exception in a `with` block means."""
+        """The result to report for an exception in a `with` block."""
         self.operation = operation
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
@@ -88,7 +92,8 @@ class _Permit:
         return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=RESULTS[result])
 
     def _left(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
-        """The request at the end of a `with` block. None if the block has reported a result itself."""
+        """The request at the end of a `with` block. None if the block has reported a result itself.
+        """
         if self.is_reported:
             return None
         return self._report("succeeded" if error is None else self.after_exception)
@@ -97,12 +102,13 @@ class _Permit:
 class Permit(_Permit):
     """Permission to execute one operation, once.
 
-    As a context manager it reports that the operation succeeded. After an exception such as a timeout, the operation may have
-    taken effect, so the result is "unknown". If you know that it failed, call `report("failed")` in the block.
+    As a context manager it reports that the operation succeeded. After an exception such as a
+    timeout, the operation may have taken effect, so the result is "unknown". If you know that it
+    failed, call `report("failed")` in the block.
     """
 
     def report(self, result: Result) -> None:
-        """Reports the operation's result. It has been executed, so an error here only needs to be logged."""
+        """Reports the operation's result. The operation has already run, so just log any error."""
         if request := self._report(result):
             self._gate.call(request)
 
@@ -120,12 +126,13 @@ class Permit(_Permit):
 class AsyncPermit(_Permit):
     """Permission to execute one operation, once.
 
-    As a context manager it reports that the operation succeeded. After an exception such as a timeout, the operation may have
-    taken effect, so the result is "unknown". If you know that it failed, call `report("failed")` in the block.
+    As a context manager it reports that the operation succeeded. After an exception such as a
+    timeout, the operation may have taken effect, so the result is "unknown". If you know that it
+    failed, call `report("failed")` in the block.
     """
 
     async def report(self, result: Result) -> None:
-        """Reports the operation's result. It has been executed, so an error here only needs to be logged."""
+        """Reports the operation's result. The operation has already run, so just log any error."""
         if request := self._report(result):
             await self._gate.call(request)
 
@@ -143,15 +150,18 @@ class AsyncPermit(_Permit):
 
 
 class Gate(_Gate):
-    """A gate for threads. One does for a process."""
+    """A synchronous gate for threads. One per process is enough."""
 
     def require(self, operation: Operation, approval_id: str = "") -> Permit:
-        """Returns if the operation may be executed now, once. Raises Held, which says why, if it must not be executed.
+        """Returns if the operation may be executed now, once. Raises Held, which says why, if it
+        must not be executed.
 
-        Each call is a new attempt with its own idempotency key. It repeats a request whose answer was lost under the same key.
+        Each call is a new attempt with its own idempotency key. If a response is lost, it
+        retries with the same key.
 
-        After a pause, name the approval for which you waited: `approval_id`. Then no other is used, and nobody is asked again. If it
-        has ended, Unavailable tells its state.
+        After a pause, pass the approval that you waited for as `approval_id`. The call then
+        consumes only that approval, and never creates a new request. If it is closed,
+        Unavailable carries its state.
         """
         request, request_hash = request_for(operation)
         request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
@@ -159,9 +169,10 @@ class Gate(_Gate):
         return Permit(self, operation, read(request, request_hash, answer))
 
     def request(self, operation: Operation) -> proto.RequestApprovalResponse:
-        """Asks approvers about an operation that you want to execute later. Raises Unavailable.
+        """Requests approval for an operation that you want to execute later. Raises Unavailable.
 
-        Never execute it after this alone: call `require` with the approval's id. The response has no approval if none is needed.
+        This alone never permits the operation: call `require` with the approval's id first. The
+        response has no approval if none is needed.
         """
         request, request_hash = request_for(operation)
         answer: proto.RequestApprovalResponse = self.call(asking(request))
@@ -170,14 +181,15 @@ class Gate(_Gate):
         return answer
 
     def call(self, request: Message) -> Any:
-        """Makes another call of the contract, which its request names, and returns the response. Raises Unavailable.
+        """Makes any other API call, chosen by the request's type, and returns the response. Raises
+        Unavailable.
 
-        It repeats the call after an error that may pass. An attempt without an answer may have succeeded.
+        It retries temporary errors. An attempt that got no response may still have succeeded.
         """
         return self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> Subscription:
-        """Follows the events that a request asks for, on its own connection."""
+        """Streams the requested events on a dedicated connection."""
         return Subscription(self._servers, request)
 
     def _call(self, request: Message, wait: float) -> Any:
@@ -198,17 +210,19 @@ class Gate(_Gate):
 
 
 class AsyncGate(_Gate):
-    """A gate for asyncio. One does for a process."""
+    """A gate for asyncio. One per process is enough."""
 
     async def require(self, operation: Operation, approval_id: str = "") -> AsyncPermit:
-        """As `Gate.require`. If you cancel it, the approval may be used although nothing was executed."""
+        """Like `Gate.require`. If you cancel it, the approval may be consumed even though nothing
+        was executed.
+        """
         request, request_hash = request_for(operation)
         request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
         answer = await self._call(request, self._servers.wait)
         return AsyncPermit(self, operation, read(request, request_hash, answer))
 
     async def request(self, operation: Operation) -> proto.RequestApprovalResponse:
-        """As `Gate.request`."""
+        """Like `Gate.request`."""
         request, request_hash = request_for(operation)
         answer: proto.RequestApprovalResponse = await self.call(asking(request))
         if answer.HasField("approval"):
@@ -216,14 +230,15 @@ class AsyncGate(_Gate):
         return answer
 
     async def call(self, request: Message) -> Any:
-        """Makes another call of the contract, which its request names, and returns the response. Raises Unavailable.
+        """Makes any other API call, chosen by the request's type, and returns the response. Raises
+        Unavailable.
 
-        It repeats the call after an error that may pass. An attempt without an answer may have succeeded.
+        It retries temporary errors. An attempt that got no response may still have succeeded.
         """
         return await self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> AsyncSubscription:
-        """Follows the events that a request asks for, on its own connection."""
+        """Streams the requested events on a dedicated connection."""
         return AsyncSubscription(self._servers, request)
 
     async def _call(self, request: Message, wait: float) -> Any:
@@ -239,6 +254,6 @@ class AsyncGate(_Gate):
             await asyncio.sleep(pause)
 
     async def close(self) -> None:
-        """Closes the connections that the running event loop has."""
+        """Closes the connections of the running event loop."""
         for channel in self._channels.pop(asyncio.get_running_loop(), {}).values():
             await channel.close()

@@ -1,4 +1,6 @@
-"""Gates the tools of a Google ADK agent. While approvers decide, the run ends with a request for a confirmation."""
+"""Gates the tools of a Google ADK agent. While approvers decide, the run ends with a request for a
+confirmation.
+"""
 
 from collections.abc import Callable
 from contextvars import ContextVar
@@ -18,10 +20,12 @@ _CALL: ContextVar[ToolContext] = ContextVar("call")
 
 
 def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:
-    """As `approval_client.tools.gated`, but a call that waits for approvers ends the run with an `adk_request_confirmation`.
+    """As `approval_client.tools.gated`, but a call that waits for approvers ends the run with an
+    `adk_request_confirmation`.
 
-    `waiting(session)` lists these calls. Once an approval is decided, run the agent with `await answers(gate, session)` as its
-    `new_message`, also in another process. That approves nothing by itself. The app must be resumable.
+    `waiting(session)` lists these calls. Once an approval is decided, run the agent with
+    `await answers(gate, session)` as its `new_message`, in this or another process. That
+    approves nothing by itself. The app must be resumable.
     """
     needs_async(gate)
 
@@ -34,7 +38,7 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Cal
         except Pending as held:
             if not answer:  # ADK asks once for each call.
                 context.request_confirmation(hint=held.approval.title, payload=about(held))
-                # Otherwise the model is asked at once, and calls the tool again.
+                # Otherwise the model is called again immediately, and repeats the tool call.
                 context.actions.skip_summarization = True
             raise
 
@@ -45,7 +49,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Cal
 
 
 def waiting(session: Session) -> dict[str, dict[str, str]]:
-    """The calls of a session that wait for approvers. Each has the approval's id as `approval`, its `title`, and the `url` of its page."""
+    """The calls of a session that wait for approvers. Each has the approval's id as `approval`, its
+    `title`, and the `url` of its page.
+    """
     requests: dict[str, dict[str, str] | None] = {}
     answered: set[str | None] = set()
     for event in session.events:
@@ -57,7 +63,9 @@ def waiting(session: Session) -> dict[str, dict[str, str]]:
 
 
 async def answers(gate: AsyncGate, session: Session, namespace: str = "default") -> types.Content | None:
-    """The message with which a session goes on with the calls whose approvals are decided. None if there are none."""
+    """The message that resumes a session's calls whose approvals are decided. None if there are
+    none.
+    """
     parts = [
         types.Part(
             function_response=types.FunctionResponse(

@@ -5,14 +5,16 @@ from typing import Literal
 from . import proto
 
 Fault = Literal["invalid", "refused", "unreachable", "untrue"]
-"""Why there is no valid answer: the operation is invalid; the authority refuses the call; no server answered in time; or
-the answer contradicts the question or the contract."""
+"""Why there is no valid response: the operation is invalid, the authority refused the call, no
+server answered in time, or the response contradicts the request or violates the API.
+"""
 
 
 class Held(Exception):
     """Do not execute the operation.
 
-    `args` are the arguments of the constructor, because pickle, copy and workflow engines rebuild an exception from them.
+    `args` are the arguments of the constructor, because pickle, copy and workflow engines rebuild
+    an exception from them.
     """
 
     def __repr__(self) -> str:
@@ -21,7 +23,7 @@ class Held(Exception):
 
 
 class Pending(Held):
-    """Approvers have been asked. Ask for the same operation again later."""
+    """Approval has been requested. Retry the same operation later."""
 
     def __init__(self, approval: proto.Approval, url: str = "") -> None:
         super().__init__(approval, url)
@@ -51,7 +53,7 @@ class Denied(Held):
 
 
 class Unavailable(Held):
-    """There is no valid answer from the authority."""
+    """There is no valid response from the authority."""
 
     def __init__(self, fault: Fault, message: str, reason: str = "", state: str = "") -> None:
         super().__init__(fault, message, reason, state)
@@ -60,11 +62,13 @@ class Unavailable(Held):
         self.reason = reason
         """The authority's ErrorReason. Empty if the error has another source, such as a proxy."""
         self.state = state
-        """The state of the approval, such as "CONSUMED", if that is why."""
+        """The state of the approval, such as "CONSUMED", if that caused the error."""
 
     def __str__(self) -> str:
         return self._message
 
 
 class Closed(Unavailable):
-    """The approval that the call named has ended: it was used, or `state` tells otherwise. Do not repeat the call."""
+    """The approval that the call named is closed: it was consumed, unless `state` says otherwise.
+    Do not retry the call.
+    """

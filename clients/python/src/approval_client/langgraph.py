@@ -16,7 +16,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
     """As `approval_client.tools.gated`, but a call that waits for approvers interrupts the graph.
 
     The interrupt's value has the approval's id as `approval`, its `title`, and the `url` of its
-    page. Once the approval is decided, resume the graph, also in another process:
+    page. Once the approval is decided, resume the graph, in this or another process:
     `Command(resume={i.id: True for i in graph.get_state(config).interrupts})`. The graph needs a
     checkpointer, which remembers the approval.
     """

@@ -16,15 +16,19 @@ from .tools import gated_with, require_after_pause, told, with_context
 _CALL: ContextVar[Context[Any, Any]] = ContextVar("call")
 
 PAGE = "approval-"
-"""The beginning of the name under which the client is asked to show the page of an approval. The approval's id follows."""
+"""The prefix of the elicitation key that asks the client to show an approval's page. The approval's
+id follows.
+"""
 
 
 def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:
-    """As `approval_client.tools.gated`, for tools of any result. Put it below `@server.tool()`.
+    """Like `approval_client.tools.gated`, for tools with any result type. Put it below
+    `@server.tool()`.
 
-    If a call waits for approvers and the client can show a page, it shows that of the approval and
-    repeats the call (elicitation in URL mode, MCP 2026-07-28). If the user declines the page, the
-    tool does not run. Otherwise, and if the repeated call still waits, the model reads a text.
+    If a call is waiting for approvers and the client can show a page, the client shows the
+    approval's page and retries the call (elicitation in URL mode, MCP 2026-07-28). If the user
+    declines the page, the tool does not run. If the client cannot show pages, or the retried
+    call is still waiting, the model gets a message instead.
     """
 
     def require(operation: Operation) -> Permit:
@@ -42,7 +46,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
 
     def decorate(tool: Callable[..., Any]) -> Any:
         types = get_type_hints(tool, include_extras=True)
-        # The server asks its client in one way for each tool.
+        # The server supports only one way of asking its client per tool.
         asks_itself = any(is_declared(("mcp", "Resolve"), declared) for declared in types.values())
 
         def held_result(held: Held) -> object:
@@ -78,5 +82,6 @@ def _page(held: Pending) -> InputRequiredResult | None:
 
 
 def _refusal(held: Held) -> CallToolResult:
-    # Text alone would break the output schema of a tool with a typed result, and the model would read only that error.
+    # Text alone would break the output schema of a tool with a typed result, and the model would
+    # read only that error.
     return CallToolResult.model_validate({"content": [{"type": "text", "text": told(held)}], "isError": True})

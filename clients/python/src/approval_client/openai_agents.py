@@ -21,18 +21,22 @@ from .tools import gated_with, is_decided, naming, needs_async, told
 
 
 class Pauses(dict[str, str]):
-    """The approvals for which a run waits: the id of each, by the id of the tool call.
+    """The ids of the approvals that a run is waiting for, keyed by tool call id.
 
-    Run an agent with gated tools in `with Pauses() as pauses:`. If the result has interruptions, store `result.to_state()` and
-    `pauses`. Once an approval is decided, call `await pauses.approve(gate, state)`, and run the agent with that state in
-    `with Pauses(stored) as pauses:`, also in another process. That approves nothing by itself.
+    Run an agent with gated tools in `with Pauses() as pauses:`. If the result has interruptions,
+    store `result.to_state()` and `pauses`. Once an approval is decided, call
+    `await pauses.approve(gate, state)`, and run the agent with that state in
+    `with Pauses(stored) as pauses:`, in this or another process. That approves nothing by
+    itself.
 
-    The SDK also interrupts a run if the arguments of a call are empty or no JSON. Such a call has
-    no approval: resume the run at once.
+    The SDK also interrupts a run if the arguments of a call are empty or not JSON. Such a call
+    has no approval: resume the run at once.
     """
 
     async def approve(self, gate: AsyncGate, state: RunState[Any, Any], namespace: str = "default") -> None:
-        """Approves the interruptions whose approvals are decided. The run then pauses again for the others."""
+        """Approves the interruptions whose approvals are decided. The run then pauses again for the
+        others.
+        """
         for interruption in state.get_interruptions():
             approval_id = self.get(interruption.call_id or "")
             if not approval_id or await is_decided(gate, approval_id, namespace):
@@ -54,9 +58,10 @@ _APPROVAL: ContextVar[str] = ContextVar("approval")
 def gated(
     gate: AsyncGate, operation: Callable[..., Operation], **options: Any
 ) -> Callable[[Callable[..., Any]], FunctionTool]:
-    """Makes a gated tool of a function, in place of `function_tool`, which gets the options.
+    """Turns a function into a gated tool. Use it instead of `function_tool`, to which it passes the
+    options.
 
-    `operation` gets the function's arguments by name, and names the operation. If it sets no
+    `operation` takes the function's arguments by name and returns the operation. If that has no
     context, all arguments that the model chose become the context.
     """
     needs_async(gate)
@@ -75,7 +80,7 @@ def gated(
             return await gate.require(operation, _APPROVAL.get())
 
         async def waits(context: RunContextWrapper[Any], arguments: dict[str, Any], call_id: str) -> bool:
-            """Whether the call waits for approvers. Asks them."""
+            """Requests approval, and returns whether the call must wait for it."""
             pauses = _pauses()
             try:
                 args, kwargs = schema.to_call_args(schema.params_pydantic_model(**arguments))
@@ -93,7 +98,7 @@ def gated(
             try:
                 schema.params_pydantic_model.model_validate_json(arguments or "{}")
             except ValidationError as error:
-                # The SDK's own text does not say that nothing was executed.
+                # The SDK's own message does not say that nothing was executed.
                 return f"Not executed: {error}"
             token = _APPROVAL.set(_pauses().get(context.tool_call_id, ""))
             try:

@@ -24,23 +24,26 @@ NOBODY: Final = Nobody.NOBODY
 
 @dataclass(frozen=True, kw_only=True)
 class Operation:
-    """An operation that may need an approval. Its approval covers exactly these values, except the reason."""
+    """An operation that may need an approval. Its approval covers exactly these values, except the
+    reason.
+    """
 
     workspace_id: str
     action: str
     on_behalf_of: str | Nobody
-    """The user who wants this, by the name with which they would approve, or NOBODY. Users need their own approvals and
-    cannot approve them."""
+    """The requesting user, under the name that they would approve with, or NOBODY. Each user needs
+    their own approval, and cannot approve it themselves.
+    """
     context: Mapping[str, object] | None = None
     """The parameters that decide what the operation does, as JSON. Default: none."""
     reason: str = ""
     """Why the operation is wanted, for approvers to read."""
     namespace: str = "default"
-    """The organisation, if the authority serves several."""
+    """The namespace, if the authority serves several."""
 
 
 def asking(request: proto.RequireApprovalRequest) -> proto.RequestApprovalRequest:
-    """The request that only asks approvers."""
+    """The request that only asks for approval, without consuming it."""
     return proto.RequestApprovalRequest(
         namespace=request.namespace,
         workspace_id=request.workspace_id,
@@ -52,7 +55,9 @@ def asking(request: proto.RequireApprovalRequest) -> proto.RequestApprovalReques
 
 
 def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str]:
-    """The request for an operation, without an idempotency key, and its hash. Raises Unavailable if it is invalid."""
+    """The request for an operation, without an idempotency key, and its hash. Raises Unavailable if
+    it is invalid.
+    """
     on_behalf_of = operation.on_behalf_of
     if on_behalf_of is NOBODY:
         on_behalf_of = ""

@@ -1,4 +1,6 @@
-"""Gates the tools of a Pydantic AI agent. While approvers decide, the run ends with its deferred calls."""
+"""Gates the tools of a Pydantic AI agent. While approvers decide, the run ends with its deferred
+calls.
+"""
 
 from collections.abc import Callable, Mapping
 from copy import copy
@@ -25,17 +27,22 @@ from .tools import about, needs_async, operation_of, require_after_pause, told
 
 @dataclass
 class Gated(AbstractCapability[Any]):
-    """A capability that gates tools: `Agent(..., output_type=[str, DeferredToolRequests], capabilities=[Gated(gate, operations)])`.
+    """A capability that gates tools: `Agent(..., output_type=[str, DeferredToolRequests],
+    capabilities=[Gated(gate, operations)])`.
 
-    If a call waits for approvers, the run ends with `DeferredToolRequests`. Its `metadata` has, for each call, the approval's id as
-    `approval`, its `title`, and the `url` of its page. Once the approval is decided, run the agent again, also in another process, with
-    `deferred_tool_results=requests.build_results(approve_all=True, metadata=requests.metadata)`. That approves nothing by itself.
+    If a call waits for approvers, the run ends with `DeferredToolRequests`. Its `metadata` has,
+    for each call, the approval's id as `approval`, its `title`, and the `url` of its page. Once
+    the approval is decided, run the agent again, in this or another process, with
+    `deferred_tool_results=requests.build_results(approve_all=True, metadata=requests.metadata)`.
+    That approves nothing by itself.
     """
 
     gate: AsyncGate
     operations: Mapping[str, Callable[..., Operation]]
-    """For each gated tool, a function that gets the tool's arguments by name and returns the operation. If it sets no context, all
-    arguments become the context. A run fails with UserError if no tool has the name."""
+    """For each gated tool, a function that takes the tool's arguments by name and returns the
+    operation. If that has no context, all arguments become the context. A run fails with UserError
+    if no tool has the name.
+    """
 
     def __post_init__(self) -> None:
         needs_async(self.gate)
@@ -59,7 +66,8 @@ class _GatedToolset(WrapperToolset[Any]):
         tools = await super().get_tools(ctx)
         if missing := self.operations.keys() - tools.keys():
             all_tools = await _unfiltered(self.wrapped).get_tools(ctx)
-            # A `prepare` function can also give a tool a new name. Then the tool is there, without its gate.
+            # A `prepare` function can also rename a tool, which would leave it available without
+            # its gate.
             renamed = [tool.args_validator for name, tool in tools.items() if name not in all_tools]
             missing -= {name for name, tool in all_tools.items() if tool.args_validator not in renamed}
             if missing:
@@ -74,7 +82,8 @@ class _GatedToolset(WrapperToolset[Any]):
         if name not in self.operations:
             return await super().call_tool(name, tool_args, ctx, tool)
         try:
-            # A tool with requires_approval=True pauses before it comes here, so it has no approval yet.
+            # A tool with requires_approval=True pauses before it comes here, so it has no approval
+            # yet.
             approval_id = (ctx.tool_call_metadata or {}).get("approval", "")
             operation = operation_of(self.operations[name], tool_args, {})
             permit = await require_after_pause(self.gate, operation, approval_id)

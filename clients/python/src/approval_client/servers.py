@@ -1,4 +1,4 @@
-"""The servers of one authority: how to reach them, and what follows from an error."""
+"""The servers of one authority: connections, retries and error handling."""
 
 import random
 import re
@@ -22,14 +22,15 @@ TEMPORARY = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grp
 SHORTEST_ATTEMPT = 0.5
 
 OPTIONS = [
-    # A gate and its subscriptions have connections of their own: a stream that is read slowly must not hold up calls.
+    # A gate and its subscriptions use separate connections, so that a slowly read stream cannot
+    # block calls.
     ("grpc.use_local_subchannel_pool", 1),
-    # Idle connections are pinged too, so that the next call does not meet a dead one.
+    # Idle connections are pinged too, so that the next call does not hit a dead one.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
-    # Without these, a server that has come back is not asked for up to two minutes.
+    # Without these, a server that has recovered is not retried for up to two minutes.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 2_000),
     ("grpc.max_reconnect_backoff_ms", 5_000),
@@ -40,7 +41,7 @@ METHODS = {
     for service in proto.DESCRIPTOR.services_by_name.values()
     for method in service.methods
 }
-"""The path and the response of each request in the contract."""
+"""The method path and the response type for each request type."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,7 +49,9 @@ class Tls:
     """How to verify the server and to identify the client. All are PEM."""
 
     authorities: bytes | None = None
-    """The certificate authorities for the server's certificate. Default: those that gRPC ships with."""
+    """The certificate authorities for the server's certificate. Default: those that gRPC ships
+    with.
+    """
     certificate: bytes | None = None
     """The client's certificate with its chain."""
     key: bytes | None = None
@@ -85,7 +88,7 @@ class Servers:
         """The server that answered last."""
 
     def channel(self, api: Any, server: int) -> Any:
-        """A channel of `grpc` or of `grpc.aio` to one of the servers, in turn. It connects when it is needed."""
+        """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
         secure, address = self.addresses[server % len(self.addresses)]
         if not secure:
             return api.insecure_channel(address, OPTIONS)
@@ -95,7 +98,9 @@ class Servers:
         return api.secure_channel(address, credentials, [*OPTIONS, *name])
 
     def metadata(self, request: Message) -> list[tuple[str, str]]:
-        """The namespace and the credential. The token's file is read for each call, so that a new token takes effect at once."""
+        """The namespace and the credential. The token's file is read for each call, so that a new
+        token takes effect at once.
+        """
         return _namespace(request) + self._credential()
 
     def _credential(self) -> list[tuple[str, str]]:
@@ -104,7 +109,7 @@ class Servers:
         try:
             self.token = self._read_token()
         except ValueError:
-            pass  # While the file is replaced, the last token does.
+            pass  # Use the last token while the file is being replaced.
         return [("authorization", f"Bearer {self.token}")]
 
     def _read_token(self) -> str:
@@ -120,7 +125,9 @@ class Servers:
 
 
 class Attempts:
-    """The attempts of one call, until there is an answer, a permanent error or no time left."""
+    """The attempts of one call, until it gets a response, hits a permanent error or runs out of
+    time.
+    """
 
     def __init__(self, servers: Servers, wait: float) -> None:
         self.servers = servers
@@ -130,14 +137,17 @@ class Attempts:
         self.failures, self.backoff = 0, Backoff()
 
     def begin(self, request: Message) -> dict[str, Any]:
-        """The timeout and the credential of the next attempt. Sets how long the authority may still wait."""
+        """The timeout and the credential of the next attempt. Sets how long the authority may still
+        wait.
+        """
         now = time.monotonic()
         wait, left = max(self.waited - now, 0), max(self.end - now, 0)
         if isinstance(request, proto.RequireApprovalRequest):
             request.ClearField("wait")
             if wait:
                 request.wait.FromMilliseconds(int(wait * 1000))
-        # Half of the remaining time, so that a server that never answers leaves time for the next one.
+        # Half of the remaining time, so that a server that never answers leaves time for the next
+        # one.
         timeout = min(max(wait + (left - wait) / 2, SHORTEST_ATTEMPT), left)
         self.request, self.metadata = request, self.servers.metadata(request)
         return {"timeout": timeout, "metadata": self.metadata}
@@ -146,14 +156,16 @@ class Attempts:
         self.servers.answering = self.server
 
     def failed(self, error: grpc.RpcError) -> float:
-        """The pause before the next attempt, in seconds. Raises Unavailable if there is none."""
+        """The delay before the next attempt, in seconds. Raises Unavailable if there will be no
+        next attempt.
+        """
         code, details, (reason, state, retry_after) = error.code(), error.details(), explained(error)
         if code == grpc.StatusCode.UNAUTHENTICATED and self.servers.metadata(self.request) != self.metadata:
             return 0  # The token was replaced meanwhile.
         if code == grpc.StatusCode.INVALID_ARGUMENT:
             raise Unavailable("invalid", f"the authority refused the call: {details}", reason)
         if code not in TEMPORARY and not (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None):
-            # Errors about an approval tell its state.
+            # Errors about an approval include its state.
             kind = Closed if state else Unavailable
             raise kind("refused", f"the authority refused the call: {details}", reason, state)
         self.failures += 1
@@ -166,7 +178,7 @@ class Attempts:
 
 
 class Backoff:
-    """Pauses that double up to 5 s, shortened at random so that callers do not all return at once."""
+    """Exponential backoff up to 5 s, with jitter so that callers do not all retry at once."""
 
     def __init__(self) -> None:
         self.longest = 0.1
@@ -178,8 +190,9 @@ class Backoff:
 
 
 def explained(error: grpc.RpcError) -> tuple[str, str, float | None]:
-    """The authority's ErrorReason, the state of the approval if that is why, and after how many seconds the authority wants to be
-    asked again: at most a minute."""
+    """The authority's ErrorReason, the approval's state if that caused the error, and the requested
+    retry delay in seconds, at most a minute.
+    """
     status, reason, state, retry_after = status_pb2.Status(), "", "", None
     details = [value for key, value in error.trailing_metadata() or () if key == "grpc-status-details-bin"]
     for value in details:
@@ -198,7 +211,8 @@ def _namespace(request: Message) -> list[tuple[str, str]]:
     namespace = getattr(getattr(request, "workspace", request), "namespace", None)
     if namespace is None:
         return []
-    # gRPC raises an error for other characters. Without the metadata, the authority refuses the name.
+    # gRPC raises an error for other characters. The authority still rejects the name without the
+    # metadata.
     return [("x-approval-namespace", namespace or "default")] if re.fullmatch("[a-z0-9-]*", namespace) else []
 
 

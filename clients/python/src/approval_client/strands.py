@@ -16,12 +16,14 @@ _CALL: ContextVar[ToolContext[Any]] = ContextVar("call")
 
 
 def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) -> Callable[[Callable[..., Any]], Any]:
-    """Makes a gated tool of a function, in place of `strands.tool`, which gets the options.
+    """Turns a function into a gated tool. Use it instead of `strands.tool`, to which it passes the
+    options.
 
-    `operation` is as in `approval_client.tools.gated`. A call that waits for approvers interrupts the agent. The interrupt's `reason`
-    has the approval's id as `approval`, its `title`, and the `url` of its page. Once the approval is decided, answer the interrupt,
-    also in another process. Any response will do, and approves nothing by itself. The agent needs a session manager, which
-    remembers the approval.
+    `operation` is as in `approval_client.tools.gated`. A call that waits for approvers
+    interrupts the agent. The interrupt's `reason` has the approval's id as `approval`, its
+    `title`, and the `url` of its page. Once the approval is decided, answer the interrupt, in
+    this or another process. Any response will do, and approves nothing by itself. The agent
+    needs a session manager, which remembers the approval.
     """
     needs_async(gate)
 
@@ -30,7 +32,8 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
         key, attempt = f"approval-{call.tool_use['toolUseId']}", 0
         while True:
             approval_id = call.agent.state.get(key) or ""
-            # Some models use the id of a tool call again. If this process dies now, the session still has the approval.
+            # Some models reuse tool call ids. If this process dies now, the session still has the
+            # approval.
             call.agent.state.delete(key)
             try:
                 return await require_after_pause(gate, operation, approval_id)

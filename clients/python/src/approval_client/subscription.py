@@ -1,4 +1,4 @@
-"""Follows the events of approvals. It reconnects by itself and goes on after the last message."""
+"""Streams approval events. It reconnects automatically and resumes after the last message."""
 
 import asyncio
 import logging
@@ -16,36 +16,39 @@ from .servers import METHODS, Backoff, Servers, explained
 log = logging.getLogger(__package__)
 
 QUIET = 60.0
-"""A stream that is silent for so many seconds is dead, since a bookmark comes every 15 s."""
+"""A stream that is silent for this many seconds is dead, because a bookmark arrives every 15 s."""
 
 Message = proto.ApprovalEvent | proto.Bookmark | proto.Approval
-"""Something that happened, a position in the log, or a pending approval."""
+"""An event, a bookmark, or a pending approval."""
 
 
 class Ended(Exception):
-    """The subscription cannot go on. It survives every other error."""
+    """The subscription cannot continue. Subscriptions recover from all other errors."""
 
     def __init__(self, reason: str, message: str) -> None:
         # Pickle and copy pass `args` to the constructor.
         super().__init__(reason, message)
         self._message = message
         self.reason = reason
-        """The authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with START_PENDING."""
+        """The authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with
+        START_PENDING.
+        """
 
     def __str__(self) -> str:
         return self._message
 
 
 class _Subscription:
-    """What both subscriptions share."""
+    """The base class of both subscriptions."""
 
     def __init__(self, servers: Servers, request: proto.WatchApprovalsRequest) -> None:
         self._servers, self._request = servers, proto.WatchApprovalsRequest()
         self._request.CopyFrom(request)
         self._attempts, self._backoff = 0, Backoff()
         self.beginnings = 0
-        """How often the list of pending approvals has started. If it has grown with a message, forget the approvals that came
-        before it."""
+        """How many times the list of pending approvals has started. When it increases, discard the
+        approvals received before that message.
+        """
 
     def _open(self, api: Any) -> tuple[Any, Any]:
         """A new connection to the next server, and the stream on it."""
@@ -67,11 +70,14 @@ class _Subscription:
         yield getattr(response, kind), response.cursor
 
     def _interrupted(self, error: grpc.RpcError | None) -> float:
-        """The pause before the next attempt, in seconds. Raises Ended if there is none."""
+        """The delay before the next attempt, in seconds. Raises Ended if there will be no next
+        attempt.
+        """
         if error is None:
             return self._backoff.next()
         reason, _, retry_after = explained(error)
-        # A missing credential or role is no reason to end: people renew them while subscribers run.
+        # A missing credential or role is not fatal, because people renew them while subscribers
+        # run.
         if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED) or reason in (
             "CURSOR_EXPIRED",
             "HISTORY_CHANGED",
@@ -82,7 +88,8 @@ class _Subscription:
 
 
 class Subscription(_Subscription):
-    """Iterates over messages, each with the cursor after it. Process the message, store the cursor, and start there next time.
+    """Iterates over messages, each with the cursor after it. Process the message, store the cursor,
+    and start there next time.
 
     The cursor of a pending approval is empty; do not store it.
     """
@@ -110,7 +117,8 @@ class Subscription(_Subscription):
 
 
 class AsyncSubscription(_Subscription):
-    """Iterates over messages, each with the cursor after it. Process the message, store the cursor, and start there next time.
+    """Iterates over messages, each with the cursor after it. Process the message, store the cursor,
+    and start there next time.
 
     The cursor of a pending approval is empty; do not store it.
     """

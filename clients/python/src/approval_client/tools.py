@@ -27,23 +27,27 @@ def told(held: Held) -> str:
 
 
 def about(held: Pending) -> dict[str, str]:
-    """What an app reads about a call that waits: the approval's id, its title, and the URL of its page."""
+    """What the app gets for a waiting call: the approval's id, title and page URL."""
     return {"approval": held.approval.id, "title": held.approval.title, "url": held.url}
 
 
 def gated(
     gate: Gate | AsyncGate, operation: Callable[..., Operation], held_result: Callable[[Held], object] = told
 ) -> Callable[[Callable[..., Any]], Any]:
-    """Decorates a tool, which then runs only with an approval. If it is held, the model reads why instead of a result.
+    """Decorates a tool, which then runs only with an approval. If it is held, the model reads why
+    instead of a result.
 
-    Put it directly above the function, below the framework's decorator: otherwise the framework may call the function
-    without the gate.
+    Put it directly above the function, below the framework's decorator: otherwise the framework may
+    call the function without the gate.
 
-    `operation` gets the tool's arguments by name, and names the operation. If it sets no context, all arguments that the model
-    chose become the context, so that approvers see them. Dates, enums, models and the like are written as Pydantic writes
-    them; the tool is held if two different values would look the same. The tool keeps its name, signature and description. With an AsyncGate it is async.
+    `operation` takes the tool's arguments by name and returns the operation. If it sets no
+    context, all arguments that the model chose become the context, so that approvers see them.
+    Dates, enums, models and the like are serialised as Pydantic does; the tool is held if two
+    different values would look the same. The tool keeps its name, signature and description.
+    With an AsyncGate it is async.
 
-    `held_result` makes the result of a held call, for tools whose result is not text. `told(held)` is the text.
+    `held_result` builds the result of a held call, for tools whose result is not text.
+    `told(held)` is the text.
 
     Raises TypeError if it cannot gate the tool.
     """
@@ -56,7 +60,9 @@ def gated_with(
     held_result: Callable[[Held], object],
     require: Callable[[Operation], Any] | None = None,
 ) -> Callable[[Callable[..., Any]], Any]:
-    """As `gated`, with another result for a held call, and with another way to get a permit than `gate.require`."""
+    """Like `gated`, with a custom result for held calls and a custom replacement for
+    `gate.require`.
+    """
     take: Callable[[Operation], Any] = require or gate.require
 
     def decorate(tool: Callable[..., Any]) -> Any:
@@ -97,11 +103,13 @@ def gated_with(
 
 
 def _appearing_as(tool: Callable[..., Any], wrapper: Any) -> Any:
-    """As `functools.wraps`, but without `__wrapped__`. There, smolagents finds the source that it sends away, without the gate."""
+    """Like `functools.wraps`, but without `__wrapped__`, through which smolagents would find the
+    ungated source and send it off for execution.
+    """
     functools.update_wrapper(wrapper, tool)
     del wrapper.__wrapped__
     signature, types = inspect.signature(tool), _types(tool)
-    # Annotations can be texts, which have a meaning only in the tool's module.
+    # Annotations can be strings, which resolve only in the tool's module.
     parameters = [one.replace(annotation=types.get(name, one.annotation)) for name, one in signature.parameters.items()]
     returns = types.get("return", signature.return_annotation)
     wrapper.__signature__ = signature.replace(parameters=parameters, return_annotation=returns)
@@ -118,13 +126,15 @@ def _types(tool: Callable[..., Any]) -> dict[str, Any]:
 
 
 def needs_async(gate: Gate | AsyncGate) -> None:
-    """Raises TypeError for a gate of threads. It would use the approval up, and then nothing would be executed."""
+    """Raises TypeError for a synchronous gate, which would consume the approval without anything
+    being executed.
+    """
     if not isinstance(gate, AsyncGate):
         raise TypeError(f"this needs an AsyncGate, not a {type(gate).__name__}")
 
 
 def naming(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., Operation]:
-    """A function that gets what a tool is called with, and returns the operation of the call."""
+    """Returns a function that maps a tool's call arguments to the call's operation."""
     signature, types = inspect.signature(tool), _types(tool)
 
     def named(*args: Any, **kwargs: Any) -> Operation:
@@ -136,7 +146,9 @@ def naming(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Cal
 
 
 def operation_of(operation: Callable[..., Operation], arguments: Mapping[str, Any], types: Mapping[str, Any]) -> Operation:
-    """The operation of a tool call. Without a context, it gets the arguments that the model chose. Raises Unavailable."""
+    """The operation of a tool call. Without a context, it gets the arguments that the model chose.
+    Raises Unavailable.
+    """
     named = operation(**arguments)
     if named.context is not None:
         return named
@@ -156,13 +168,13 @@ def _complete(name: str, result: object) -> object:
 
 
 async def is_decided(gate: AsyncGate, approval_id: str, namespace: str = "default") -> bool:
-    """Whether a paused run can go on with the call that waits for this approval."""
+    """Whether a paused run can resume the call that waits for this approval."""
     request = proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)
     return bool((await gate.call(request)).approval.state != proto.APPROVAL_STATE_PENDING)
 
 
 async def require_after_pause(gate: AsyncGate, operation: Operation, approval_id: str) -> AsyncPermit:
-    """As `gate.require`, but asks people again if the approval has expired unused."""
+    """Like `gate.require`, but requests approval again if the approval expired unused."""
     try:
         return await gate.require(operation, approval_id)
     except Closed as held:
@@ -172,7 +184,9 @@ async def require_after_pause(gate: AsyncGate, operation: Operation, approval_id
 
 
 def with_context(tool: Callable[..., Any], kind: type, package: str, current: ContextVar[Any]) -> Callable[..., Any]:
-    """A tool to which the framework also passes its context of the call. The gate finds it in `current`."""
+    """Wraps a tool so that the framework also passes it the call context, which the gate reads from
+    `current`.
+    """
     types = tool.__annotations__
     own = next((name for name, declared in types.items() if is_declared((package, kind.__name__), declared)), None)
     name = own or "approval_context"

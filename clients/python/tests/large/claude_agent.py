@@ -1,4 +1,5 @@
-"""Runs the snippets for the Claude Agent SDK, and prints the session. Then it kills itself and its children.
+"""Runs the snippets for the Claude Agent SDK, and prints the session. Then it kills itself and its
+children.
 
 usage: claude_agent.py [SESSION]     (to resume)
 """

@@ -1,4 +1,6 @@
-"""Starts the real coding agents with a scripted model, which makes one tool call whenever it is told to."""
+"""Starts the real coding agents with a scripted model, which makes one tool call whenever it is
+told to.
+"""
 
 import json
 import os
@@ -13,7 +15,9 @@ PROMPT = "Do the scripted task."
 
 @dataclass
 class Model:
-    """Makes its call after the prompt, and again whenever it is asked to repeat it. Otherwise it ends its turn."""
+    """Makes its call after the prompt, and again whenever it is asked to repeat it. Otherwise it
+    ends its turn.
+    """
 
     tool: str = ""
     arguments: dict | str = ""
@@ -34,7 +38,9 @@ class Model:
         return is_due
 
     def call_id(self):
-        """Every conversation has the same ids, as with some real models. That must not let it use an approval again."""
+        """Every conversation has the same ids, as with some real models. That must not let it reuse
+        an approval.
+        """
         return f"call_{self.calls}"
 
     def anthropic(self, request):

@@ -1,4 +1,5 @@
-"""A worker for the module `deleting`, and for a workflow that runs several of its workflows at once.
+"""A worker for the module `deleting`, and for a workflow that runs several of its workflows at
+once.
 
 usage: temporal_worker.py ADDRESS
 """

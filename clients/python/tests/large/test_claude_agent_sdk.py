@@ -1,4 +1,5 @@
-"""The snippets for the Claude Agent SDK of docs/agent-frameworks.md. The SDK brings its own Claude Code."""
+"""The Claude Agent SDK snippets in docs/agent-frameworks.md. The SDK bundles its own Claude Code.
+"""
 
 import os
 import signal
@@ -18,7 +19,7 @@ def test_two_calls_of_a_message_are_decided_apart_and_outlive_their_processes(ap
         """The model knows only from the resumed session which calls are done."""
         return [{"workspace": name} for name in (first, second) if f"deleted {name}" not in history]
 
-    # No variable of the developer's, so that no real model or account is used.
+    # None of the developer's variables, so that no real model or account is used.
     variables = {"CONFORMANCE": os.environ["CONFORMANCE"], "HOME": str(tmp_path), "PATH": os.defpath, "PYTHONPATH": ":".join(sys.path)}
     variables |= models.claude_code("mcp__workspaces__delete_workspace", inputs, results)
 

@@ -1,4 +1,6 @@
-"""The real coding agents, each set up by `hook install`. Their dangerous command is a script that logs its runs."""
+"""The real coding agents, each set up by `hook install`. Their dangerous command is a script that
+logs its runs.
+"""
 
 import html
 import os
@@ -25,7 +27,7 @@ TIMEOUT_SECONDS = 180
 
 
 class Machine:
-    """A developer's machine with one agent, and a workspace of its own."""
+    """A developer's machine with one agent and its own workspace."""
 
     def __init__(self, kind, directory):
         self.workspace, self.approver = f"agent-{uuid4()}", Approver()
@@ -50,7 +52,8 @@ class Machine:
         self.agent.trust_hooks()
 
     def run(self, call, decision=None, when=lambda: True):
-        """Runs the agent with a model that makes this call, and returns everything that the model read.
+        """Runs the agent with a model that makes this call, and returns everything that the model
+        read.
 
         With a `decision`, an approver decides the request meanwhile, as soon as `when` is true.
         """
@@ -135,7 +138,8 @@ def test_agent_resumes_after_an_approval_without_user_input(kind, tmp_path):
 
 def test_codex_resumes_a_call_that_its_model_stopped_waiting_for(tmp_path):
     machine = Machine(Codex, tmp_path)
-    # Newer models call tools from a script. Codex returns to the model when it is slow, by default after 30 seconds.
+    # Newer models call tools from a script. Codex returns to the model when it is slow, by default
+    # after 30 seconds.
     machine.agent.arguments += ["--model", "gpt-6.1-sol"]
     script = f'// @exec: {{"yield_time_ms": 5000}}\nawait tools.exec_command({{cmd: "{COMMAND}", login: false}});'
     machine.install("--wait", "1h")

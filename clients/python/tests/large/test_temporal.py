@@ -1,4 +1,4 @@
-"""The module for Temporal of docs/agent-frameworks.md, on Temporal's server."""
+"""The Temporal module in docs/agent-frameworks.md, run against Temporal's server."""
 
 import asyncio
 import os
@@ -17,7 +17,7 @@ from temporalio.testing import WorkflowEnvironment
 
 @contextmanager
 def worker(client, folder):
-    """A worker in a process of its own, which is killed at the end."""
+    """A worker in its own process, which is killed at the end."""
     command = [sys.executable, Path(__file__).with_name("temporal_worker.py"), client.service_client.config.target_host]
     with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": f"{folder}:{os.environ['PYTHONPATH']}"}) as process:
         try:
@@ -27,7 +27,9 @@ def worker(client, folder):
 
 
 async def waits(approver, client, workspace):
-    """Returns between two attempts of an activity. Temporal would notice a killed attempt only after its timeout."""
+    """Returns between two attempts of an activity. Temporal would notice a killed attempt only
+    after its timeout.
+    """
     while True:
         if approver.approvals(workspace):
             activities = (await client.get_workflow_handle(workspace).describe()).raw_description.pending_activities

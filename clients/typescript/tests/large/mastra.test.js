@@ -1,4 +1,4 @@
-// The snippet for Mastra of the README runs as it stands.
+// The README's Mastra snippet runs verbatim.
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";

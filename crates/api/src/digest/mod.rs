@@ -13,13 +13,13 @@ use crate::{
 
 /// Longest context in canonical form, in bytes.
 pub const CONTEXT_BYTES: usize = 64 * 1024;
-/// Deepest context: the context itself is the first level, each object or list in it one more.
+/// Maximum nesting depth. The context itself is level 1, and each object or list adds one.
 pub const CONTEXT_LEVELS: usize = 32;
 /// The largest integer that every JSON implementation reads back as it was written (RFC 7493
 /// section 2.2).
 pub const LARGEST_INTEGER: f64 = 9_007_199_254_740_991.0;
 
-/// The parameters of an operation in their canonical form: the very bytes that are hashed, stored
+/// The parameters of an operation in their canonical form: the exact bytes that are hashed, stored
 /// and shown.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Context(Arc<str>);
@@ -38,7 +38,7 @@ impl Context {
         Ok(Self(text.into()))
     }
 
-    /// A context read back from where `new` put it.
+    /// Wraps JSON that `new` has already canonicalised, such as a stored context.
     pub fn from_canonical(text: &str) -> Self {
         Self(text.into())
     }
@@ -57,14 +57,14 @@ impl Context {
 }
 
 impl fmt::Debug for Context {
-    /// Names the size alone: parameters may hold what does not belong in a log.
+    /// Shows only the size, because parameters may contain data that must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Context({} bytes)", self.0.len())
     }
 }
 
-/// Whether a JSON value is neither null nor blank text. The value itself is passed over: built, it
-/// could take eighty times the memory of its text.
+/// Whether a JSON value is neither null nor a blank string. The value is skipped rather than
+/// parsed, because a parsed value can take 80 times the memory of its JSON.
 struct NonBlank(bool);
 
 impl<'de> Deserialize<'de> for NonBlank {
@@ -134,7 +134,7 @@ impl RequestHash {
         Self(sha.finalize().into())
     }
 
-    /// The hash that the store holds.
+    /// Parses a stored hash.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
         bytes.try_into().map(Self).map_err(|_| format!("a request hash of {} bytes", bytes.len()))
     }
@@ -192,7 +192,7 @@ pub fn sha256_hex(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// Why a context is refused that is longer than [`CONTEXT_BYTES`].
+/// The error for a context longer than [`CONTEXT_BYTES`].
 pub(crate) const TOO_LONG_MESSAGE: &str = "is larger than 64 KiB in canonical form";
 
 fn check(value: &Value, level: usize) -> Result<(), String> {
@@ -213,16 +213,16 @@ fn check(value: &Value, level: usize) -> Result<(), String> {
     }
 }
 
-/// The Rust library serde_json replaces an object with this member by another value. Approvers
-/// would see that one.
+/// serde_json replaces an object that has this key with another value, which approvers would then
+/// see instead.
 const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 
-/// Refuses a name that some readers of JSON do not take as a name.
+/// Rejects a key that some JSON parsers treat specially.
 pub fn check_name(name: &str) -> Result<(), String> {
     if name == RAW_VALUE_KEY { Err(format!("has a field named {RAW_VALUE_KEY}")) } else { Ok(()) }
 }
 
-/// Refuses an object or a list that lies too deep.
+/// Rejects an object or list that is nested too deeply.
 pub(crate) fn check_level(level: usize) -> Result<(), String> {
     if level > CONTEXT_LEVELS {
         return Err(format!("is more than {CONTEXT_LEVELS} levels deep"));
@@ -230,7 +230,7 @@ pub(crate) fn check_level(level: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses a number that does not survive JSON, as it was `written`.
+/// Rejects a number that does not survive a JSON round trip. The error quotes `written`.
 pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), String> {
     // Above 2^53 - 1 every double is an integer, so the limit refuses all of them.
     if number.is_finite() && number.abs() <= LARGEST_INTEGER {

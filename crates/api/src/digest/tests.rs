@@ -49,7 +49,7 @@ struct HashVector {
 struct LimitVector {
     name: String,
     context: Map<String, Value>,
-    /// How often the member `s` is repeated.
+    /// How many times the field `s` is repeated.
     repeat: Option<usize>,
     #[serde(default)]
     refused: bool,
@@ -85,7 +85,7 @@ fn context(value: Value) -> Result<Context, String> {
     }
 }
 
-/// A value with `lists` lists around nothing.
+/// `null`, nested in `lists` lists.
 fn nested(lists: usize) -> Value {
     (0..lists).fold(Value::Null, |inner, _| Value::Array(vec![inner]))
 }
@@ -119,7 +119,7 @@ fn the_number_table_is_reproduced() {
     }
 }
 
-// An approver's tool reads the text back: it must find the very number that was hashed.
+// An approver's tool parses the JSON, and must get exactly the number that was hashed.
 #[test]
 fn a_number_is_read_back_as_it_was_written() {
     for vector in number_vectors() {

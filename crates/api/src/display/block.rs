@@ -34,7 +34,7 @@ pub struct Block {
     pub sections: Vec<Section>,
     /// Whether it compares two values.
     pub is_diff: bool,
-    /// Whether the comparison took too long. Then it has both values in full.
+    /// Whether the comparison timed out. If so, the block contains both values in full.
     pub timed_out: bool,
 }
 

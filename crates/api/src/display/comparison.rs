@@ -21,7 +21,7 @@ const MAX_UNRELATED_LINES: usize = 12;
 /// The differences between the parameters of two requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
-    /// Keeps this apart from a diff within the request: `Compared with the last run`.
+    /// Distinguishes this from a diff within the request: `Compared with the last run`.
     pub heading: &'static str,
     /// When the earlier operation ran, or else when it was requested.
     pub time: Timestamp,

@@ -151,7 +151,7 @@ impl Differ {
     }
 }
 
-/// What happens to a range of the old sequence, and the range that it becomes.
+/// An edit operation, with its range in the old sequence and its range in the new one.
 type Edit = (DiffTag, Range<usize>, Range<usize>);
 
 /// Emphasises the words between the common start and the common end of two lines.

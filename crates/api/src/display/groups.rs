@@ -72,7 +72,7 @@ pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>
     groups
 }
 
-/// `Delete workspace: 183 requests from agent-7`. `name` writes a name within a sentence.
+/// `Delete workspace: 183 requests from agent-7`. `name` formats a name for use in a sentence.
 pub fn heading(first: &Approval, size: usize, name: fn(&str) -> String) -> String {
     let mut action = first.action.replace('_', " ");
     if let Some(initial) = action.get_mut(..1) {
@@ -103,9 +103,10 @@ enum Trait<'a> {
     Prefix(&'a str),
 }
 
-/// Which operations, each a workspace and a context, are unlike the rest. An operation is, if it
-/// lacks a value, pattern or prefix that more than half share, has a field that most lack, or has a
-/// number far above the median. So `payments-prod` stands out among `preview-1001`, but ids don't.
+/// Finds the outliers among operations, each given as a workspace and a context. An operation is an
+/// outlier if it lacks a value, pattern or prefix that more than half share, has a field that most
+/// lack, or has a number far above the median. So `payments-prod` stands out among `preview-1001`,
+/// but ids don't.
 pub fn unusual<'a>(operations: impl Iterator<Item = (&'a str, &'a Context)>) -> Vec<bool> {
     let with_workspace = |(workspace, context): (&str, &Context)| {
         let mut fields = fields(context, &ActionPolicy::default());

@@ -1,7 +1,6 @@
-//! The display strings for an approval: on the inbox page, in a terminal and in messages.
+//! The display strings for an approval, shared by the inbox page, the terminal and notifications.
 //!
-//! Each of these places adds its layout, and times as its readers know them. So each sentence is
-//! written here once.
+//! Each of these adds its own layout and time format, so every sentence is defined only once.
 
 use jiff::Timestamp;
 use prost_types::Timestamp as ProtoTimestamp;
@@ -24,7 +23,7 @@ pub mod record;
 pub mod stats;
 mod tree;
 
-/// Most open approvals that are counted for a stop.
+/// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
@@ -32,7 +31,7 @@ pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 pub struct Line {
     /// What happened: `denied`.
     pub word: &'static str,
-    /// The principal that did it. Empty: the authority, or nobody yet.
+    /// The acting principal. Empty if the authority acted, or nobody has yet.
     pub by: String,
     /// When it happened. `None` for the state of an open approval.
     pub time: Option<ProtoTimestamp>,
@@ -137,12 +136,12 @@ fn why_expired(approval: &Approval) -> &'static str {
     }
 }
 
-/// What a stop concerns: `everything in w1 for sam`. An empty name stands for all.
+/// The scope of a stop: `everything in w1 for sam`. An empty name means all.
 pub fn stopped(workspace: &str, requester: &str) -> String {
     stopped_with(workspace, requester, quoted)
 }
 
-/// The same, where `name` writes a name within a sentence.
+/// Like [`stopped`], but formats names with `name`.
 pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
     let part = |word: &str, text: &str| match text {
         "" => String::new(),
@@ -151,7 +150,8 @@ pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) 
     format!("everything{}{}", part("in", workspace), part("for", requester))
 }
 
-/// Whom a stop reaches. `ended`: how many requests and approvals it ends; `None`: nobody knows.
+/// Describes the effect of a stop. `ended` is the number of requests and approvals that it cancels,
+/// or `None` if unknown.
 pub fn reached(ended: Option<u32>, warning: &str) -> String {
     let ended = match ended {
         None => "Open requests and approvals will be cancelled".to_owned(),
@@ -165,7 +165,7 @@ pub fn reached(ended: Option<u32>, warning: &str) -> String {
     if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
 }
 
-/// The approvals, oldest first. A denial closes the approval, so [`state`] has it.
+/// The approving verdicts, oldest first. A denial closes the approval, so [`state`] reports it.
 pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     given.map(|verdict| Line {
@@ -177,7 +177,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
     })
 }
 
-/// The requester's reasons, the first one first. Escape them before you show them.
+/// The requester's reasons, oldest first. Escape them before you show them.
 pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
     let all = std::iter::once(&approval.reason).chain(&approval.further_reasons);
     all.map(String::as_str).filter(|reason| !reason.is_empty())
@@ -193,7 +193,7 @@ pub fn requester(approval: &Approval) -> String {
     requester_with(approval, quoted)
 }
 
-/// The same, where `name` writes a name within a sentence.
+/// Like [`requester`], but formats names with `name`.
 pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
     let requester = name(&approval.requested_by);
     match approval.on_behalf_of.as_str() {
@@ -202,7 +202,7 @@ pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
     }
 }
 
-/// A warning if the same was denied shortly before. Else empty.
+/// A warning about recent denials of the same workspace and action. Empty if there were none.
 pub fn denials(approval: &Approval) -> String {
     let times = match approval.recent_denials {
         ..1 => return String::new(),
@@ -219,7 +219,7 @@ pub fn highlight_count(approval: &Approval) -> usize {
 }
 
 /// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
-/// quotes only the policy, so it may go where the context must not.
+/// quotes only the policy, so it is safe to show where the context is not.
 pub fn highlights(approval: &Approval) -> String {
     let found = approval.highlights.iter().map(|text| format!("\"{}\"", Visible(text.trim())));
     let found = found.collect::<Vec<_>>().join(" or ");
@@ -238,7 +238,7 @@ pub fn namespace(approval: &Approval) -> &str {
     }
 }
 
-/// The exact names of an approval, with their labels, for those who look for it elsewhere.
+/// The approval's exact identifiers with their labels, for looking it up in other systems.
 pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
     let all = [
         ("namespace", namespace(approval)),
@@ -254,13 +254,13 @@ pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
     named.map(|(label, name)| (label, Visible(name).to_string())).collect()
 }
 
-/// The beginning of a terminal's challenge. The page and the terminal show it, for people to
-/// compare.
+/// The first characters of a terminal's challenge. The page and the terminal both show them so that
+/// the user can compare.
 pub fn letters(challenge: &str) -> String {
     challenge.chars().filter(char::is_ascii_alphanumeric).take(6).collect::<String>().to_uppercase()
 }
 
-/// A length of time in one unit, rounded down: `12 min`.
+/// A duration in one unit, rounded down: `12 min`.
 pub fn length(seconds: i64) -> String {
     match seconds / 60 {
         ..1 => "less than a minute".to_owned(),

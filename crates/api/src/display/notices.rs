@@ -9,7 +9,7 @@ use crate::{
     proto::{self, Approval, ApprovalState, BudgetExcess, BudgetLimit, Run},
 };
 
-/// A sentence with a time in it. Each place writes times as its readers know them.
+/// A sentence that contains a time, which each front end formats in its own way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The words before the time.
@@ -90,7 +90,7 @@ pub fn balance(unit: Option<&Unit>, amount: &str, left: &str, up_to: &str) -> St
     format!("{amount} requested, {left} of {up_to} left")
 }
 
-/// Why approvers are asked although the operation has a budget.
+/// Explains why an operation needs approval even though it has a budget.
 pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
     let [budget, used, up_to] =
         [&excess.budget, &excess.used, &excess.up_to].map(|text| Visible(text));

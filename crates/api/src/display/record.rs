@@ -42,7 +42,7 @@ pub fn context_json(context: Option<&Struct>) -> Result<String, String> {
     Ok(context.as_ref().map_or("{}", |context| context.as_str()).to_owned())
 }
 
-/// Who used a budget: `tokens:backend for sam`. `name` writes a name within a sentence.
+/// Who used a budget: `tokens:backend for sam`. `name` formats a name for use in a sentence.
 pub fn budget_user(used: &AllowedEvent, name: fn(&str) -> String) -> String {
     match used.on_behalf_of.as_str() {
         "" => name(&used.actor),
@@ -50,7 +50,7 @@ pub fn budget_user(used: &AllowedEvent, name: fn(&str) -> String) -> String {
     }
 }
 
-/// The budget and the share of it: `within the budget refunds, amount 14.99 EUR`.
+/// The budget and the amount charged to it: `within the budget refunds, amount 14.99 EUR`.
 pub fn budget_share(used: &AllowedEvent, name: fn(&str) -> String) -> String {
     let budget = format!("within the budget {}", name(&used.budget));
     match (used.formatted_amount.as_str(), used.amount.as_str()) {

@@ -78,7 +78,7 @@ pub fn action_name(action: &ActionStats) -> &str {
     if action.action.is_empty() { "(other actions)" } else { &action.action }
 }
 
-/// A rounded percentage: `30 %`. Only none is 0 %, and only all is 100 %.
+/// A rounded percentage: `30 %`. It never rounds to 0 % or 100 %.
 pub fn share(part: i32, whole: i32) -> String {
     let (part, whole) = (i64::from(part), i64::from(whole));
     match part {

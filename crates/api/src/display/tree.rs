@@ -25,7 +25,7 @@ pub(super) enum Node {
     Literal(String),
     String(String),
     List(Vec<Node>),
-    /// With `is_encoded`, the context has it as a string of JSON.
+    /// If `is_encoded`, the context holds the object as a JSON string.
     Object {
         fields: Fields,
         is_encoded: bool,

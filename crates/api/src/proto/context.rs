@@ -17,7 +17,7 @@ use crate::{
     escape::Visible,
 };
 
-/// The fields of a member of a `google.protobuf.Struct`.
+/// The field numbers of a map entry in a `google.protobuf.Struct`.
 const KEY_TAG: u32 = 1;
 const VALUE_TAG: u32 = 2;
 
@@ -32,13 +32,13 @@ const LIST_TAG: u32 = 6;
 /// The field of a `google.protobuf.ListValue` that holds its items.
 const ITEMS_TAG: u32 = 1;
 
-/// Most characters of an error. Names are part of the path in it.
+/// Maximum length of an error in characters. Its path includes field names from the input.
 const MAX_ERROR_CHARS: usize = 400;
 
-/// The shortest member of an object in canonical JSON: `"":1,`.
+/// The shortest possible object field in canonical JSON: `"":1,`.
 const MIN_MEMBER_BYTES: usize = 5;
 
-/// Reads the context of a protobuf object. The error names the mistake.
+/// Converts a protobuf object to a context. The error describes the problem.
 ///
 /// It checks the limits while it reads, so that a refused context uses no more memory than its
 /// request.
@@ -49,8 +49,8 @@ pub fn context(object: &Struct) -> Result<Context, String> {
     str::from_utf8(&writer.0).map(Context::from_canonical).map_err(undecodable)
 }
 
-/// The protobuf object of a context. Fails if the context is not JSON, as a damaged database may
-/// have it.
+/// Converts a context to a protobuf object. Fails on invalid JSON, which a corrupted database could
+/// contain.
 pub fn object(context: &Context) -> serde_json::Result<Struct> {
     let mut bytes = Vec::new();
     let mut json = serde_json::Deserializer::from_str(context.as_str());
@@ -59,7 +59,7 @@ pub fn object(context: &Context) -> serde_json::Result<Struct> {
     Ok(Struct::from_encoded(bytes))
 }
 
-/// Between an error and the path of its value.
+/// Separates an error message from the path of the value.
 const PATH_PREFIX: &str = ", at ";
 
 /// Adds a step to the path of an error: `holds a value that is not set, at items[2].name`.
@@ -206,7 +206,7 @@ fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), String
     read(encoded).map_err(undecodable)
 }
 
-/// Reads the name and the encoded value of a member.
+/// Reads the key and the encoded value of a map entry.
 fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), String> {
     let (mut name, mut value) = (None, None);
     while !encoded.is_empty() {
@@ -224,7 +224,7 @@ fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), String> {
     Ok((name, value.unwrap_or_default()))
 }
 
-/// Writes a field with its length.
+/// Writes a length-delimited field.
 fn write_field<E>(
     bytes: &mut Vec<u8>,
     tag: u32,
@@ -254,7 +254,7 @@ fn write_text<E>(bytes: &mut Vec<u8>, tag: u32, text: &str) -> Result<(), E> {
     })
 }
 
-/// Reads a JSON object, and writes the members of a `google.protobuf.Struct`.
+/// Reads a JSON object, and writes the fields of a `google.protobuf.Struct`.
 struct StructEncoder<'a>(&'a mut Vec<u8>);
 
 impl<'de> Visitor<'de> for StructEncoder<'_> {

@@ -3,7 +3,7 @@
 
 use super::{GetPolicyRequest, PutWorkspaceRequest};
 
-/// The key of the metadata.
+/// The gRPC metadata key.
 pub const NAMESPACE_KEY: &str = "x-approval-namespace";
 
 /// A request of the API.
@@ -27,7 +27,7 @@ macro_rules! impl_namespaced {
     };
 }
 
-// For each request with a field `namespace`: see build.rs.
+// Implements the trait for every request with a `namespace` field: see build.rs.
 include!(concat!(env!("OUT_DIR"), "/namespaced.rs"));
 
 impl Namespaced for PutWorkspaceRequest {

@@ -1,4 +1,4 @@
-//! `google.protobuf.Struct`, kept as it is encoded.
+//! `google.protobuf.Struct`, kept in its encoded form.
 //!
 //! A context only passes through the server, and its requester chooses it: as a tree of
 //! `prost_types::Value` it can take 80 times the memory.
@@ -11,7 +11,7 @@ use prost::{
     encoding::{self, DecodeContext, WireType, skip_field},
 };
 
-/// The field of a `google.protobuf.Struct` that holds its members.
+/// The field number of the map in a `google.protobuf.Struct`.
 pub(super) const FIELDS_TAG: u32 = 1;
 
 /// A JSON object in protobuf's encoding. Two of them are equal if their bytes are.
@@ -22,7 +22,7 @@ pub(super) const FIELDS_TAG: u32 = 1;
 pub struct Struct(Vec<u8>);
 
 impl Struct {
-    /// The message's bytes: its members have not been looked at.
+    /// Wraps an encoded message without validating its fields.
     pub fn from_encoded(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
@@ -40,7 +40,7 @@ impl From<prost_types::Struct> for Struct {
 }
 
 impl fmt::Debug for Struct {
-    /// Shows the size alone: parameters may hold secrets.
+    /// Shows only the size, because parameters may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Struct({} bytes)", self.0.len())
     }

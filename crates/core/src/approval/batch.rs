@@ -1,10 +1,10 @@
-//! Decides a batch of commands. This is the only entry to the rules that changes anything: the
+//! Decides a batch of commands. This is the only entry point to the rules that changes state: the
 //! executor calls it with the rows that it has locked, and the model checker with a namespace in
 //! memory.
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
 //! order within a batch, what counts towards limits and budgets, what a denial revokes, when an
-//! operation is blocked from budgets, what a stop has ended, and what a run makes stale.
+//! operation is blocked from budgets, what a stop has cancelled, and what a run makes stale.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,18 +40,18 @@ pub struct Snapshot {
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
-    /// For each approval that a step withdraws: the stops of its workspace that are not over.
+    /// For each approval that a step withdraws: the active stops that cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// The time of all events of the batch.
     pub now: Timestamp,
 }
 
-/// One command of a batch. `people` are those of the policy under which its caller was authorised.
+/// One command in a batch. `people` comes from the policy under which the caller was authorised.
 #[derive(Debug)]
 #[allow(missing_docs)]
 pub enum Step<'a> {
-    /// A call to the gate. `inputs` are from before the batch. `new_id` is the id of the request
-    /// that it makes, if it makes one.
+    /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
+    /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
     /// A command on an existing approval.
     Command { key: ApprovalKey, command: &'a Command, people: &'a People },
@@ -66,8 +66,8 @@ pub enum Answer {
     Gate(Result<Permission, Error>),
     /// For the other steps: the approval afterwards.
     Command(Result<Approval, Error>),
-    /// The call would make a request, but its inputs [lack the
-    /// counts](RequireInputs::lacks_counts). It changed nothing, and must be repeated.
+    /// The call would create a request, but its inputs [lack the
+    /// counts](RequireInputs::lacks_counts). It changed nothing, and must be retried.
     NeedsCounts,
 }
 
@@ -176,8 +176,8 @@ impl Batch {
         Answer::Gate(answer)
     }
 
-    /// Ends the stopped approvals of other requesters for the operation of a call, so that no
-    /// budget allows it before the sweep has started its block. The gate ends the call's own.
+    /// Cancels other requesters' stopped approvals for the call's operation, so that no budget
+    /// allows it before the sweep has started its block. The gate cancels the caller's own.
     fn end_stopped_for_others(&mut self, call: &Require, stops: &[Stop], people: &People) {
         if stops.is_empty() || call.terms.charges.is_empty() {
             return;
@@ -326,7 +326,7 @@ impl Batch {
     }
 }
 
-/// Ends an approval as the sweep would, if one of the stops of its workspace ends it.
+/// Cancels an approval as the sweep would, if one of its workspace's stops applies to it.
 fn end_if_stopped(
     approval: &Approval,
     stops: &[Stop],

@@ -1,20 +1,20 @@
-//! Compares names and texts without regard to case, width and invisible characters.
+//! Compares strings ignoring case, width and invisible characters.
 
 use std::{collections::BTreeSet, ops::Bound};
 
 use approval_api::escape::is_invisible;
 use unicode_normalization::UnicodeNormalization;
 
-/// A text in one case and Unicode's normal form KC (UAX 15), without joiners and other invisible
-/// characters. So full-width letters and composed accents are equal to their plain forms.
+/// Folds case, normalises to NFKC (UAX 15), and removes joiners and other invisible characters, so
+/// that full-width letters and composed accents equal their plain forms.
 pub fn fold(text: &str) -> String {
-    // Most names are plain, and names are compared under the locks of a batch.
+    // Fast path: most names are ASCII, and they are compared while a batch holds its locks.
     if text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
         return text.to_ascii_lowercase();
     }
-    // Upper case first: "ß" and "ss" are equal there.
+    // Convert to upper case first, which makes "ß" and "ss" equal.
     let folded = text.nfkc().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
-    // The small letter of "İ" is an "i" with another dot. Fixed spaces are plain ones by now.
+    // "İ" lower-cases to "i" plus a combining dot. Fixed-width spaces are already normalised.
     folded.filter(|c| *c != '\u{307}' && !is_invisible(*c)).nfkc().collect()
 }
 
@@ -33,15 +33,15 @@ impl Words {
         Self { folded, words }
     }
 
-    /// Whether a name stands in the text as whole words: as it is, or without its path, mail domain
-    /// or mail tag.
+    /// Whether the text contains a name as whole words, either verbatim or without its path, email
+    /// domain or email tag.
     pub(super) fn mentions(&self, name: &str) -> bool {
         short_forms(name).into_iter().any(|name| self.contains(&Self::of(name)))
     }
 
     fn contains(&self, name: &Self) -> bool {
         if name.words.is_empty() {
-            // A name of symbols alone has no words.
+            // A name that consists only of symbols has no words.
             return !name.folded.trim().is_empty() && self.folded.contains(name.folded.trim());
         }
         self.contains_words(&name.words)
@@ -57,7 +57,7 @@ impl Words {
     }
 }
 
-/// A name as it is, without its path, without its mail domain, and without its mail tag.
+/// A name verbatim, without its path, without its email domain, and without its email tag.
 fn short_forms(name: &str) -> [&str; 4] {
     let subject = name.rsplit([':', '\\', '/', '|']).next().unwrap_or(name);
     let mailbox = subject.split('@').next().unwrap_or(subject);
@@ -100,7 +100,7 @@ impl NameSet {
             || self.symbols.iter().any(|name| text.contains(name))
     }
 
-    /// The names with which a text begins.
+    /// The names that are prefixes of `text`.
     fn prefixes_of<'t>(&self, text: &'t str) -> impl Iterator<Item = &'t str> {
         let prefixes = text.char_indices().map(|(at, last)| &text[..at + last.len_utf8()]);
         let begins_a_name = |prefix: &'t str| {
@@ -126,7 +126,7 @@ pub(super) fn personal_part(name: &str) -> &str {
     last.split(if is_host_name { '.' } else { '+' }).find(is_non_empty).unwrap_or(last)
 }
 
-/// A text in which each mail address has lost its tag and its domain.
+/// Strips the tag and the domain from every email address in a string.
 pub(super) fn without_mail_domains(text: &str) -> String {
     let words = text.split_whitespace().map(|word| {
         let mailbox = word.rsplit_once('@').and_then(|(mailbox, _)| mailbox.split('+').next());
@@ -136,8 +136,8 @@ pub(super) fn without_mail_domains(text: &str) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Whether two neighbours belong to one word. Scripts without case, such as Chinese, are written
-/// without spaces, so that a name may begin anywhere in them.
+/// Whether two adjacent characters belong to the same word. Scripts without case, such as Chinese,
+/// are written without spaces, so that a name may begin anywhere in them.
 pub(super) fn is_one_word(left: Option<char>, right: Option<char>) -> bool {
     let continues = |c: Option<char>| c.is_some_and(|c| c.is_lowercase() || c.is_numeric());
     continues(left) && continues(right)

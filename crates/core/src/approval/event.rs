@@ -17,7 +17,7 @@ macro_rules! event_kinds {
         );
 
         impl EventKind {
-            /// Whether it can lead from one state to another. `None`: there was no approval.
+            /// Whether this event can cause the transition. `before` is `None` for a new approval.
             pub fn allows_transition(self, before: Option<State>, after: State) -> bool {
                 let (from, to): (&[State], State) = match self {
                     $(Self::$kind => (&[$(State::$from),*], State::$to)),+
@@ -25,14 +25,14 @@ macro_rules! event_kinds {
                 after == to && before.map_or(from.is_empty(), |before| from.contains(&before))
             }
 
-            /// The first words of a message about it.
+            /// The heading of a notification about it.
             pub fn heading(self) -> &'static str {
                 match self {
                     $(Self::$kind => $heading),+
                 }
             }
 
-            /// Its sentence, after the name of the actor.
+            /// The phrase that follows the actor's name.
             pub fn description(self) -> &'static str {
                 match self {
                     $(Self::$kind => $description),+
@@ -72,7 +72,7 @@ event_kinds! {
 }
 
 impl EventKind {
-    /// Whether people can get a message about it. Programs get every event.
+    /// Whether people can be notified of it. Machine consumers receive every event.
     pub fn is_notifiable(self) -> bool {
         match self {
             Self::ReasonAdded => false,
@@ -100,7 +100,7 @@ pub struct Event {
     pub workspace_id: WorkspaceId,
     /// The approval after the event.
     pub approval: Approval,
-    /// The principal that caused it. None: the authority did.
+    /// The principal that caused it, or `None` for the authority itself.
     pub actor: Option<Principal>,
     /// The actor's reason, if no verdict holds it.
     pub note: Option<Text>,
@@ -108,7 +108,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Whether a request was made.
+    /// Whether it created a request.
     pub fn is_request(&self) -> bool {
         self.kind == EventKind::Requested
     }

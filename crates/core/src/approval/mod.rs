@@ -1,4 +1,4 @@
-//! Approvals: one request for human approval each, from its creation to its end.
+//! Approvals: one request for human approval each, from creation to final state.
 //!
 //! These types and [`batch::decide`], with the modules that it calls, are the rules. They do no I/O
 //! and read no clock.
@@ -127,14 +127,14 @@ pub struct Operation {
     pub context: Context,
     /// Binds workspace, action and context together.
     pub request_hash: RequestHash,
-    /// A denial holds for all operations with this hash. It is the request hash, unless a proxy
-    /// describes the operation: there, two spellings of one request differ in their context.
+    /// A denial applies to all operations with this hash. It equals the request hash except for
+    /// proxied requests, where two spellings of one request have different contexts.
     pub denial_hash: RequestHash,
-    /// For a request of a proxy: whether its route names all that the request says. If not, no case
-    /// of the policy allows it.
+    /// For a proxied request: whether its route names every part of the request. If not, no case in
+    /// the policy can allow it.
     pub is_named_whole: bool,
-    /// For a request of a proxy: whether a backend may read its path as another operation than the
-    /// context describes. If so, no case applies, not even one with a smaller quorum.
+    /// For a proxied request: whether the backend could interpret its path as a different operation
+    /// than the context describes. If so, no case applies, not even one with a smaller quorum.
     pub is_ambiguous: bool,
     /// The calling principal.
     pub requested_by: Principal,
@@ -143,7 +143,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Makes an operation and computes its hash.
+    /// Creates an operation and computes its hash.
     pub fn new(
         workspace_id: WorkspaceId,
         action: Action,
@@ -166,14 +166,14 @@ impl Operation {
         }
     }
 
-    /// The denial hash, if it is another one than the request hash.
+    /// The denial hash, if it differs from the request hash.
     pub fn own_denial_hash(&self) -> Option<&RequestHash> {
         Some(&self.denial_hash).filter(|hash| **hash != self.request_hash)
     }
 
-    /// Whether it says nothing beyond what its denial hash covers. A proxied request with an
+    /// Whether it contains nothing beyond what its denial hash covers. A proxied request with an
     /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
-    /// of that.
+    /// of the real one.
     pub fn is_plain(&self) -> bool {
         self.is_named_whole || self.own_denial_hash().is_none()
     }
@@ -205,14 +205,14 @@ pub struct OperationKey {
     on_behalf_of: Option<OnBehalfOf>,
 }
 
-/// The terms of a request: the policy sets them when it is made.
+/// The terms of a request, which the policy sets when it is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Groups, of each of which at least one person must approve.
+    /// Groups that must each provide at least one approval.
     pub approvers_from: Arc<[Principal]>,
-    /// The condition that set these terms. `None`: they are those of the action.
+    /// The condition that set these terms, or `None` for the action's own terms.
     pub condition: Option<Arc<str>>,
     /// How long a request may wait for a decision.
     pub pending_ttl: SignedDuration,
@@ -220,9 +220,9 @@ pub struct Terms {
     pub approved_ttl: SignedDuration,
     /// How long the same request is refused after a denial.
     pub deny_cooldown: SignedDuration,
-    /// When a pending request escalates to the next ancestor, counted from its creation; rising.
+    /// When a pending request escalates to the next ancestor: ascending offsets from its creation.
     pub escalate_after: Arc<[SignedDuration]>,
-    /// Most pending approvals in the workspace.
+    /// Maximum number of pending approvals in the workspace.
     pub max_pending: u32,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
@@ -237,7 +237,7 @@ pub struct Terms {
 /// The part of an approval that never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {
-    /// UUIDv7, made from the database's clock.
+    /// A UUIDv7, generated from the database's clock.
     pub id: Uuid,
     pub namespace: Namespace,
     pub operation: Operation,
@@ -246,15 +246,15 @@ pub struct Request {
     pub reason: Text,
     /// Distinct approvers needed; at least 1.
     pub approvals_required: u32,
-    /// Groups, of each of which at least one person must approve.
+    /// Groups that must each provide at least one approval.
     pub approvers_from: Arc<[Principal]>,
-    /// The condition of the policy that set the terms. `None`: they are those of the action.
+    /// The policy condition that set the terms, or `None` for the action's own terms.
     pub condition: Option<Arc<str>>,
     /// How long the approval may stay unused.
     pub approved_ttl: SignedDuration,
     /// How long the same request is refused after a denial.
     pub deny_cooldown: SignedDuration,
-    /// When it escalates to the next ancestor while pending, counted from its creation; rising.
+    /// When it escalates to the next ancestor while pending: ascending offsets from its creation.
     pub escalate_after: Arc<[SignedDuration]>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
@@ -281,14 +281,14 @@ pub struct ApprovalStatus {
     pub version: u32,
     /// One verdict for each approver, oldest first.
     pub verdicts: Vec<Verdict>,
-    /// The other reasons that the requester gave for the same, oldest first. All differ.
+    /// Additional distinct reasons that the requester gave, oldest first.
     pub further_reasons: Vec<Text>,
     /// When it expires. Closed approvals keep the time at which they would have expired.
     pub expire_time: Timestamp,
     /// When it was approved or denied.
     pub decide_time: Option<Timestamp>,
     pub consumption: Option<Consumption>,
-    /// Once denied: how long the same request is refused.
+    /// Once denied: until when the same request is refused.
     pub cooldown_end: Option<Timestamp>,
     /// The operation's result, if it was reported.
     pub result: Option<OperationResult>,
@@ -299,7 +299,7 @@ pub struct ApprovalStatus {
     pub escalated_to: Option<WorkspaceId>,
     /// While pending: the time of the next escalation.
     pub escalate_time: Option<Timestamp>,
-    /// The [time of the run](series::Run::time) since which it is stale. It never clears.
+    /// The [time of the run](series::Run::time) that made it stale. Never cleared.
     pub replace_time: Option<Timestamp>,
 }
 
@@ -328,15 +328,15 @@ impl ApprovalStatus {
 pub struct Consumption {
     pub time: Timestamp,
     pub by: Principal,
-    /// The attempt, if the caller named it.
+    /// The idempotency key, if the caller sent one.
     pub key: Option<IdempotencyKey>,
 }
 
-/// The end of an approval.
+/// How an approval was closed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Closing {
     pub time: Timestamp,
-    /// The principal that closed it. None: the authority did.
+    /// The principal that closed it, or `None` for the authority itself.
     pub by: Option<Principal>,
     /// That principal's reason.
     pub reason: Option<Text>,
@@ -356,16 +356,16 @@ pub struct Verdict {
     /// workspace that the role names. Empty if the role is for all workspaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub path: Vec<WorkspaceId>,
-    /// The approver's groups, of those that must approve.
+    /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
 }
 
-/// Names an approval. Never use the id alone: anybody can send the id of another organisation's
-/// approval.
+/// Identifies an approval. Never use the id alone, because anyone can send an id from another
+/// namespace.
 pub type ApprovalKey = (Namespace, Uuid);
 
-/// One request for human approval, from its creation to its end. Cheap to clone.
+/// One request for human approval, from creation to final state. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Approval {
     /// The part that never changes.
@@ -418,7 +418,7 @@ impl Approval {
         }
     }
 
-    /// The length of the texts that people wrote, in bytes.
+    /// The total length of its free-text fields, in bytes.
     pub fn text_bytes(&self) -> usize {
         let (request, status) = (&self.request, &self.status);
         let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-/// A range of time. The default covers all time.
+/// A time range. The default covers all time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Period {
     /// The start, inclusive.

@@ -8,10 +8,10 @@ use super::{
 };
 use crate::error::Error;
 
-/// Checks that somebody may approve a request.
+/// Checks that an actor may approve a request.
 ///
-/// The person behind the calling principal never may. The person in `on_behalf_of` may only where
-/// the policy has said so (`self_approval`) when the request was made.
+/// The person behind the calling principal never may. The person in `on_behalf_of` may only if the
+/// policy set `self_approval` when the request was created.
 pub(super) fn may_approve(
     request: &Request,
     approver: &Actor,
@@ -54,13 +54,14 @@ pub(super) fn check_not_requester(
 pub struct Missing {
     /// How many more people must approve.
     pub people: usize,
-    /// How many of them must be of groups that have nobody yet.
+    /// How many of them must come from groups that are not yet represented.
     pub of_groups: usize,
-    /// These groups. One of them can have somebody already who could count for another.
+    /// The unrepresented groups. One of them may already have an approver who could count for
+    /// another.
     pub groups: Vec<Principal>,
 }
 
-/// Whether enough people have approved, and at least one of each group that must.
+/// Whether enough people have approved, including at least one from each required group.
 pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -> bool {
     request.approvals_required > 0 && missing(request, verdicts, people).people == 0
 }
@@ -89,10 +90,10 @@ fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing 
     }
 }
 
-/// How many groups have a person of their own. One person counts for one group, and the assignment
-/// that fills most groups counts.
+/// How many groups are represented by distinct people. Each person counts for one group, so this is
+/// the size of a maximum matching.
 fn count_represented(groups: &[Principal], persons: &[Vec<&Principal>]) -> usize {
-    /// Finds a person for a group, if need be by moving others to another group.
+    /// Finds a person for a group, reassigning others to different groups if necessary.
     fn assign<'a>(
         group: &'a Principal,
         persons: &[Vec<&Principal>],
@@ -127,8 +128,7 @@ impl Verdict {
 }
 
 impl Approval {
-    /// How many of some people can approve it, with those who have. Does not count beyond the
-    /// quorum.
+    /// How many of these people can approve it, plus those who already have, capped at the quorum.
     pub fn count_eligible(&self, approvers: impl Iterator<Item = Actor>, people: &People) -> usize {
         let verdicts = self.status.verdicts.iter().map(Verdict::actor);
         let mut eligible: Vec<Actor> = Vec::new();
@@ -145,7 +145,7 @@ impl Approval {
         eligible.len()
     }
 
-    /// The approvals that it still lacks, by the people of the policy in force.
+    /// The approvals that it still lacks under the current policy.
     pub fn missing(&self, people: &People) -> Missing {
         missing(&self.request, &self.status.verdicts, people)
     }
@@ -166,7 +166,7 @@ impl Approval {
         missing(&self.request, &verdicts, people).people < self.missing(people).people
     }
 
-    /// Whether the approvals it was given count under the people of the policy now.
+    /// Whether its verdicts still meet the quorum under the current policy.
     pub(super) fn has_quorum(&self, people: &People) -> bool {
         is_met(&self.request, &self.status.verdicts, people)
     }
@@ -204,7 +204,7 @@ mod tests {
             (&both, vec![vec![&finance], vec![&security]], true),
             (&both, vec![vec![&finance, &security]], false),
             (&both, vec![vec![&finance], vec![&finance]], false),
-            // The first person can stand for the other group.
+            // The first person can represent the other group.
             (&both, vec![vec![&finance, &security], vec![&finance]], true),
             (&all, vec![vec![&finance, &security], vec![&finance, &legal], vec![&finance]], true),
             (&all, vec![vec![&finance, &security], vec![&legal], vec![&legal]], false),

@@ -33,7 +33,7 @@ const TIMESTAMP_RESOLUTION: SignedDuration = SignedDuration::from_micros(1);
 /// A namespace and a [`Membership::series`].
 pub type SeriesKey = (Namespace, RequestHash);
 
-/// An operation's place in a series, according to the policy in force.
+/// An operation's place in a series, according to the current policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// The hash of the workspace, the name of the series and the values in `replaces`.
@@ -47,15 +47,15 @@ pub struct Membership {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Run {
-    /// Also identifies the run: within a series it rises strictly, even within one batch or after
-    /// the clock was set back.
+    /// Also identifies the run: within a series it strictly increases, even within one batch or
+    /// after the clock was set back.
     pub time: Timestamp,
     pub operation: RequestHash,
     /// `None` after `erase`.
     pub title: Option<String>,
     /// The approval that it consumed. `None`: a budget allowed it.
     pub approval_id: Option<Uuid>,
-    /// `None` until it is reported. Nobody reports the result of a run on a budget.
+    /// `None` until it is reported. Runs on a budget never have a reported result.
     pub result: Option<OperationResult>,
     /// The time of the latest run that consumed an approval: this one, or an earlier one.
     pub last_consume_time: Option<Timestamp>,
@@ -109,7 +109,7 @@ impl Series {
         let open = || open.iter().filter(|approval| is_recent(approval.status.expire_time));
         let first = self.first_requests.get(&operation.denial_hash);
         let first = first.filter(|first| is_recent(first.update_time) || open().next().is_some());
-        // A request from before a reload put its action into this series has no entry.
+        // A request has no entry if it predates the reload that put its action into this series.
         let unlisted = open().filter(|approval| approval.request.series != Some(series));
         let unlisted = unlisted
             .map(|Approval { request, .. }| (request.create_time, request.operation.request_hash))

@@ -1,4 +1,4 @@
-//! Events about the tree of workspaces. The tree says who may decide, so the log records its
+//! Events about the workspace tree. The tree determines who may decide, so the log records its
 //! changes.
 
 use approval_api::names::{Principal, WorkspaceId};
@@ -28,7 +28,7 @@ impl WorkspaceEvent {
         if self.is_deleted { Self::DELETED } else { Self::MOVED }
     }
 
-    /// Whether an event of a kind is a deletion. None: it is not about a workspace.
+    /// Whether an event type is a deletion. `None` if it is not a workspace event.
     pub fn deletes(type_name: &str) -> Option<bool> {
         match type_name {
             Self::MOVED => Some(false),

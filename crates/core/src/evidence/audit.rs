@@ -1,4 +1,4 @@
-//! Checks a whole log: each event against its leaf in the tree, the tree against its signed
+//! Checks an entire log: each event against its leaf in the tree, the tree against its signed
 //! checkpoint, and each approval, stop, denial and budget use against its events.
 
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
 
-/// An event as the database has it. The first event of an approval holds the request, which is
+/// An event as stored in the database. The first event of an approval holds the request, which is
 /// stored with the approval.
 #[derive(Debug)]
 pub struct StoredEvent<'a> {
@@ -33,7 +33,7 @@ pub struct StoredEvent<'a> {
 }
 
 impl StoredEvent<'_> {
-    /// The texts of its leaf.
+    /// The serialised parts of its leaf.
     pub fn texts(&mut self) -> Result<Texts, serde_json::Error> {
         match self.private_hash {
             Some(private_hash) => Texts::erased(&mut self.leaf, private_hash),
@@ -42,7 +42,7 @@ impl StoredEvent<'_> {
     }
 }
 
-/// An event without an approval as the database has it.
+/// A stored event that does not belong to an approval.
 #[derive(Debug)]
 pub struct StoredPlainEvent<'a> {
     pub revision: u64,
@@ -56,7 +56,8 @@ pub struct StoredPlainEvent<'a> {
 }
 
 impl StoredPlainEvent<'_> {
-    /// The texts of a budget use. `None` for other events, and for columns that nobody writes.
+    /// The serialised parts of a budget use. `None` for other events, and for column values that
+    /// the service never writes.
     pub fn use_texts(&self) -> Option<Texts> {
         use_leaf::texts(&self.leaf, self.salt, self.private_hash)
     }
@@ -70,18 +71,18 @@ impl StoredPlainEvent<'_> {
     }
 }
 
-/// Events that are not signed after this time are late. Also the most by which the database's clock
-/// goes back, for example after a failover.
+/// Events still unsigned after this delay are late. It also bounds how far the database's clock may
+/// go back, for example after a failover.
 const MAX_DELAY_MICROS: i64 = 60_000_000;
 
-/// `check_age()` lets retention delete nothing younger.
+/// `check_age()` prevents retention from deleting anything younger.
 const MIN_RETENTION_MICROS: i64 = 86_400_000_000;
 
 /// The revision under which errors in approvals sort: they are reported only if all events are
 /// intact.
 const AFTER_EVENTS: u64 = u64::MAX;
 
-/// The tree and the ends of a log. An audit reads them before the events.
+/// The tree and the bounds of a log. An audit reads them before the events.
 #[derive(Debug)]
 pub struct Log {
     /// The hashes of the leaves, as they are stored in the tree.
@@ -114,11 +115,11 @@ impl Log {
             && approval.request.create_time.as_microsecond() <= oldest
     }
 
-    /// Checks that the tree has the root of a signed checkpoint. `proven`: the size of an older
-    /// checkpoint that was right.
+    /// Checks that the tree's root matches a signed checkpoint. `proven` is the size of an older
+    /// checkpoint that matched.
     ///
-    /// If events were altered together with the tree, their hashes are lost. But if the roots above
-    /// them still lead to the signed one, they tell which tile has changed.
+    /// If events were altered together with the tree, their original hashes are lost. But if the
+    /// roots above them still lead to the signed root, they identify the tile that changed.
     fn check(&self, checkpoint: &Checkpoint, proven: u64) -> Result<(), VerifyError> {
         let Checkpoint { size, root, .. } = checkpoint;
         let leaves = self.leaves.get(..*size as usize).unwrap_or_default();
@@ -165,7 +166,7 @@ impl Audit {
         }
     }
 
-    /// Adds what another reader has checked.
+    /// Merges another reader's results.
     pub fn add(&mut self, part: Self) {
         self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
         self.counts += part.counts;
@@ -175,8 +176,8 @@ impl Audit {
         }
     }
 
-    /// Notes a value that the service does not write. `revision` is that of the event, if it is
-    /// one.
+    /// Records a value that the service never writes. `revision` is set if the value is in an
+    /// event.
     pub fn unreadable(&mut self, revision: Option<u64>, why: &str) {
         match revision {
             Some(revision) => {
@@ -233,7 +234,7 @@ impl Audit {
         }
     }
 
-    /// Notes a value in one of these tables that the service does not write.
+    /// Records a value in one of these tables that the service never writes.
     pub fn unreadable_row(&mut self, table: &str, why: &str) {
         self.record_error(AFTER_EVENTS, || format!("a row of {table} was altered: {why}"));
     }
@@ -241,7 +242,7 @@ impl Audit {
     fn check_leaf(&mut self, event: &mut StoredEvent<'_>) {
         let (revision, kind, id) = (event.revision, event.leaf.r#type, event.leaf.approval_id);
         let name = || format!("revision {revision}, {} of approval {id}", kind.as_str());
-        // Else anybody could write other names, and say that the old ones were erased.
+        // Otherwise anyone could substitute other names and claim that the old ones were erased.
         let is_forged = event.private_hash.is_some() && !event.private.is_erased();
         let texts = if is_forged { None } else { event.texts().ok() };
         let hash = texts.map(|texts| texts.hash());
@@ -284,7 +285,7 @@ impl Audit {
         let mut before = None;
         for StoredEvent { revision, leaf, private, .. } in events {
             let follows = match before {
-                // Retention may have deleted the events before.
+                // Retention may have deleted the earlier events.
                 None => {
                     leaf.version == 1 && leaf.r#type.allows_transition(None, leaf.state)
                         || self.log.floor > 0 && leaf.version > 1
@@ -339,8 +340,8 @@ impl Audit {
         }
     }
 
-    /// Ends the audit, after all parts were added. The tree must have the root of each signed
-    /// checkpoint. It is computed from the hashes that the events were compared with.
+    /// Finishes the audit, after all parts were added. The tree must match each signed checkpoint.
+    /// It is computed from the hashes that the events were compared with.
     pub fn end(mut self, checkpoints: &[Checkpoint]) -> Result<Counts, VerifyError> {
         if let Some(missing) = self.seen.iter().position(|seen| !seen) {
             let revision = self.log.floor + 1 + missing as u64;
@@ -387,7 +388,7 @@ fn difference(
             }
         )+};
     }
-    // Each field by its name, so that the compiler asks for a new one.
+    // Destructure exhaustively, so that adding a field causes a compile error here.
     let ApprovalStatus {
         state,
         version,
@@ -434,16 +435,16 @@ fn difference(
     None
 }
 
-/// Whether as many have approved as the request asks for. The first event has the request, unless
-/// retention has deleted it.
+/// Whether the request has its required number of approvals. The first event has the request,
+/// unless retention has deleted it.
 fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
     let given = approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve);
     let request = events.first().and_then(|event| event.leaf.request.as_ref());
     request.is_none_or(|terms| given.count() >= terms.approvals_required as usize)
 }
 
-/// Whether an approval has the right time of its next escalation: the first step after the last one
-/// that has an event.
+/// Whether an approval's next escalation time is correct: the first step after the last one that
+/// has an event.
 fn escalates_in_time(approval: &Approval, events: &[StoredEvent<'_>]) -> bool {
     if approval.state() != State::Pending {
         return approval.status.escalate_time.is_none();

@@ -1,5 +1,5 @@
-//! Checkpoints of a log's tree, as in C2SP tlog-checkpoint, and proofs that a leaf is below one, as
-//! in C2SP tlog-proof.
+//! Checkpoints of a log's tree, as in C2SP tlog-checkpoint, and inclusion proofs, as in C2SP
+//! tlog-proof.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ const PROOF_HEADER: &str = "c2sp.org/tlog-proof@v1";
 /// The size and the root of a log's tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The log: the key's name, the namespace and the epoch, with slashes between them.
+    /// Identifies the log: the key name, the namespace and the epoch, separated by slashes.
     pub origin: String,
     /// The number of leaves, which is the revision of the last one.
     pub size: u64,
@@ -31,8 +31,8 @@ impl fmt::Display for Checkpoint {
 }
 
 impl Checkpoint {
-    /// Reads a checkpoint that one of the keys has signed. A key signs only checkpoints of logs
-    /// that have its name: the key of a test system proves nothing about others.
+    /// Parses a checkpoint signed by one of the keys. A key is valid only for logs that carry its
+    /// name, so a test system's key proves nothing about other systems.
     pub fn verify(note: &str, keys: &[PublicKey]) -> Result<Self, VerifyError> {
         let origin = note.lines().next().unwrap_or_default();
         let name = origin.rsplitn(3, '/').nth(2);
@@ -42,7 +42,8 @@ impl Checkpoint {
             .ok_or_else(|| VerifyError::Altered("a signed head is malformed".to_owned()))
     }
 
-    /// Reads a checkpoint whose signature does not matter, such as one that this server has stored.
+    /// Parses a checkpoint without verifying its signature, such as one that this server has
+    /// stored.
     pub fn of_note(note: &str) -> Option<Self> {
         let (text, _) = note.split_once("\n\n")?;
         Self::parse(&format!("{text}\n"))
@@ -79,7 +80,7 @@ impl fmt::Display for InclusionProof {
 }
 
 impl InclusionProof {
-    /// Reads a proof. Returns None unless it is written as [`Display`](fmt::Display) writes it.
+    /// Parses a proof. Returns `None` unless it has exactly the [`Display`](fmt::Display) format.
     pub fn parse(text: &str) -> Option<Self> {
         let (proof, checkpoint) = text.split_once("\n\n")?;
         let mut lines = proof.lines().skip(1);
@@ -90,7 +91,8 @@ impl InclusionProof {
         (proof.to_string() == text).then_some(proof)
     }
 
-    /// The checkpoint that one of the keys has signed and that the leaf is below.
+    /// Verifies that the leaf is included in a checkpoint signed by one of the keys, and returns
+    /// that checkpoint.
     pub fn verify(&self, leaf: Hash, keys: &[PublicKey]) -> Result<Checkpoint, VerifyError> {
         let checkpoint = Checkpoint::verify(&self.checkpoint, keys)?;
         if root_from_proof(leaf, self.index, checkpoint.size, &self.path) == Some(checkpoint.root) {

@@ -1,15 +1,15 @@
-//! The result of an audit in numbers.
+//! The counts that an audit reports.
 
 use std::{fmt, ops::AddAssign};
 
 /// How many events an audit could check, and why it could not check the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Events that are in the tree as they are in the database.
+    /// Stored events that match the tree.
     pub verified: u64,
     /// Events after the signed checkpoint. They are younger than a minute.
     pub unsigned: u64,
-    /// Older events that are not below a signed checkpoint: nobody signs.
+    /// Older events that no signed checkpoint covers, which means that no server is signing.
     pub late: u64,
     /// Events that retention has deleted.
     pub deleted: u64,

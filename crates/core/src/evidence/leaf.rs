@@ -1,6 +1,6 @@
-//! The leaf of an event: a JSON text with all that the event says.
+//! The leaf of an event: a JSON document with the event's complete content.
 //!
-//! Names, reasons and the context are in a text of their own, the private part. The leaf holds its
+//! Names, reasons and the context are in a separate document, the private part. The leaf holds its
 //! SHA-256. The private part begins with random bytes, so nobody can guess it from the hash, and it
 //! can be erased without a change to the leaf.
 //!
@@ -20,10 +20,10 @@ use crate::approval::{
     budget::{AllowedEvent, Excess, Use},
 };
 
-/// In the place of names that were erased.
+/// The prefix that replaces an erased name.
 pub const ERASED: &str = "erased:";
 
-/// The random bytes of a private part.
+/// The random salt of a private part.
 pub type Salt = [u8; 32];
 
 /// An event without its names, reasons and context.
@@ -45,12 +45,12 @@ pub struct Leaf<'a> {
     pub decide_time: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consume_time: Option<i64>,
-    /// How long a denial refuses the same request.
+    /// Until when a denial refuses the same request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cooldown_end: Option<i64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<OperationResult>,
-    /// Since when the request is stale.
+    /// When the request became stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace_time: Option<i64>,
     /// The transaction that wrote it.
@@ -62,7 +62,7 @@ pub struct Leaf<'a> {
     pub private: Hex,
 }
 
-/// 32 bytes, which JSON has in hex.
+/// 32 bytes, serialised as hex.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hex(pub [u8; 32]);
 
@@ -120,7 +120,7 @@ pub struct Private<'a> {
     /// The principal that consumed the approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumed_by: Option<Cow<'a, str>>,
-    /// The idempotency key of that call, in the event of the consumption.
+    /// The idempotency key of that call. Set only in the event that consumed the approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumed_key: Option<Cow<'a, str>>,
     /// All verdicts after the event, oldest first.
@@ -132,7 +132,7 @@ pub struct Private<'a> {
 }
 
 impl Private<'_> {
-    /// Whether it says nothing: everything is as `erase` leaves it.
+    /// Whether every field is as `erase` leaves it.
     pub fn is_erased(&self) -> bool {
         let is_erased = |name: &str| name.starts_with(ERASED);
         let Self { salt, actor, note, consumed_by, consumed_key, verdicts, request } = self;
@@ -174,7 +174,7 @@ pub struct StoredVerdict<'a> {
     /// The approval's workspace and its ancestors, up to the one that the approver's role names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub path: Vec<Cow<'a, str>>,
-    /// The approver's groups, of those that must approve.
+    /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Cow<'a, str>>,
 }
@@ -228,7 +228,8 @@ pub struct PlainLeaf<'a> {
 }
 
 impl<'a> PlainLeaf<'a> {
-    /// These columns of a new event. The event of an approval has more, and another leaf.
+    /// Extracts these columns from a new event. An approval's event has more columns and a
+    /// different leaf.
     pub fn of(entry: &'a Entry, batch_id: Uuid) -> Self {
         let plain = |r#type, actor: Option<&'a Principal>, event_time| Self {
             r#type,
@@ -269,7 +270,7 @@ impl<'a> PlainLeaf<'a> {
     }
 }
 
-/// The two texts of an event, whose bytes are hashed.
+/// The two serialised parts of an event, whose bytes are hashed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Texts {
     pub leaf: String,
@@ -279,20 +280,20 @@ pub struct Texts {
 }
 
 impl Texts {
-    /// Writes the texts. The private part's hash is put into the leaf.
+    /// Serialises both parts, and stores the private part's hash in the leaf.
     pub fn write(leaf: &mut Leaf<'_>, private: &Private<'_>) -> Result<Self, serde_json::Error> {
         let private = serde_json::to_string(private)?;
         let hash = Sha256::digest(&private).into();
         Ok(Self { private: Some(private), ..Self::erased(leaf, hash)? })
     }
 
-    /// Writes the leaf of an event whose private part was erased, except for its hash.
+    /// Serialises the leaf of an event of whose private part only the hash remains.
     pub fn erased(leaf: &mut Leaf<'_>, private_hash: Hash) -> Result<Self, serde_json::Error> {
         leaf.private = Hex(private_hash);
         Ok(Self { leaf: serde_json::to_string(leaf)?, private_hash, private: None })
     }
 
-    /// The texts of a new event.
+    /// Serialises a new event.
     pub fn of(event: &Event, batch_id: Uuid, salt: &Salt) -> Result<Self, serde_json::Error> {
         Self::write(&mut leaf(event, batch_id), &private(event, salt))
     }

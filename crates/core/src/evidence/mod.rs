@@ -1,11 +1,10 @@
-//! Proofs that nobody has changed an event: leaves, the tree over them, signed checkpoints and
-//! receipts. Pure.
+//! Tamper evidence for events: leaves, the tree over them, signed checkpoints and receipts. No I/O.
 //!
-//! - Each event has a [`leaf`]: a text with all that the event says. Its hash is stored together
+//! - Each event has a [`leaf`]: a document with its complete content. Its hash is stored together
 //!   with the event.
 //! - The hashes of a log are the leaves of a [`tree`], in the order of their revisions.
 //! - Once a second, the server signs the tree's [`checkpoint`], its size and root.
-//! - A [`receipt`] holds the leaves of one approval, and proofs that they are below a signed
+//! - A [`receipt`] holds the leaves of one approval, and proofs that they are included in a signed
 //!   checkpoint.
 //!
 //! An event without a leaf has the hash of an empty leaf in the tree. So the leaf of revision 1 is
@@ -24,7 +23,7 @@ pub mod tables;
 pub mod tree;
 pub mod use_leaf;
 
-/// Why something is not verified.
+/// Why verification failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
     /// It was changed after it was signed.

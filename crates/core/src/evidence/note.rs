@@ -11,7 +11,7 @@ use super::VerifyError;
 /// The signature type of Ed25519.
 const ED25519_TYPE: u8 = 1;
 
-/// Begins a private key, as Go's `sumdb/note` writes it.
+/// The prefix of a private key, as Go's `sumdb/note` writes it.
 const PRIVATE_KEY_PREFIX: &str = "PRIVATE+KEY+";
 
 /// A public key: `approvals.example.com+1a2b3c4d+AbC...=`.
@@ -73,7 +73,7 @@ impl fmt::Debug for PrivateKey {
 }
 
 impl PrivateKey {
-    /// Makes a key and the text for its file. The name says whose log it signs.
+    /// Creates a key and the contents of its file. The name identifies the logs that it signs.
     pub fn new(name: &str, seed: &[u8; 32]) -> Result<(Self, String), String> {
         if !is_name(name) {
             return Err(
@@ -87,7 +87,7 @@ impl PrivateKey {
         Ok((Self { public, pair }, text))
     }
 
-    /// Reads the text of a key's file. The error does not repeat it.
+    /// Parses a key file. The error never includes its contents.
     pub fn parse(text: &str) -> Result<Self, String> {
         let invalid =
             || "is not a private key; create one with `approval-authority key new`".to_owned();

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::approval::budget::AllowedEvent;
 
-/// The first member of a receipt.
+/// The value of a receipt's first field.
 const FORMAT: &str = "approval-authority-receipt/1";
 
 /// What a receipt does not prove.
@@ -33,7 +33,7 @@ pub struct Receipt {
     events: Vec<ReceiptEvent>,
 }
 
-/// An event in a receipt. The texts are those that were hashed.
+/// An event in a receipt, with the exact strings that were hashed.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ReceiptEvent {
@@ -47,7 +47,7 @@ struct ReceiptEvent {
 /// The contents of a receipt whose proofs are valid.
 #[derive(Debug)]
 pub struct VerifiedReceipt {
-    /// The signed checkpoint that its events are below.
+    /// The signed checkpoint that includes its events.
     pub checkpoint: Checkpoint,
     /// The events. The private part is None if the file lacks it.
     pub events: Vec<(Leaf<'static>, Option<Private<'static>>)>,
@@ -56,7 +56,7 @@ pub struct VerifiedReceipt {
 }
 
 impl Receipt {
-    /// Makes a receipt of the texts of all events of an approval, oldest first, and their proofs.
+    /// Builds a receipt from all serialised events of an approval, oldest first, and their proofs.
     pub fn new(events: impl IntoIterator<Item = (Texts, InclusionProof)>) -> Self {
         let entry = |(texts, proof): (Texts, InclusionProof)| ReceiptEvent {
             leaf: texts.leaf,
@@ -70,13 +70,13 @@ impl Receipt {
         }
     }
 
-    /// The text of its file.
+    /// Serialises the receipt for its file.
     pub fn text(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string_pretty(self).map(|text| text + "\n")
     }
 
-    /// Checks the text of a file. All its events must be below one checkpoint that a key has
-    /// signed.
+    /// Verifies a receipt file. All its events must be included in one checkpoint signed by one of
+    /// the keys.
     pub fn check(text: &str, keys: &[PublicKey]) -> Result<VerifiedReceipt, VerifyError> {
         let receipt: Self = serde_json::from_str(text).map_err(|why| {
             VerifyError::CannotVerify(format!("the file is not a receipt: {why}"))

@@ -1,7 +1,7 @@
-//! A verified receipt in plain words.
+//! Renders a verified receipt for people.
 //!
-//! Each struct is taken apart field by field, so that the compiler asks for a sentence about a new
-//! one.
+//! Each struct is destructured exhaustively, so a new field does not compile until it is handled
+//! here.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ use crate::approval::{
     budget::{Excess, Limit},
 };
 
-/// In the place of a name that was erased, or cut from the file. The proofs cannot tell which.
+/// Replaces a name that was erased or removed from the file. The proofs cannot tell which.
 const MISSING_NAME: &str = "someone (the name is not in this file)";
 
 /// The width of a time and the gap after it.
@@ -76,7 +76,7 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
         (EventKind::Escalated, _) => {
             format!("{who} asked the approvers of {}", quoted(&leaf.workspace_id))
         }
-        // Only a stop gives an expiry an actor. Only a restore ends a request early without one.
+        // Only a stop gives an expiry an actor. Only a restore expires a request early without one.
         (EventKind::Expired, _) => match private.map(|private| private.actor.is_some()) {
             Some(true) => format!("{who} ended the request with a stop"),
             _ if leaf.event_time >= leaf.expire_time => "the approval expired".to_owned(),
@@ -119,7 +119,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         cooldown_end,
         replace_time,
         request,
-        // The sentences and the times of the events say these.
+        // The events' sentences and times already convey these.
         version: _,
         state: _,
         workspace_id: _,

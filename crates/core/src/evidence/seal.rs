@@ -12,7 +12,7 @@ use crate::approval::Entry;
 /// What is stored with a new event.
 #[derive(Clone, Copy, Debug)]
 pub struct Seal {
-    /// The random bytes of its private part, if it has one.
+    /// The salt of its private part, if it has one.
     pub salt: Option<Salt>,
     /// The hash of its leaf.
     pub leaf_hash: Hash,

@@ -19,7 +19,7 @@ use crate::approval::{
     stop::{EVERYWHERE, StopEvent},
 };
 
-/// How long `remember_denial()` keeps a row at least.
+/// The minimum time for which `remember_denial()` keeps a row.
 const MIN_DENIAL_AGE: SignedDuration = SignedDuration::from_hours(24);
 
 const ADDED: &str = "was added: it has no event";
@@ -95,14 +95,14 @@ impl Deleted {
     }
 }
 
-/// The rows that the events demand and that were not seen yet.
+/// The rows that the events imply and that have not been seen yet.
 #[derive(Debug, Default)]
 pub(super) struct ReplayedTables {
     /// With the revision of the event `STOPPED`.
     stops: BTreeMap<Uuid, (u64, StopRow)>,
     /// What the event `RESUMED` says about each stop.
     resumed: BTreeMap<Uuid, StopRow>,
-    /// With whether the approval's hashes were erased.
+    /// The flag is whether the approval's hashes were erased.
     denials: BTreeMap<Uuid, (DenialRow, bool)>,
     last_denial: Option<Timestamp>,
     uses: BTreeMap<u64, UseRow>,
@@ -114,7 +114,7 @@ pub(super) struct ReplayedTables {
     open: Vec<OpenApproval>,
 }
 
-/// What tells whether a stop should have ended an approval.
+/// The fields that determine whether a stop should have cancelled an approval.
 #[derive(Debug)]
 struct OpenApproval {
     id: Uuid,
@@ -125,7 +125,7 @@ struct OpenApproval {
 }
 
 impl ReplayedTables {
-    /// Adds an approval whose first stored event has a revision.
+    /// Adds an approval whose first stored event is at `revision`.
     pub(super) fn add_approval(&mut self, approval: &Approval, revision: u64) {
         let (operation, status, id) =
             (&approval.request.operation, &approval.status, approval.id());
@@ -223,8 +223,8 @@ impl ReplayedTables {
         }
     }
 
-    /// Reports a row that is missing, after all stored rows were checked. `clock_skew` is the most
-    /// by which the database's clock can differ from the time of an event.
+    /// Reports a row that is missing, after all stored rows were checked. `clock_skew` is the
+    /// maximum difference between the database's clock and the time of an event.
     pub(super) fn finish(&self, clock_skew: SignedDuration) -> Result<(), String> {
         // Only a later denial deletes the rows that have no effect any more.
         let may_be_gone = |row: &DenialRow| {
@@ -251,7 +251,7 @@ impl ReplayedTables {
         let resumed = self.resumed.remove(&row.id);
         let (revision, mut replayed) = match self.stops.remove(&row.id) {
             Some((revision, started)) => (revision, started),
-            // Nobody deletes a stop, so it outlives its events.
+            // Stops are never deleted, so they outlive their events.
             None if deleted.covers(row.stop_time) => {
                 let resume_time = row.resume_time.filter(|time| deleted.covers(*time));
                 let StopRow { workspace_id, requester, .. } =
@@ -317,7 +317,7 @@ impl ReplayedTables {
 }
 
 impl OpenApproval {
-    /// Whether a stop at a revision ends it under any policy and any tree of workspaces.
+    /// Whether a stop at `revision` cancels it regardless of the policy and the workspace tree.
     fn is_ended_by(&self, stop: &StopRow, revision: u64) -> bool {
         self.revision < revision
             && self.create_time <= stop.stop_time

@@ -108,7 +108,7 @@ fn events() -> Vec<Event> {
     vec![requested, approved, consumed, reported]
 }
 
-/// A log with the events at their places, and its tree.
+/// A log with the events at their indices, and its tree.
 struct TestLog {
     texts: Vec<Texts>,
     leaves: Vec<Hash>,
@@ -148,7 +148,7 @@ impl TestLog {
     }
 }
 
-/// The vectors: a receipt, and what the checks must say of it and of altered copies.
+/// The test vectors: a receipt, and the expected results for it and for altered copies.
 fn vectors() -> Value {
     let log = log();
     let good = serde_json::to_value(log.receipt()).expect("JSON");
@@ -270,8 +270,8 @@ fn no_bit_of_a_receipt_can_be_flipped() {
     }
 }
 
-/// A signed checkpoint is one hash. Only the tiles above, or an older checkpoint, can tell where
-/// the events changed that were altered with the tree.
+/// A signed checkpoint is one hash. Only the tiles above, or an older checkpoint, can locate events
+/// that were altered together with the tree.
 #[test]
 fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
     let log = log();

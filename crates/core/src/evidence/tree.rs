@@ -1,4 +1,4 @@
-//! Merkle trees as in RFC 6962: hashes, roots, and proofs that a leaf is in a tree.
+//! Merkle trees as in RFC 6962: hashes, roots, and inclusion proofs.
 //!
 //! The hashes are kept in tiles, as in C2SP tlog-tiles. A tile of level 0 holds the hashes of 256
 //! leaves. A tile of the next level holds the roots of 256 tiles. So a proof needs few tiles,
@@ -11,7 +11,7 @@ use std::{
 
 use sha2::{Digest, Sha256};
 
-/// A SHA-256.
+/// A SHA-256 digest.
 pub type Hash = [u8; 32];
 
 /// The base-2 logarithm of a full tile's width.
@@ -71,7 +71,7 @@ fn subtrees(leaves: Range<u64>) -> impl Iterator<Item = Node> {
     })
 }
 
-/// The root over some subtrees, of which each is larger than the next.
+/// The root over subtrees of strictly decreasing size.
 fn join(subtrees: &[Hash]) -> Hash {
     let root = subtrees.iter().copied().rev().reduce(|right, left| node_hash(&left, &right));
     root.unwrap_or_else(|| Sha256::digest([]).into())
@@ -89,8 +89,7 @@ pub fn root_of(row: &[Hash]) -> Hash {
     }
 }
 
-/// The root that a proof leads to. None if the proof has another length than the tree's size
-/// demands.
+/// The root that a proof leads to. `None` if the proof's length is wrong for the tree's size.
 pub fn root_from_proof(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Option<Hash> {
     if index >= size {
         return None;
@@ -104,7 +103,7 @@ pub fn root_from_proof(leaf: Hash, index: u64, size: u64, path: &[Hash]) -> Opti
     })
 }
 
-/// Some tiles of a tree.
+/// A subset of a tree's tiles.
 #[derive(Clone, Debug, Default)]
 pub struct Tiles(pub BTreeMap<TileId, Vec<Hash>>);
 
@@ -145,7 +144,7 @@ fn locate((height, index): Node) -> (TileId, Range<usize>) {
     ((level, start >> TILE_HEIGHT), first..first + (1 << above))
 }
 
-/// The end of a tree that grows: the last tile of each level, which is never full.
+/// The right edge of a growing tree: the last tile of each level, which is never full.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Frontier {
     size: u64,
@@ -153,7 +152,7 @@ pub struct Frontier {
 }
 
 impl Frontier {
-    /// The ids of the tiles at the end of a tree. A level whose tiles are all full has none.
+    /// The ids of the tiles on the right edge of a tree. A level whose tiles are all full has none.
     pub fn tile_ids(size: u64) -> Vec<TileId> {
         let levels =
             (0..u64::BITS / TILE_HEIGHT).map(|level| (level, size >> (TILE_HEIGHT * level)));
@@ -163,7 +162,7 @@ impl Frontier {
             .collect()
     }
 
-    /// The end of a tree. None if a tile is missing or too short.
+    /// Loads the right edge of a tree. `None` if a tile is missing or too short.
     pub fn new(size: u64, tiles: &Tiles) -> Option<Self> {
         let mut rows = Vec::new();
         for (level, index) in Self::tile_ids(size) {
@@ -229,7 +228,7 @@ mod tests {
         (0..count).map(|n| leaf_hash(&n.to_be_bytes())).collect()
     }
 
-    /// Around the widths of tiles, where mistakes would be.
+    /// Sizes around the tile boundaries, where bugs are most likely.
     const SIZES: [u64; 12] = [1, 2, 3, 7, 8, 255, 256, 257, 511, 700, 65_536, 66_000];
 
     #[test]

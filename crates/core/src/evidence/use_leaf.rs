@@ -25,7 +25,7 @@ pub struct UseLeaf<'a> {
     pub id: Uuid,
     pub workspace_id: Cow<'a, str>,
     pub action: Cow<'a, str>,
-    /// The principal whose budget it was.
+    /// The principal whose budget was charged.
     pub actor: Cow<'a, str>,
     pub budget: Cow<'a, str>,
     pub amount: Amount,
@@ -66,8 +66,8 @@ impl UsePrivate<'_> {
     }
 }
 
-/// The texts of a use, from the columns of its event. `erased_hash` is the hash that `erase` kept
-/// of the private part.
+/// The serialised parts of a use, from the columns of its event. `erased_hash` is the hash that
+/// `erase` kept of the private part.
 ///
 /// `None` if the service and `erase` never write such columns. Otherwise anybody could replace the
 /// context and claim that the old one was erased.
@@ -130,7 +130,7 @@ pub fn texts(
 #[derive(Debug)]
 pub struct VerifiedUse {
     pub leaf: UseLeaf<'static>,
-    /// `None` if it was erased or cut from the file.
+    /// `None` if it was erased or removed from the file.
     pub private: Option<UsePrivate<'static>>,
 }
 

@@ -1,7 +1,7 @@
-//! Reads the TOML files that people write. Reading stops at the first typo; semantic errors are
+//! Parses hand-written TOML files. Parsing stops at the first typo, but semantic errors are
 //! collected and reported together.
 //!
-//! No message repeats a value: a secret may stand in the wrong place.
+//! Messages never include a value, because it could be a misplaced secret.
 
 use std::{fmt, ops::Range};
 
@@ -18,13 +18,13 @@ pub struct FileError {
 }
 
 impl fmt::Display for FileError {
-    /// On one line, whatever characters an unknown key has.
+    /// Always a single line, whatever characters an unknown key contains.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {}", self.line, Sentence(&self.message))
     }
 }
 
-/// Reads a file into a type that denies unknown fields. A file that may be cut off is refused.
+/// Parses a file into a type that denies unknown fields. A file that may be truncated is rejected.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
     if text.ends_with('\n') {
         return parse(text).map_err(|error| vec![error]);
@@ -37,7 +37,8 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
     toml::from_str(text).map_err(|error| {
         let offset = error.span().map_or(0, |span| span.start);
         let message = without_value(error.message());
-        // No error repeats the value, so it needs the key. A secret in its place has other letters.
+        // Errors omit the value, so they must name the key. A secret in the key's position would
+        // contain other characters.
         let before = text.get(..offset).and_then(|before| before.rsplit('\n').next());
         let key = before.and_then(|before| Some(before.split_once('=')?.0.trim()));
         let is_key = |key: &&str| {
@@ -52,11 +53,11 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
     })
 }
 
-/// Turns a table into a type. The error names the key.
+/// Deserialises a table. The error names the key.
 pub fn convert<T: DeserializeOwned>(table: toml::Table) -> Result<T, String> {
     table.try_into().map_err(|error: toml::de::Error| {
         let message = without_value(error.message());
-        // Only its text has the key, on the last line.
+        // The key appears only in the formatted error, on its last line.
         match error.to_string().trim_end().rsplit_once("\nin `") {
             Some((_, key)) => format!("{}: {message}", key.trim_end_matches('`')),
             None => message,
@@ -85,7 +86,7 @@ fn without_value(message: &str) -> String {
     format!("expected {expected}")
 }
 
-/// Collects the errors of a text.
+/// Collects the errors in a file.
 #[derive(Debug)]
 pub struct FileErrors<'t> {
     text: &'t str,
@@ -97,7 +98,7 @@ impl<'t> FileErrors<'t> {
         Self { text, errors: Vec::new() }
     }
 
-    /// Adds an error at a byte range of the text.
+    /// Adds an error at a byte range of the file.
     pub fn add(&mut self, span: &Range<usize>, message: impl Into<String>) {
         self.errors
             .push(FileError { line: line_at(self.text, span.start), message: message.into() });
@@ -107,7 +108,7 @@ impl<'t> FileErrors<'t> {
         self.errors.is_empty()
     }
 
-    /// All errors in the order of their lines, if there are any.
+    /// Fails with all errors, sorted by line, if there are any.
     pub fn finish(mut self) -> Result<(), Vec<FileError>> {
         self.errors.sort_by_key(|error| error.line);
         if self.errors.is_empty() { Ok(()) } else { Err(self.errors) }

@@ -1,10 +1,10 @@
-//! Durations as people write them in files: "90d", "1h 30m". A day has 24 hours.
+//! Human-readable durations: "90d", "1h 30m". A day is 24 hours.
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 use serde::{Deserialize, Deserializer, de::Error};
 
-/// Reads a duration. It refuses months and years, which have no fixed length. The error does not
-/// repeat the text.
+/// Parses a duration. Months and years are rejected because they have no fixed length. The error
+/// does not include the input.
 pub fn parse(text: &str) -> Result<SignedDuration, String> {
     let span: Span =
         text.parse().map_err(|_| "must be a duration, such as 15m or 90d".to_owned())?;
@@ -14,7 +14,7 @@ pub fn parse(text: &str) -> Result<SignedDuration, String> {
     })
 }
 
-/// Reads the duration of a key in a file.
+/// Deserialises a duration field.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SignedDuration, D::Error> {
     HumanDuration::deserialize(deserializer).map(|HumanDuration(duration)| duration)
 }

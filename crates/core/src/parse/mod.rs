@@ -1,4 +1,4 @@
-//! Readers of what people write in files and on command lines.
+//! Parsers for hand-written files and command-line values.
 
 pub mod document;
 pub mod duration;

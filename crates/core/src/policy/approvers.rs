@@ -1,5 +1,5 @@
-//! Whether there are enough approvers. Only a policy that names all of them can tell: a group may
-//! have any number of members.
+//! Checks whether there are enough approvers. This is only possible if the policy names all of
+//! them, because a group may have any number of members.
 
 use std::collections::BTreeSet;
 
@@ -41,8 +41,8 @@ impl Policy {
         })
     }
 
-    /// The principals and the groups that the policy lets approve a request, without its requester
-    /// and those who have approved. `path` is its workspace and the ancestors.
+    /// The principals and the groups that the policy lets approve a request, excluding its
+    /// requester and anyone who has already approved. `path` is its workspace and the ancestors.
     pub fn remaining_approvers(
         &self,
         approval: &Approval,
@@ -66,8 +66,9 @@ impl Policy {
         (principals.filter(would_count).collect(), bindings.flat_map(|one| &one.groups).collect())
     }
 
-    /// The actions that need all of their named approvers, and how many these are. So a request
-    /// waits in vain if one of them is the requester. `None` stands for unlisted actions.
+    /// The actions that need all of their named approvers, with the number of approvers. Such a
+    /// request can never be approved if one of them is the requester. `None` stands for unlisted
+    /// actions.
     pub fn quorums_of_all(&self) -> Vec<(Option<&Action>, u32)> {
         let listed = self.actions().iter().map(|(action, rule)| (Some(action), rule));
         let gates_others = self.unlisted_actions() == UnlistedActions::Gate;
@@ -115,7 +116,8 @@ mod tests {
         file::parse(&text).unwrap()
     }
 
-    /// A request of a principal, and after a space the person for whom it asks.
+    /// Builds a request from a principal, optionally followed by a space and the person it acts
+    /// for.
     fn request(requester: &str) -> Approval {
         let (principal, person) = requester.split_once(' ').unwrap_or((requester, ""));
         Approval::example().with_request(|request| {

@@ -13,7 +13,7 @@ pub(super) struct BindingIndex {
     by_principal: HashMap<Principal, Vec<usize>>,
     by_group: HashMap<Principal, Vec<usize>>,
     approver_sets: Vec<ApproverSet>,
-    /// Indices of approver sets. `None` is the key of those for all namespaces.
+    /// Indices of approver sets. The key `None` is for those that cover all namespaces.
     approver_sets_by_namespace: HashMap<Option<Namespace>, Vec<usize>>,
 }
 
@@ -57,7 +57,7 @@ impl BindingIndex {
         index
     }
 
-    /// The principals that are named as approvers of an action, possibly with repeats. `None` if
+    /// The principals that are named as approvers of an action, possibly with duplicates. `None` if
     /// groups are approvers, too.
     pub(super) fn named_approvers(
         &self,
@@ -74,7 +74,7 @@ impl BindingIndex {
 
 impl Policy {
     /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. A
-    /// distrusted principal has no approver's binding.
+    /// distrusted principal has no approver bindings.
     pub fn bindings_of(&self, principal: &Principal, groups: &[Principal]) -> Vec<usize> {
         let BindingIndex { by_principal, by_group, .. } = &self.binding_index;
         let of_groups = groups.iter().filter_map(|group| by_group.get(group));

@@ -1,4 +1,4 @@
-//! Cases in which an action has milder terms.
+//! Cases in which an action has less strict terms.
 
 use approval_api::names::{Principal, WorkspaceId};
 use serde::Serialize;
@@ -15,7 +15,7 @@ use crate::approval::{
     budget::{Amount, Budget, Charge},
 };
 
-/// A case in which an action has milder terms.
+/// A case in which an action has less strict terms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Case {
     pub when: Condition,
@@ -23,10 +23,10 @@ pub struct Case {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
     pub terms: CaseTerms,
-    /// For [`CaseTerms::Allow`]: the total up to which it allows.
+    /// For [`CaseTerms::Allow`]: the total up to which operations are allowed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub budget: Option<CaseBudget>,
-    /// At most that of the action.
+    /// No higher than the action's severity.
     #[serde(skip_serializing_if = "Severity::is_normal")]
     pub severity: Severity,
 }
@@ -34,12 +34,12 @@ pub struct Case {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CaseBudget {
     pub budget: Budget,
-    /// The context field that is added up. `None`: only calls count.
+    /// The context field that is summed. `None`: only calls are counted.
     pub sum: Option<String>,
 }
 
 impl CaseBudget {
-    /// `None` if the value is no [`Amount`]: a negative one would fill the budget up again.
+    /// `None` if the value is not an [`Amount`]. A negative value would refill the budget.
     fn charge(&self, context: &Map<String, Value>) -> Option<Charge> {
         let amount = match &self.sum {
             Some(member) => Amount::of(context.get(member)?.as_f64()?)?,
@@ -79,18 +79,18 @@ pub enum CaseMatch {
     Yes,
     /// Its condition is false, or its budget cannot count the operation.
     No,
-    /// Its condition is true, but the case allows only what its author has read. The context also
-    /// has these members.
+    /// Its condition is true, but the context also has these fields, which the case does not
+    /// mention. A case allows only what its author has considered.
     Unread(Vec<String>),
     /// The condition cannot be evaluated, for example because the workspace is unknown.
     Unknown,
 }
 
 impl Case {
-    /// The context fields of which the case says nothing. A case whose condition reads no
-    /// member is for every context.
+    /// The context fields that the case does not mention. A case whose condition reads no field
+    /// applies to every context.
     ///
-    /// The member `request` of a proxy stands for all that its route does not name.
+    /// For a proxied request, the field `request` holds everything that its route does not name.
     fn unread(&self, operation: &Operation, context: &Map<String, Value>) -> Vec<String> {
         match self.terms {
             CaseTerms::Allow => {}
@@ -109,9 +109,9 @@ impl Case {
 }
 
 impl Rule {
-    /// The first case without a budget that matches, and the charges of those with one before it.
-    /// If a condition cannot be evaluated, the action's own terms apply: a later one could be
-    /// milder.
+    /// The first matching case without a budget, and the charges of the budgeted cases before it.
+    /// If a condition cannot be evaluated, the action's own terms apply, because a later case could
+    /// be less strict.
     pub fn case(
         &self,
         operation: &Operation,

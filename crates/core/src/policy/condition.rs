@@ -1,8 +1,8 @@
 //! The conditions of a policy's cases, in CEL (Common Expression Language).
 //!
-//! CEL takes some mistakes for `false`: a string never equals a number, so `!=` would be true. A
-//! condition is therefore checked when the policy is read. It reads only what it may, and compares
-//! only values of one kind.
+//! CEL silently evaluates some mistakes to `false`: a string never equals a number, so `!=` would
+//! be true. Conditions are therefore type-checked when the policy loads. They may read only
+//! permitted fields, and compare only values of the same type.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 /// The string functions that conditions may use.
 const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 
-/// The kind of a context field that conditions read.
+/// The type of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MemberKind {
@@ -33,7 +33,7 @@ pub enum MemberKind {
 }
 
 impl MemberKind {
-    /// Whether a value is of this kind.
+    /// Whether a value has this type.
     pub fn matches(self, value: Option<&Json>) -> bool {
         match self {
             Self::Number => value.is_some_and(Json::is_number),
@@ -42,7 +42,7 @@ impl MemberKind {
         }
     }
 
-    /// The word in the file.
+    /// The keyword in the policy file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Number => "number",
@@ -52,7 +52,7 @@ impl MemberKind {
     }
 }
 
-/// The members that the conditions of an action read.
+/// The context fields that an action's conditions read.
 pub type Members = BTreeMap<String, MemberKind>;
 
 /// A checked condition.
@@ -66,19 +66,19 @@ pub struct Condition {
     pub reads_path: bool,
 }
 
-/// What conditions read.
+/// The inputs of a condition.
 pub struct ConditionInputs<'a> {
     pub workspace: &'a WorkspaceId,
-    /// The workspace and all above it. `None`: the tree does not know the workspace.
+    /// The workspace and its ancestors. `None` if the workspace is not in the tree.
     pub path: Option<&'a [WorkspaceId]>,
     pub context: &'a Map<String, Json>,
 }
 
 impl Condition {
-    /// Reads a condition. The error says what is wrong with it.
+    /// Parses and checks a condition. The error describes the problem.
     pub fn parse(text: &str, members: &Members) -> Result<Self, String> {
         let program = CEL.compile(text).map_err(|why| {
-            // The error's own text can repeat what was written.
+            // The parser's own message can quote the input.
             let column = why.errors.first().map_or(0, |error| error.pos.1);
             format!("is not valid CEL: see character {column}")
         })?;
@@ -92,7 +92,7 @@ impl Condition {
         Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path })
     }
 
-    /// The condition as CEL understands it.
+    /// The parsed CEL expression.
     pub(super) fn expression(&self) -> &IdedExpr {
         self.program.expression()
     }
@@ -103,7 +103,7 @@ impl Condition {
     }
 
     /// Whether the condition is true. `None` if it cannot be evaluated, for example because the
-    /// tree does not know the workspace.
+    /// workspace is not in the tree.
     pub fn holds(&self, inputs: &ConditionInputs<'_>, members: &Members) -> Option<bool> {
         if self.reads_path && inputs.path.is_none() {
             return None;
@@ -111,7 +111,7 @@ impl Condition {
         let text = |text: &str| Value::String(Arc::new(text.to_owned()));
         let read = members.keys().filter_map(|name| {
             let value = match inputs.context.get(name)? {
-                // As google.protobuf.Struct has them.
+                // All numbers are doubles, as in google.protobuf.Struct.
                 Json::Number(number) => Value::Float(number.as_f64()?),
                 Json::String(member) => text(member),
                 Json::Bool(member) => Value::Bool(*member),
@@ -155,10 +155,10 @@ impl Serialize for Condition {
 /// The type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ExprType {
-    /// A number with decimals, as all numbers of a context.
+    /// A floating-point number, like every number in a context.
     Number,
-    /// A number that the condition writes without decimals. It can be compared with a
-    /// [`ExprType::Number`], but CEL does not calculate with both.
+    /// An integer literal. It can be compared with a [`ExprType::Number`], but CEL does not allow
+    /// arithmetic that mixes the two.
     Integer,
     Text,
     Boolean,
@@ -190,7 +190,7 @@ impl fmt::Display for ExprType {
 /// Infers the type of each subexpression of a condition.
 struct TypeChecker<'a> {
     members: &'a Members,
-    /// The variable of the macro around the part.
+    /// The variable of the enclosing macro.
     item: Option<&'a str>,
     reads: BTreeSet<String>,
     reads_path: bool,
@@ -303,8 +303,8 @@ impl<'a> TypeChecker<'a> {
         }
     }
 
-    /// `path.exists(one, ...)` or `path.all(one, ...)`. A requester could stretch the time of a
-    /// macro within another.
+    /// `path.exists(one, ...)` or `path.all(one, ...)`. Nested macros would let a requester inflate
+    /// the evaluation time.
     fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<ExprType, String> {
         let ComprehensionExpr { iter_range, iter_var, accu_init, loop_step, .. } = macro_;
         if self.item.is_some() {
@@ -321,7 +321,7 @@ impl<'a> TypeChecker<'a> {
             return Err(format!("uses the reserved name {iter_var} as a macro variable"));
         }
         self.item = Some(iter_var);
-        // The first operand is the result so far.
+        // The first operand is the accumulator.
         let kinds = args.iter().skip(1).map(|one| self.kind(one)).collect::<Result<Vec<_>, _>>();
         self.item = None;
         match kinds?[..] {

@@ -38,7 +38,7 @@ use self::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Rule {
-    /// What the action does, in a few words. None: made of the action's name.
+    /// What the action does, in a few words. `None`: derived from the action's name.
     pub title: Option<Title>,
     /// The action's effect, for people to read.
     pub description: String,
@@ -47,11 +47,11 @@ pub struct Rule {
     pub severity: Severity,
     /// The quorum; at least 1.
     pub approvals_required: u32,
-    /// Groups, of each of which at least one person must approve. At most as many as the quorum.
+    /// Groups that must each provide at least one approval. No more than the quorum.
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub members: Members,
-    /// Cases with milder terms. The first that matches counts.
+    /// Cases with less strict terms. The first match wins.
     pub cases: Vec<Case>,
     /// How long a request may wait for a decision.
     pub pending_ttl: SignedDuration,
@@ -61,10 +61,10 @@ pub struct Rule {
     pub deny_cooldown: SignedDuration,
     /// When a pending request escalates to the next ancestor, counted from its creation.
     pub escalate_after: Vec<SignedDuration>,
-    /// Most pending approvals in a workspace.
+    /// Maximum number of pending approvals in a workspace.
     pub max_pending: u32,
-    /// Members that the context of a request must have, or paths such as `plan.summary`. Null and
-    /// blank text count as missing.
+    /// Fields, or paths such as `plan.summary`, that a request's context must have. Null and blank
+    /// strings count as missing.
     pub required_context: Vec<String>,
     /// Operations with the same workspace and the same values here form a series. All these fields
     /// are in `required_context`, too.
@@ -75,7 +75,7 @@ pub struct Rule {
     pub series: Option<Action>,
     /// Whether the requester must give a reason.
     pub require_reason: bool,
-    /// Whether `on_behalf_of` must mention a person of the policy.
+    /// Whether `on_behalf_of` must mention a person listed in the policy.
     pub require_known_person: bool,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
@@ -87,7 +87,7 @@ pub struct Rule {
     /// Lines of the context that contain one of these strings are marked, and never folded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub highlight: Vec<String>,
-    /// The members that hold amounts of money.
+    /// The fields that hold amounts of money.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub money: BTreeMap<String, Money>,
 }
@@ -96,7 +96,7 @@ pub struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Confirmation {
-    /// Have logged in a moment ago.
+    /// A recent login.
     Login,
 }
 
@@ -143,7 +143,7 @@ pub enum UnlistedActions {
 }
 
 impl UnlistedActions {
-    /// The word in the file.
+    /// The keyword in the policy file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",
@@ -153,7 +153,7 @@ impl UnlistedActions {
     }
 }
 
-/// A role. `auth::permissions` says which calls each role opens.
+/// A role. `auth::permissions` says which calls each role allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -163,12 +163,12 @@ pub enum Role {
     Approver,
     /// Reads.
     Viewer,
-    /// Changes the tree of workspaces, and reads.
+    /// Changes the workspace tree, and reads.
     Admin,
 }
 
 impl Role {
-    /// The word in the file.
+    /// The keyword in the policy file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Requester => "requester",
@@ -192,7 +192,7 @@ pub enum Selector<T> {
     Some(Vec<T>),
 }
 
-/// The word `*`.
+/// The literal `*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 pub enum Star {
     #[serde(rename = "*")]
@@ -243,7 +243,7 @@ pub struct Binding {
     /// The groups, `<authenticator>:<group>`.
     pub groups: Vec<Principal>,
     pub namespaces: Selector<Namespace>,
-    /// The workspaces, with all below them.
+    /// The workspaces, including their descendants.
     pub workspaces: Selector<WorkspaceId>,
     /// For approvers: the actions.
     pub actions: Selector<Action>,
@@ -262,15 +262,15 @@ impl Binding {
 /// Whether an operation needs an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
-    /// It does, on these terms, unless one of their budgets has room.
+    /// Approval is required on these terms, unless one of their budgets has room.
     Approval(Terms),
-    /// It does not: the action is not gated.
+    /// No approval is required, because the action is not gated.
     Nothing,
-    /// It does not: a case of the action allows it.
+    /// No approval is required, because a case allows the operation.
     Exempt,
 }
 
-/// A checked policy.
+/// A validated policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     actions: BTreeMap<Action, Rule>,
@@ -287,7 +287,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Makes a policy of checked parts. [`file::parse`] reads one from a file.
+    /// Builds a policy from validated parts. [`file::parse`] reads one from a file.
     fn new(
         actions: BTreeMap<Action, Rule>,
         defaults: Rule,
@@ -357,7 +357,7 @@ impl Policy {
         &self.bindings
     }
 
-    /// Which principals and names are one person, and whom the policy distrusts.
+    /// Which principals and names belong to one person, and which principals are distrusted.
     pub fn people(&self) -> &Arc<People> {
         &self.people
     }
@@ -373,17 +373,17 @@ impl Policy {
         &self.backends.default.routes
     }
 
-    /// The hosts whose addresses are links on the inbox page.
+    /// The hosts whose URLs become links on the inbox page.
     pub fn link_hosts(&self) -> &[String] {
         &self.link_hosts
     }
 
-    /// The extra step that an action demands for each decision.
+    /// The extra step that an action requires for each decision.
     pub fn confirmation(&self, action: &Action) -> Option<Confirmation> {
         self.rule(action).confirm
     }
 
-    /// Whether any action demands such a step.
+    /// Whether any action requires such a step.
     pub fn has_confirmations(&self) -> bool {
         self.actions.values().chain([&self.defaults]).any(|rule| rule.confirm.is_some())
     }
@@ -394,7 +394,7 @@ impl Policy {
     /// if the request lacks a context field, a reason, or a person in `on_behalf_of`, that
     /// the rule requires.
     ///
-    /// `path` is the workspace and all above it, if the tree knows it. Only some actions need it:
+    /// `path` is the workspace and its ancestors, if it is in the tree. Only some actions need it:
     /// see [`Policy::reads_path`].
     pub fn gating(
         &self,

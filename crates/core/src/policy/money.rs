@@ -7,7 +7,7 @@ use super::{Policy, context_fields};
 use crate::approval::Operation;
 
 impl Policy {
-    /// Each declared field with its amount for people: `("amount", "14.99 EUR")`.
+    /// Each declared field with its formatted amount: `("amount", "14.99 EUR")`.
     pub fn amounts(&self, operation: &Operation) -> Vec<(&str, String)> {
         let context = context_fields(operation);
         let fields = self.rule(&operation.action).money.iter();

@@ -51,7 +51,7 @@ impl Policy {
     }
 }
 
-/// Whether a context has something at a path. A member's own name can have dots, too.
+/// Whether a context has a value at a path. A field's own name can contain dots too.
 fn has(context: &Context, path: &str) -> bool {
     let at_path = || {
         let mut value = json::written(context.as_str().as_bytes()).ok()?;

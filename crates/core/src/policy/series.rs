@@ -24,7 +24,7 @@ impl Rule {
             let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));
             (path.clone(), at_path.or(context.get(path)).cloned().unwrap_or_default())
         };
-        // Paths can repeat a part of the context, so all together may be too large for one.
+        // Paths can overlap, so together they may exceed the size limit of a context.
         let part = Value::Object(paths.iter().map(member).collect());
         let part = Context::from_canonical(&approval_api::digest::canonical(&part).ok()?);
         Some(RequestHash::of(&operation.workspace_id, self.series_name(&operation.action), &part))

@@ -8,15 +8,15 @@ use crate::approval::Request;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// That of most actions.
+    /// The severity of most actions.
     #[default]
     Normal,
-    /// Its requests come first, and messages about them ring loudest.
+    /// Its requests are listed first, and their notifications have the highest priority.
     High,
 }
 
 impl Severity {
-    /// So that the digest of a policy without severities is that of older servers.
+    /// Keeps the digest of a policy without severities the same as on older servers.
     pub(super) fn is_normal(&self) -> bool {
         *self == Self::Normal
     }

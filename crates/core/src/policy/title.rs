@@ -13,13 +13,13 @@ use serde_json::Value;
 use super::{Policy, context_fields};
 use crate::approval::Operation;
 
-/// Stands for the workspace in a title.
+/// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
 
 /// Longest title in a policy.
 const MAX_TITLE_CHARS: usize = 100;
 
-/// Longest value in a title. Approvers find the whole value on the page.
+/// Maximum length of a value in a title. The page shows the complete value.
 const MAX_VALUE_CHARS: usize = 60;
 
 /// How much of a longer value's start is kept. The rest goes to its end, because commands and paths
@@ -32,13 +32,12 @@ const VALUE_START_CHARS: usize = 20;
 pub struct Title(String);
 
 impl Title {
-    /// The title of an action for which the policy has none: `rotate_keys` is "Rotate keys in
-    /// {workspace}".
+    /// The default title of an action: `rotate_keys` becomes "Rotate keys in {workspace}".
     pub fn of(action: &Action) -> Self {
         Self(format!("{} in {{{WORKSPACE_PLACEHOLDER}}}", words(action)))
     }
 
-    /// The title with places for the values, as in the policy.
+    /// The title with its placeholders, as in the policy.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -49,8 +48,8 @@ impl Title {
         names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
     }
 
-    /// The title of one operation. `name` writes a value within the sentence. Without `members`,
-    /// there is a `…` in place of each.
+    /// Renders the title of one operation, formatting values with `name`. Unless `members` is set,
+    /// each context field is replaced with `…`.
     fn render(
         &self,
         operation: &Operation,
@@ -107,13 +106,13 @@ impl Policy {
         self.title_with(operation, quoted)
     }
 
-    /// The same, where `name` writes a value within the sentence.
+    /// Like `title`, but formats values with `name`.
     pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
         let money = &self.rule(&operation.action).money;
         self.title_of(&operation.action).render(operation, money, name, true)
     }
 
-    /// The title for those who may not know the operation's parameters.
+    /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
         self.title_of(&operation.action).render(operation, &BTreeMap::new(), quoted, false)
     }
@@ -163,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    /// The title of an operation in `w1`, with and without its members.
+    /// The title of an operation in `w1`, with and without its context fields.
     fn titles(title: &str, workspace: &str, context: &Value) -> [String; 2] {
         let title = Title::try_from(title.to_owned()).expect("a title");
         let operation = Operation {

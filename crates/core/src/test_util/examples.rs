@@ -132,7 +132,7 @@ impl Approval {
         approval
     }
 
-    /// The same, with something else asked for.
+    /// A copy with a modified request.
     pub fn with_request(mut self, alter: impl FnOnce(&mut Request)) -> Self {
         alter(Arc::make_mut(&mut self.request));
         self
@@ -143,7 +143,7 @@ impl Approval {
         self.deadline() - 1.nanosecond()
     }
 
-    /// The first moment at which it has.
+    /// The first moment at which it has expired.
     pub fn deadline(&self) -> Timestamp {
         self.status.expire_time
     }
@@ -155,7 +155,7 @@ impl<T> Outcome<T> {
         self.events.iter().map(|event| event.kind).collect()
     }
 
-    /// The one thing that happened.
+    /// The only event, which must exist.
     pub fn only_event(&self) -> &Event {
         match self.events.as_slice() {
             [event] => event,

@@ -1,4 +1,4 @@
-//! The shared parts of the fuzz tests: unusual texts and numbers, damage to valid input, and a
+//! Shared helpers for the fuzz tests: unusual strings and numbers, mutations of valid input, and a
 //! runner that counts outcomes. Each test is next to the code that it tests, and checks more than
 //! that nothing panics.
 //!
@@ -21,8 +21,8 @@ const CASES_MULTIPLIER: u32 = 8;
 
 pub type CaseResult = Result<&'static str, TestCaseError>;
 
-/// Runs many cases and prints how often each outcome came. Each of `wanted` must come: otherwise
-/// the test never passed the first check.
+/// Runs many cases and prints how often each outcome occurred. Every outcome in `wanted` must
+/// occur, or the test never got past the first check.
 pub fn run<S: Strategy>(
     what: &str,
     wanted: &[&str],
@@ -50,7 +50,7 @@ pub fn run<S: Strategy>(
     }
 }
 
-/// Damage to some bytes.
+/// A mutation of a byte string.
 #[derive(Clone, Debug)]
 pub enum Mutation {
     FlipBit(Index, u8),
@@ -60,7 +60,7 @@ pub enum Mutation {
     Insert(Index, Vec<u8>),
 }
 
-/// Bytes that often break parsers of numbers, texts and lengths.
+/// Bytes that often break parsers of numbers, strings and lengths.
 const TRICKY_BYTES: &[&[u8]] = &[
     b"\0",
     b"\n",
@@ -89,7 +89,7 @@ const TRICKY_BYTES: &[&[u8]] = &[
     b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x7f",
 ];
 
-/// Up to four changes.
+/// Up to four mutations.
 pub fn mutations() -> impl Strategy<Value = Vec<Mutation>> {
     let at = any::<Index>;
     let inserted = prop_oneof![
@@ -107,12 +107,12 @@ pub fn mutations() -> impl Strategy<Value = Vec<Mutation>> {
     vec(mutation, 0..5)
 }
 
-/// Usually no change.
+/// Usually no mutation.
 pub fn few_mutations() -> impl Strategy<Value = Vec<Mutation>> {
     prop_oneof![3 => Just(Vec::new()), 1 => mutations()]
 }
 
-/// Applies the changes to some bytes.
+/// Applies the mutations to a byte string.
 pub fn mutate(bytes: &[u8], mutations: &[Mutation]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for mutation in mutations {
@@ -140,12 +140,12 @@ pub fn mutate(bytes: &[u8], mutations: &[Mutation]) -> Vec<u8> {
     bytes
 }
 
-/// Applies the changes to a text, and replaces invalid UTF-8 as client libraries do.
+/// Applies the mutations to a string, and replaces invalid UTF-8 as client libraries do.
 pub fn mutate_text(text: &str, mutations: &[Mutation]) -> String {
     String::from_utf8_lossy(&mutate(text.as_bytes(), mutations)).into_owned()
 }
 
-/// Valid names, invalid names, and texts at every limit of the API.
+/// Valid names, invalid names, and strings at every limit of the API.
 pub fn texts() -> impl Strategy<Value = String> {
     let good = ["default", "acme", "w1", "unlisted", "because", "alice", "tokens:alice"];
     let odd = [
@@ -220,7 +220,7 @@ pub fn json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
-        // JSON has no form for numbers that are not finite, so they become null.
+        // JSON cannot represent non-finite numbers, so they become null.
         numbers().prop_map(Value::from),
         texts().prop_map(Value::from),
     ];

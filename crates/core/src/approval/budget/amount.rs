@@ -10,10 +10,10 @@ const MAX_FRACTION_DIGITS: usize = 18;
 /// Enough for any sum that a budget allows.
 const MAX_INTEGER_DIGITS: usize = 21;
 
-/// The largest number of a context (RFC 7493, section 2.2).
+/// The largest number allowed in a context (RFC 7493, section 2.2).
 const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
-/// A decimal of 0 or more, with at most 18 digits after the point.
+/// A non-negative decimal with at most 18 decimal places.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Amount(BigDecimal);

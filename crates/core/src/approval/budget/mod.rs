@@ -1,4 +1,4 @@
-//! Budgets: a case allows operations up to a total, and approvers are asked beyond it.
+//! Budgets: a case allows operations up to a total, beyond which they need approval.
 
 use approval_api::{
     digest::Context,
@@ -21,15 +21,15 @@ const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
 pub struct Budget {
     /// Cases with the same name share a total.
     pub name: String,
-    /// The largest sum. `None`: only calls count.
+    /// The maximum total amount. `None`: only calls are counted.
     pub up_to: Option<Amount>,
-    /// The most calls.
+    /// The maximum number of calls.
     pub calls: u32,
     /// How long each use counts.
     pub within: SignedDuration,
 }
 
-/// The price of an operation in one budget.
+/// What an operation costs in one budget.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Charge {
     pub budget: Budget,
@@ -46,7 +46,7 @@ pub struct Usage {
     pub calls: u32,
     /// The time of the oldest.
     pub since: Option<Timestamp>,
-    /// When a backup was restored, if that was within the window. Nobody knows the lost uses.
+    /// When a backup was restored, if that was within the window. Uses since the backup are lost.
     pub restore_time: Option<Timestamp>,
 }
 
@@ -60,7 +60,7 @@ pub enum Limit {
     Calls,
     /// The budget counts as used up after a restore.
     Restore,
-    /// The operation was denied, revoked or ended by a stop: see [`block_start`].
+    /// The operation was denied, revoked or cancelled by a stop: see [`block_start`].
     Blocked,
     /// The principal has another over-budget request for the operation.
     OpenRequest,
@@ -77,9 +77,9 @@ pub struct Excess {
     pub limit: Limit,
     /// The total so far.
     pub used: Amount,
-    /// The largest total.
+    /// The maximum total.
     pub up_to: Amount,
-    /// The share of this operation.
+    /// The amount of this operation.
     pub amount: Amount,
     /// The time of the oldest use, or of the restore. `None`: nothing is used.
     pub since: Option<Timestamp>,
@@ -89,7 +89,7 @@ pub struct Excess {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AllowedEvent {
     pub workspace_id: WorkspaceId,
-    /// The principal whose budget it was.
+    /// The principal whose budget was charged.
     pub actor: Principal,
     /// The person or agent that it acted for.
     pub on_behalf_of: Option<OnBehalfOf>,
@@ -102,7 +102,7 @@ pub struct AllowedEvent {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Use {
-    /// UUIDv7, made like the id of an approval. No approval has the same.
+    /// A UUIDv7, generated like an approval id and distinct from all of them.
     pub id: Uuid,
     pub budget: String,
     /// As in [`Charge`].
@@ -113,7 +113,7 @@ pub struct Use {
     pub context: Context,
     /// The request hash of the operation, in hex.
     pub request_hash: String,
-    /// The attempt, if the caller named it.
+    /// The idempotency key, if the caller sent one.
     pub key: Option<IdempotencyKey>,
     /// When the use stops counting.
     pub end_time: Timestamp,
@@ -133,7 +133,7 @@ fn deserialize_context<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Con
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierUse {
     pub time: Timestamp,
-    /// Whether its operation is the one that is asked for now.
+    /// Whether it was for the same operation as the current call.
     pub is_same_operation: bool,
 }
 
@@ -168,7 +168,7 @@ impl Usage {
 }
 
 impl Charge {
-    /// Why the budget has no room for it. `None`: it has.
+    /// Why the charge exceeds the budget, or `None` if it does not.
     pub fn excess(&self, usage: &Usage) -> Option<Excess> {
         let Budget { name, up_to, calls, .. } = &self.budget;
         let [calls, used_calls, one] = &[*calls, usage.calls, 1].map(Amount::from);
@@ -192,7 +192,7 @@ impl Charge {
         Excess { budget, limit, used: zero(), up_to: zero(), amount: zero(), since: None }
     }
 
-    /// Whether a block that counts from `start` is still in force.
+    /// Whether a block that began at `start` is still active.
     pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
         now < after(start, self.budget.within.max(MIN_BLOCK_DURATION))
     }
@@ -207,7 +207,8 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
     match event.kind {
         EventKind::Denied => event.approval.status.cooldown_end,
         EventKind::Revoked => Some(event.time),
-        // A pending request that a stop ends is expired by the person who stopped it.
+        // When a stop cancels a pending request, the expiry's actor is the person who issued the
+        // stop.
         EventKind::Expired => event.actor.as_ref().map(|_| event.time),
         EventKind::Requested
         | EventKind::Escalated

@@ -1,5 +1,5 @@
 //! The effect of time on an approval: it expires, or escalates to the next ancestor of its
-//! workspace. Where there is none, the same people are reminded.
+//! workspace. If there is none, the same people are reminded.
 
 use approval_api::names::WorkspaceId;
 use jiff::Timestamp;
@@ -9,10 +9,10 @@ use super::{
     transition::{after, change, expire},
 };
 
-/// Expires an approval that is overdue. Escalates a pending one, once for each step that has
-/// passed. But it reminds nobody twice at once.
+/// Expires an overdue approval, or escalates a pending one once for each elapsed step. It never
+/// sends the same reminder twice at once.
 ///
-/// `path` is the approval's workspace and its ancestors, nearest first, as the tree is now.
+/// `path` is the approval's workspace and its ancestors, nearest first, in the current tree.
 pub fn apply(approval: &Approval, path: &[WorkspaceId], now: Timestamp) -> Vec<Event> {
     if approval.has_expired(now) {
         return vec![expire(approval, now)];
@@ -32,8 +32,8 @@ pub fn apply(approval: &Approval, path: &[WorkspaceId], now: Timestamp) -> Vec<E
     events
 }
 
-/// Escalates a pending approval to an ancestor, or reminds those of its own workspace. This changes
-/// neither its deadline nor its approvers.
+/// Escalates a pending approval to an ancestor, or reminds its own workspace's approvers. This
+/// changes neither its deadline nor its approvers.
 pub(super) fn escalate(approval: &Approval, to: &WorkspaceId, now: Timestamp) -> Event {
     let mut escalated = change(approval, EventKind::Escalated, None, now, |status| {
         status.escalated_to = Some(to.clone());
@@ -68,8 +68,8 @@ fn steps(request: &Request) -> impl Iterator<Item = Timestamp> {
     request.escalate_after.iter().map(|step| after(request.create_time, *step))
 }
 
-/// The ancestor above the last one that was notified. If the tree has changed and that one is no
-/// ancestor any more, escalation begins again at the parent. At the root, it is the root again.
+/// The next ancestor above the last one notified. If the tree has changed and that one is no longer
+/// an ancestor, escalation restarts at the parent. Once at the root, it stays there.
 fn next_workspace<'a>(approval: &'a Approval, path: &'a [WorkspaceId]) -> &'a WorkspaceId {
     let ancestors = path.get(1..).unwrap_or_default();
     let notified = approval.status.escalated_to.as_ref();

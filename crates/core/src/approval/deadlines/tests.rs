@@ -15,7 +15,7 @@ fn escalated_to_parent() -> Approval {
     notified
 }
 
-/// Whom the events address.
+/// The workspaces that the events are addressed to.
 fn notified(events: &[Event]) -> Vec<&str> {
     assert!(events.iter().all(|event| event.kind == EventKind::Escalated));
     events.iter().map(|event| event.workspace_id.as_str()).collect()

@@ -21,7 +21,7 @@ pub enum Allowance {
     Used(Box<AllowedEvent>),
     /// The same attempt has used it before.
     Replayed,
-    /// There is room, and the call only asks.
+    /// The budget has room, but the call consumes nothing.
     Unused,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn allow(
 }
 
 /// Why the first budget of a call does not allow it. An earlier refusal matters most to approvers,
-/// and then the figures.
+/// and the totals come second.
 pub(super) fn excess(
     call: &Require,
     inputs: &RequireInputs,

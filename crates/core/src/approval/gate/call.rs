@@ -15,14 +15,15 @@ use crate::approval::{
 /// The approval that a call may consume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consumes {
-    /// None. The call only asks approvers.
+    /// None. The call only requests approval.
     Nothing,
-    /// Any for the operation. Without one, it asks approvers.
+    /// Any approval for the operation. If there is none, the call requests one.
     #[default]
     Any,
-    /// This one. If it has ended, nobody is asked again: the operation may have run already.
+    /// Only this one. If it is closed, no new request is created, because the operation may already
+    /// have run.
     Only(Uuid),
-    /// None. The call follows this approval, and nobody is asked again if it has ended.
+    /// None. The call tracks this approval, and creates no new request if it is closed.
     NotYet(Uuid),
 }
 
@@ -61,7 +62,7 @@ pub struct Require {
     pub requester_alias: Option<Alias>,
     /// The reason, for approvers to read.
     pub reason: Text,
-    /// The attempt.
+    /// The idempotency key, which identifies the attempt.
     pub key: Option<IdempotencyKey>,
     /// The approval to consume.
     pub consumes: Consumes,
@@ -76,25 +77,25 @@ impl Require {
     }
 }
 
-/// Everything in the database that bears on a call. [`require`](super::require) needs a copy that
-/// was read under locks; [`join`](super::join) does not.
+/// All stored state that affects a call. [`require`](super::require) needs a copy that was read
+/// under locks; [`join`](super::join) does not.
 #[derive(Clone, Debug, Default)]
 pub struct RequireInputs {
     /// The approval that this caller consumed with the same idempotency key.
     pub consumed_with_key: Option<Approval>,
-    /// The latest denial of the same, whoever asked.
+    /// The latest denial of the same operation, for any requester.
     pub denial: Option<Approval>,
     /// The open approval for the same operation.
     pub open: Option<Approval>,
     /// The approval that the call names.
     pub named: Option<Approval>,
-    /// The stops that are about the workspace. Also those that are over, if `consumed_with_key` is
-    /// older.
+    /// The stops that cover the workspace, including resumed ones if `consumed_with_key` predates
+    /// them.
     pub stops: Vec<Stop>,
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
-    /// Pending approvals in the workspace that have not expired. If that is far from the limit,
-    /// approved ones count, too.
+    /// The number of unexpired pending approvals in the workspace. Well below the limit, the count
+    /// also includes approved ones.
     pub pending: u32,
     /// Denials of the same workspace and action in the last 24 hours.
     pub recent_denials: u32,
@@ -106,7 +107,7 @@ pub struct RequireInputs {
     /// The use of a budget by this caller with the same idempotency key.
     pub allowed_with_key: Option<EarlierUse>,
     /// The [start of the block](crate::approval::budget) that keeps budgets from allowing the
-    /// operation. The block may be over.
+    /// operation. The block may have expired.
     pub block_start: Option<Timestamp>,
     /// Whether the principal has an open over-budget request with the same denial hash, other than
     /// `open`. The batch derives this from its approvals.
@@ -117,7 +118,7 @@ pub struct RequireInputs {
 }
 
 impl RequireInputs {
-    /// Since when the operation is stale.
+    /// When the operation became stale.
     pub(super) fn replace_time(&self) -> Option<Timestamp> {
         self.continuation?.replace_time
     }
@@ -129,7 +130,7 @@ pub enum Permission {
     /// The approval was consumed for this attempt.
     Approved {
         approval: Approval,
-        /// Whether this repeats a lost response.
+        /// Whether this replays a lost response.
         replayed: bool,
     },
     /// A budget allows the operation.

@@ -1,5 +1,5 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or makes a new request. The order of the checks is: key, closed named approval, stop, denial,
+//! or creates a new request. The order of the checks is: key, closed named approval, stop, denial,
 //! open request, budget.
 
 use std::sync::Arc;
@@ -27,20 +27,21 @@ use crate::{
 mod allowance;
 mod call;
 
-/// How long the attempt that consumed an approval can repeat its call. A key that is reused by
+/// How long the attempt that consumed an approval can retry its call. A key that is reused by
 /// mistake must not become a standing permission.
 pub const REPLAY_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 
 /// A request within this time after a denial without a cooldown counts as its retry.
 const RETRY_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
-/// Most reasons that are recorded for one request. Models write a new one with each attempt.
+/// Maximum number of reasons recorded for one request. Language models write a new one on each
+/// attempt.
 const MAX_REASONS: usize = 5;
 
 /// Consumes, joins or creates. `new_id` is the id of a new approval or of a budget use.
 ///
-/// Verdicts are counted again before an approval is consumed: since it was given, the policy may
-/// have said that two principals are one person, or that an approver is distrusted.
+/// Verdicts are counted again before an approval is consumed: the policy may since have declared
+/// that two principals are one person, or that an approver is distrusted.
 pub fn require(
     call: &Require,
     inputs: &RequireInputs,
@@ -96,7 +97,7 @@ pub fn require(
         }
     }
     if call.consumes.named().is_some() {
-        // The approval has just ended.
+        // The approval has just been closed.
         let ended = events.last().map_or(State::Expired, |event| event.approval.state());
         return Outcome { events, answer: Err(Error::NotApproved(ended)) };
     }
@@ -110,7 +111,7 @@ pub fn require(
     create_request(call, inputs, new_id, now, events)
 }
 
-/// Whether a stop refuses a call, or ends its approval.
+/// Whether a stop refuses a call, or cancels its approval.
 pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
     let alias = call.requester_alias.as_ref();
     inputs.stops.iter().any(|stop| {
@@ -119,8 +120,8 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
     })
 }
 
-/// The answer to a call that changes nothing and meets no stop: the pending request it joins, or
-/// the denial it finds. None: the call needs [`require`], with locks held.
+/// Answers a call that changes nothing and is not affected by a stop, with the pending request that
+/// it joins or the denial that it finds. `None`: the call needs [`require`], with locks held.
 pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
     if inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some() {
         return None;
@@ -150,7 +151,7 @@ fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
     Permission::Pending(Approval { previous_denial, ..pending })
 }
 
-/// Whether approvers should see the reason of a call for the same.
+/// Whether a repeated call's reason should be added to the pending request.
 fn adds_reason(call: &Require, pending: &Approval) -> bool {
     let (first, further) = (&pending.request.reason, &pending.status.further_reasons);
     !call.reason.is_blank()
@@ -183,13 +184,13 @@ fn concerns(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People)
     stop.concerns(&requester, on_behalf_of.as_ref(), people)
 }
 
-/// Whether a stop ends the approval of a call.
+/// Whether a stop cancels a call's approval.
 fn ends(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
     stop.ends(open) && concerns_call_or_approval(stop, open, call, people)
 }
 
-/// Whether a stop concerns a call or its approval. The call may come without the alias with which
-/// the approval was requested.
+/// Whether a stop applies to a call or its approval. The call may lack the alias that the approval
+/// was requested with.
 fn concerns_call_or_approval(
     stop: &Stop,
     approval: &Approval,
@@ -227,8 +228,8 @@ fn answer_for_closed(
         return Some(Outcome::unchanged(Err(Error::ApprovalNotFound)));
     };
     let operation = &named.request.operation;
-    // During its cooldown a denial is shown to everybody who asks for the same, so they may name
-    // it.
+    // During its cooldown, a denial is returned to anyone who requests the same operation, so any
+    // of them may name it.
     let denial = in_cooldown(named, now);
     let answer = match denial.filter(|_| operation.denial_hash == call.operation.denial_hash) {
         Some(denial) => Ok(denial),
@@ -259,8 +260,8 @@ fn answer_for_key(
     Some(replayed.map(Permission::Allowed))
 }
 
-/// Answers an attempt that has consumed an approval already. A stop has ended all attempts before
-/// it, also once it is lifted.
+/// Answers an attempt that has already consumed an approval. A stop invalidates all earlier
+/// attempts, even after it is resumed.
 fn replay(
     call: &Require,
     consumed: &Approval,
@@ -289,10 +290,10 @@ fn replay(
     Ok(Permission::Approved { approval: consumed.clone(), replayed: true })
 }
 
-/// The denial that stands.
+/// The denial that still applies, if any.
 ///
-/// Behind a proxy, a denial covers more than the request that was denied. So an approver can
-/// approve another one after it.
+/// Behind a proxy, a denial covers more than the request that was denied, so an approver can still
+/// approve a different one afterwards.
 fn refusal(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
     let denial = inputs.denial.as_ref()?;
     let is_exception = |open: &Approval| {

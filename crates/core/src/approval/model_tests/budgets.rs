@@ -1,5 +1,5 @@
-//! Refunds that are exempt up to a budget, with keys, named approvals, a stop and a window that
-//! moves. The model checker tries every short order of steps, and a fuzz test long ones.
+//! Refunds that are exempt up to a budget, with keys, named approvals, a stop and a sliding window.
+//! The model checker tries every short sequence of steps, and a fuzz test long ones.
 
 use approval_api::digest::Context;
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -10,7 +10,7 @@ use crate::approval::{
     gate::Allowance,
 };
 
-/// The limits: a sum in tenths, which floating point would add up wrongly, and calls.
+/// The limits: a sum in tenths, which floating point would get wrong, and a number of calls.
 const MAX_TENTHS: u32 = 3;
 const MAX_CALLS: u32 = 2;
 const WINDOW: SignedDuration = SignedDuration::from_mins(10);
@@ -22,19 +22,19 @@ enum RefundStep {
         key: Option<&'static str>,
         consumes: Consumes,
     },
-    /// About the newest approval.
+    /// Decides the newest approval.
     Decide(Decision),
     Tick,
     StopOrResume,
 }
 
-/// The world, and what callers were told.
+/// The world, and the responses that callers received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct RefundState {
     world: World,
     /// The refunds that were executed without an approval.
     executed: Vec<(Timestamp, u32, Option<&'static str>)>,
-    /// The first promise that was broken.
+    /// The first invariant that was violated.
     violation: Option<&'static str>,
 }
 

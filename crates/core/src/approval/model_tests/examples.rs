@@ -1,4 +1,4 @@
-//! The parts of the models: calls, a stop, and the limit of the search.
+//! Building blocks for the models: calls, a stop and the search depth limit.
 
 use super::*;
 
@@ -47,9 +47,9 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
     }
 }
 
-/// How many steps may follow a state. It does not tell states apart: the search is breadth-first,
-/// so it finds each on its shortest path. With the checker's own limit, most of the time goes into
-/// successors of the last states, which it then drops.
+/// How many steps may follow a state. It is ignored when states are compared: the search is
+/// breadth-first, so it finds each on its shortest path. With the checker's own limit, most of the
+/// time goes into successors of the last states, which it then drops.
 #[derive(Clone, Copy, Debug, Eq)]
 pub(super) struct StepsLeft(pub(super) usize);
 

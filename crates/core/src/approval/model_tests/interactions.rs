@@ -1,8 +1,8 @@
 //! Budgets, series, denials and stops together, with several commands in a batch. Two versions of
 //! a service are deployed, and each principal's budget allows one deployment in its window.
 //!
-//! The model checker tries every short order of batches from several starting points, and a
-//! property test tries long ones. [`Observer`] judges the log.
+//! The model checker tries every short sequence of batches from several starting points, and a
+//! property test tries long ones. [`Observer`] checks the log.
 
 use std::sync::LazyLock;
 
@@ -47,7 +47,7 @@ static VERSIONS: LazyLock<[Operation; 2]> = LazyLock::new(|| {
     })
 });
 
-/// The version with a request hash, which is in hex.
+/// The version that has this hex request hash.
 pub(super) fn version_of(request_hash: &str) -> usize {
     usize::from(RequestHash::parse(request_hash) != Ok(VERSIONS[0].request_hash))
 }
@@ -61,7 +61,7 @@ enum Caller {
     OtherBackend,
     /// Always with the same idempotency key.
     WithKey,
-    /// The same, after a reload has removed the budget.
+    /// Like `WithKey`, after a reload has removed the budget.
     WithKeyAndNoBudget,
 }
 
@@ -80,7 +80,7 @@ enum Call {
     Lift(usize),
     Revoke(usize),
     Withdraw(usize),
-    /// Ends an approval that is older than the stop.
+    /// Cancels an approval that predates the stop.
     Sweep(usize),
     Deadlines(usize),
 }
@@ -129,7 +129,7 @@ impl System {
             (StopOrResume, None) => self.world.stop = Some(stop_of_everything(self.world.now)),
             (StopOrResume, Some(stop)) => {
                 stop.is_lifted = true;
-                // Requests with the very time of a stop count as older than it.
+                // A request with exactly the stop's timestamp counts as older than the stop.
                 self.world.now += SignedDuration::from_secs(1);
             }
         }
@@ -167,7 +167,8 @@ impl System {
         Require { operation, terms, ..call }
     }
 
-    /// The approval and the command of a call. `None`: it is no such call, or makes no sense now.
+    /// The approval index and the command for a call. `None` if the call is not a command, or does
+    /// not apply in this state.
     fn command(&self, call: Call) -> Option<(usize, Command)> {
         let (alice, reason) = (Actor::example("alice"), Text::empty());
         let decide = |by, decision, last_run| Command::Decide {
@@ -278,7 +279,7 @@ impl System {
 /// The search from one starting point.
 struct Search {
     start: System,
-    /// Something that the search must reach, or it proves little.
+    /// A state that the search must reach, or it proves little.
     goal: fn(&System) -> bool,
 }
 

@@ -1,6 +1,6 @@
 //! Explores every sequence of steps up to a depth: one operation, two attempts to execute it, the
 //! logins of three people (one of them the requester), the background jobs, a clock that passes
-//! every deadline, and lost responses. Each state is checked against the core.
+//! every deadline, and lost responses. Each state is checked against the core rules.
 
 use std::{
     collections::BTreeSet,
@@ -50,9 +50,9 @@ struct Approvals {
     required: u32,
     /// The principals that try to approve.
     approvers: &'static [&'static str],
-    /// Whether somebody of a group must approve, in which only alice is.
+    /// Whether an approval is required from a group whose only member is alice.
     needs_group: bool,
-    /// Whether somebody stops everything for a while, once.
+    /// Whether a single temporary stop of everything can occur.
     stops: bool,
     /// The call of each attempt.
     calls: Vec<Require>,
@@ -377,7 +377,7 @@ impl Model for Approvals {
             always(
                 "an approval that a call names is consumed, or nobody is asked",
                 |model, current| {
-                    // With the key of an attempt, which may have used another.
+                    // Uses the key of an attempt, which may have consumed a different approval.
                     current.world.approvals.iter().all(|named| {
                         let consumes = Consumes::Only(named.id());
                         let call = Require { consumes, ..model.calls[0].clone() };

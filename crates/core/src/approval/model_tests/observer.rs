@@ -30,7 +30,7 @@ struct ObservedRequest {
     end_time: Timestamp,
     /// How many runs there were when its operation was first requested.
     runs_before: usize,
-    /// Whether its operation has run since, and nothing else while it was open after that.
+    /// Whether its operation has since run, with no other run after that while it was open.
     is_superseded: bool,
     is_marked_stale: bool,
     /// Its approvers, each with the number of runs that they had seen.
@@ -44,7 +44,7 @@ pub(super) struct Observer {
     /// For each version: the end of its cooldown, and of its block from budgets.
     cooldown_end: [Option<Timestamp>; 2],
     block_end: [Option<Timestamp>; 2],
-    /// The first rule that was broken.
+    /// The first rule that was violated.
     pub(super) violation: Option<&'static str>,
 }
 
@@ -233,7 +233,7 @@ impl Observer {
                 *block_end = Some(end + DAY).max(*block_end);
             }
             (EventKind::DenialLifted, _) => {
-                // Another denial of the same may still be in force.
+                // Another denial of the same operation may still apply.
                 self.cooldown_end[before.version] = None;
             }
             (EventKind::Revoked, _) => *block_end = Some(now + DAY).max(*block_end),

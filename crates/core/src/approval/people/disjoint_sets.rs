@@ -5,7 +5,7 @@ pub(super) struct DisjointSets {
 }
 
 impl DisjointSets {
-    /// Each number starts in a set of its own.
+    /// Each number starts in its own set.
     pub(super) fn new(count: usize) -> Self {
         Self { parents: (0..count).collect() }
     }
@@ -27,7 +27,7 @@ impl DisjointSets {
 
     fn root(&mut self, mut number: usize) -> usize {
         while self.parents[number] != number {
-            // Halving the path keeps later lookups short.
+            // Path halving keeps later lookups short.
             self.parents[number] = self.parents[self.parents[number]];
             number = self.parents[number];
         }

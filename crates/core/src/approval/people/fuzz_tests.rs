@@ -47,7 +47,7 @@ fn alias() -> impl Strategy<Value = Alias> {
     text().prop_filter_map("invalid", |text| Alias::parse(text).ok())
 }
 
-/// Every listed name, also cut off and joined with other text. Random names would seldom match.
+/// Every listed name, also truncated and joined with other text. Random names would seldom match.
 fn names_near(people: &People, other: &str) -> Vec<OnBehalfOf> {
     let near = people.listed.iter().flat_map(Person::names_and_principals).flat_map(|name| {
         let start = name.split(['@', '+']).next().unwrap_or(name);

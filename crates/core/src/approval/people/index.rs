@@ -10,7 +10,7 @@ use crate::approval::{
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PeopleIndex {
-    /// The indices of people, by each folded form in which a rule compares their names and
+    /// The indices of people, keyed by every folded form in which the rules compare names and
     /// principals.
     by_key: HashMap<String, Vec<usize>>,
     /// The names of all people.

@@ -1,4 +1,4 @@
-//! People: which principals and names belong to one person, and whether a text mentions somebody.
+//! People: which principals and names belong to one person, and whether a string mentions someone.
 //!
 //! A principal is an authenticated identity, such as `corp:alice`. One person may have several.
 //! Quorums and the rule against self-approval count people. Everything else, such as roles and the
@@ -15,13 +15,13 @@ use super::case_fold::{Words, fold, personal_part, without_mail_domains};
 mod disjoint_sets;
 mod index;
 
-/// Stands between the values of an issuer's `alias_claim`, if a token has several.
+/// Separates the values of an issuer's `alias_claim` when a token has several.
 const ALIAS_SEPARATOR: &str = "; ";
 
 /// The people that the policy lists, and the principals it distrusts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct People {
-    /// Principals and aliases are in one entry at most.
+    /// Each principal and alias appears in at most one entry.
     pub listed: Vec<Person>,
     /// Principals whose approvals do not count, for example because their credential was stolen.
     pub distrusted: Vec<Principal>,
@@ -29,7 +29,7 @@ pub struct People {
     index: PeopleIndex,
 }
 
-/// One person of the policy.
+/// A person listed in the policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
@@ -51,8 +51,8 @@ pub struct Actor {
     pub alias: Option<Alias>,
 }
 
-/// Writes the values of an issuer's `alias_claim` as one alias. Leaves out those that are no names,
-/// and those for which there is no room.
+/// Joins the values of an issuer's `alias_claim` into one alias. Skips values that are not valid
+/// names or would exceed the length limit.
 pub fn join_aliases(values: &[&str]) -> Option<Alias> {
     values.iter().fold(None, |joined: Option<Alias>, value| {
         let longer = match &joined {
@@ -81,23 +81,23 @@ impl Actor {
 }
 
 impl People {
-    /// The people of a policy.
+    /// Indexes the people of a policy.
     pub fn new(listed: Vec<Person>, distrusted: Vec<Principal>) -> Self {
         Self { index: PeopleIndex::new(&listed), listed, distrusted }
     }
 
-    /// Whether two actors are one person, as far as anybody can know: they share a name, and the
-    /// policy does not list them as different people.
+    /// Whether two actors appear to be the same person: they share a name, and the policy does not
+    /// list them as different people.
     pub fn are_same_person(&self, one: &Actor, other: &Actor) -> bool {
         one.principal == other.principal || self.resolve(one).may_be(&self.resolve(other))
     }
 
-    /// The number of people behind some actors.
+    /// The number of distinct people among the actors.
     pub fn count<'a>(&self, actors: impl IntoIterator<Item = &'a Actor>) -> usize {
         self.persons(actors).len()
     }
 
-    /// The people behind some actors: for each, the indices of their actors.
+    /// Groups actors by person, and returns the actor indices of each group.
     pub fn persons<'a>(&self, actors: impl IntoIterator<Item = &'a Actor>) -> Vec<Vec<usize>> {
         let actors: Vec<ResolvedActor> = actors.into_iter().map(|one| self.resolve(one)).collect();
         // Joins all pairs for which `may_be` holds, without comparing each pair.
@@ -121,8 +121,8 @@ impl People {
         persons.into_sets()
     }
 
-    /// Whether the policy lists the principal and the alias of an actor as different people. Nobody
-    /// knows who this is.
+    /// Whether the policy lists the principal and the alias of an actor as different people. If so,
+    /// its identity is ambiguous.
     pub fn is_contradictory(&self, actor: &Actor) -> bool {
         self.entries(actor).len() > 1
     }
@@ -142,7 +142,8 @@ impl People {
     }
 
     /// The listed people who may have one of these folded names, with their indices, in the order
-    /// of the policy. The caller must compare the names: there can be too many, but never too few.
+    /// of the policy. The caller must compare the names: there can be false positives, but no false
+    /// negatives.
     pub(super) fn candidates(
         &self,
         keys: impl IntoIterator<Item: AsRef<str>>,
@@ -165,9 +166,9 @@ impl People {
         ResolvedActor { principal: &actor.principal, listed, names }
     }
 
-    /// Whether a text mentions the person behind an actor, by any of their names. It may find too
-    /// many people, never too few: `dave` can mean `dave.miller@corp.example`. But the exact name
-    /// of one listed person means no other listed person.
+    /// Whether a string mentions the person behind an actor by any of their names. It can give
+    /// false positives but no false negatives: `dave` can mean `dave.miller@corp.example`. However,
+    /// the exact name of one listed person never matches another listed person.
     pub fn mentions(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let resolved = self.resolve(actor);
         let words = Words::of(text.as_str());
@@ -176,7 +177,8 @@ impl People {
             && !self.find_by_name(text.as_str()).is_some_and(is_another)
     }
 
-    /// Whether a text is exactly a name of an actor, and of nobody else whom the policy lists.
+    /// Whether a string is exactly one of an actor's names, and not that of any other listed
+    /// person.
     pub fn is_name_of(&self, text: &OnBehalfOf, actor: &Actor) -> bool {
         let name = fold(text.as_str());
         let own = [actor.principal.as_str(), actor.principal.subject()];
@@ -187,9 +189,9 @@ impl People {
         }
     }
 
-    /// Whether the target of a stop could be an actor. It errs towards yes, because nobody may lift
-    /// their own stop. But it ignores domains and paths, which all approvers may share: otherwise
-    /// nobody could lift the stop.
+    /// Whether the target of a stop could be an actor. It errs towards yes, because nobody may
+    /// resume their own stop. But it ignores domains and paths, which all approvers may share:
+    /// otherwise nobody could resume the stop.
     pub(super) fn may_mean(&self, target: &str, actor: &Actor) -> bool {
         let named = Principal::parse(target).map(|principal| Actor { principal, alias: None });
         let resolved = self.resolve(actor);
@@ -219,7 +221,7 @@ impl People {
         self.candidates([name]).filter(has_name).map(|(index, _)| index).collect()
     }
 
-    /// Whether a text mentions a listed person.
+    /// Whether a string mentions a listed person.
     pub fn mentions_listed(&self, text: &OnBehalfOf) -> bool {
         self.index.names.is_mentioned_in(&Words::of(text.as_str()))
     }
@@ -246,7 +248,7 @@ impl Person {
         aliases.chain(self.principals.iter().map(Principal::subject))
     }
 
-    /// The same, and the complete principals.
+    /// Like `names`, plus the full principals.
     pub(super) fn names_and_principals(&self) -> impl Iterator<Item = &str> {
         self.names().chain(self.principals.iter().map(Principal::as_str))
     }
@@ -256,7 +258,7 @@ impl Person {
     }
 }
 
-/// A name, folded, with and without its mail domain.
+/// A name, folded, with and without its email domain.
 fn spellings(name: &str) -> impl Iterator<Item = String> + use<> {
     let name = fold(name);
     let mailbox = name.rsplit_once('@').map(|(mailbox, _)| mailbox.to_owned());

@@ -4,7 +4,7 @@ fn actor(principal: &str) -> Actor {
     Actor { principal: Principal::parse(principal).unwrap(), alias: None }
 }
 
-/// A principal, and after a space the value of the `alias_claim`.
+/// Parses a principal, optionally followed by a space and the value of its `alias_claim`.
 fn actor_with_alias(text: &str) -> Actor {
     let (principal, name) = text.split_once(' ').unwrap_or((text, ""));
     Actor { alias: Alias::parse(name).ok(), ..actor(principal) }
@@ -105,7 +105,7 @@ fn the_exact_name_of_a_listed_person_means_no_other() {
     for text in ["dave.miller@corp.example", "DAVE MILLER", "corp:dave.miller@corp.example"] {
         assert!(!mentions(&people, text, "tokens:dave"), "{text}");
         assert!(mentions(&people, text, "corp:dave.miller@corp.example"), "{text}");
-        // Nobody has said that these are other people.
+        // The policy does not say that these are different people.
         assert!(mentions(&people, text, "other:dave"), "{text}");
         let alone = People::new(vec![miller.clone()], Vec::new());
         assert!(mentions(&alone, text, "tokens:dave"), "{text}");

@@ -1,4 +1,4 @@
-//! Stops: while one is in force, nothing that it concerns is allowed.
+//! Stops: while one is active, nothing in its scope is allowed.
 
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use super::{
 
 pub mod target;
 
-/// Stands for all workspaces of an organisation.
+/// The wildcard for all workspaces of a namespace.
 pub(crate) const EVERYWHERE: &str = "*";
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
@@ -23,16 +23,16 @@ pub const OWNER_AUTHENTICATOR: &str = "database";
 pub struct Stop {
     pub id: Uuid,
     pub namespace: Namespace,
-    /// The workspace, with all below it; or `*`.
+    /// The workspace and its descendants, or `*`.
     pub workspace_id: WorkspaceId,
     /// A principal, or a name in `on_behalf_of`. `None`: everybody.
     pub requester: Option<OnBehalfOf>,
-    /// The principals that have used this name as an alias. Their tokens can leave it out.
+    /// The principals that have used this name as an alias. Their tokens may omit it.
     pub users: Vec<Principal>,
     pub reason: Text,
     pub stopped_by: Principal,
     pub stop_time: Timestamp,
-    /// Whether it was lifted. Approvals that are older than it still end.
+    /// Whether it was resumed. Approvals that predate it are still cancelled.
     pub is_lifted: bool,
 }
 
@@ -44,30 +44,30 @@ pub struct StopEvent {
     pub workspace_id: WorkspaceId,
     /// As in [`Stop::requester`].
     pub requester: Option<OnBehalfOf>,
-    /// The [keys](Target::keys) of that name under the policy of the time, so that an audit can
-    /// check the stop's row. Empty if the event lifts the stop.
+    /// The [keys](Target::keys) of that name under the policy at that time, so that an audit can
+    /// check the stop's row. Empty if the event resumes the stop.
     pub aliases: Vec<String>,
     /// The reason of this event.
     pub reason: Text,
-    /// Whether the event lifts the stop.
+    /// Whether the event resumes the stop.
     pub resumes: bool,
     /// The principal that did it.
     pub actor: Principal,
     pub time: Timestamp,
 }
 
-/// Whether a workspace stands for all.
+/// Whether a workspace id is the wildcard.
 pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
     workspace.as_str() == EVERYWHERE
 }
 
-/// The id that stands for all workspaces.
+/// The wildcard id for all workspaces.
 pub fn everywhere() -> Result<WorkspaceId, String> {
     WorkspaceId::parse(EVERYWHERE)
 }
 
 impl Stop {
-    /// The event of its beginning.
+    /// The event that records the stop.
     pub fn event(&self) -> StopEvent {
         StopEvent {
             stop_id: self.id,
@@ -81,17 +81,17 @@ impl Stop {
         }
     }
 
-    /// Whether it is about all workspaces.
+    /// Whether it applies to all workspaces.
     pub fn is_everywhere(&self) -> bool {
         is_everywhere(&self.workspace_id)
     }
 
-    /// Whether it is about one requester in all workspaces.
+    /// Whether it applies to one requester in all workspaces.
     pub fn targets_requester_everywhere(&self) -> bool {
         self.is_everywhere() && self.requester.is_some()
     }
 
-    /// Whether it is about a requester: the calling principal, or the person in `on_behalf_of`.
+    /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.
     pub fn concerns(
         &self,
         requester: &Actor,
@@ -104,7 +104,7 @@ impl Stop {
         })
     }
 
-    /// Whether it is about the requester of an approval.
+    /// Whether it applies to the requester of an approval.
     pub fn concerns_request(&self, approval: &Approval, people: &People) -> bool {
         let request = &approval.request;
         let principal = request.operation.requested_by.clone();
@@ -112,20 +112,21 @@ impl Stop {
         self.concerns(&requester, request.operation.on_behalf_of.as_ref(), people)
     }
 
-    /// Whether it names an actor, as far as anybody can know. It may say so of too many.
+    /// Whether it may name an actor. False positives are possible.
     pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
         self.requester.as_ref().is_some_and(|name| {
             people.may_mean(&significant_name(name), actor) || self.concerns(actor, None, people)
         })
     }
 
-    /// Whether it ends an approval, which it concerns: the approval is older.
+    /// Whether it cancels an approval in its scope, which it does if the approval is open and
+    /// older.
     pub fn ends(&self, approval: &Approval) -> bool {
         approval.state().is_open() && self.is_newer_than(approval)
     }
 
-    /// Whether it began after the request. An approval that was used since then is newer: the stop
-    /// has ended all others.
+    /// Whether it began after the request. Any approval consumed since then is newer, because the
+    /// stop has cancelled all older ones.
     pub fn is_newer_than(&self, approval: &Approval) -> bool {
         approval.request.create_time <= self.stop_time
     }
@@ -140,7 +141,7 @@ impl StopEvent {
         if self.resumes { Self::RESUMED } else { Self::STOPPED }
     }
 
-    /// Whether an event of a kind lifts a stop. None: it is not about a stop.
+    /// Whether an event type resumes a stop. `None` if it is not a stop event.
     pub fn lifts(type_name: &str) -> Option<bool> {
         match type_name {
             Self::STOPPED => Some(false),
@@ -220,7 +221,7 @@ mod tests {
             "agent 7 of Alice",
             "matrix:@alice:acme.example",
         ] {
-            // A first name within a longer text does not mention "Alice Smith".
+            // A first name within a longer string does not mention "Alice Smith".
             let is_partial = stopped.starts_with("agent") || stopped.starts_with("matrix");
             for actor in ALICE.iter().filter(|actor| !(is_partial && actor.ends_with("Smith"))) {
                 assert!(bars(&People::default(), stopped, actor), "{stopped}: {actor}");
@@ -237,7 +238,7 @@ mod tests {
         };
         let listed = vec![person("Sam Jones", "corp:00u1"), person("kim", "k8s:system:sa:x")];
         let people = People::new(listed, Vec::new());
-        // `sam` reaches requests on behalf of "Sam Jones".
+        // `sam` matches requests on behalf of "Sam Jones".
         for stopped in ["corp:00u1", "sam jones", "sam"] {
             assert!(bars(&people, stopped, "corp:00u1"), "{stopped}");
             assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");

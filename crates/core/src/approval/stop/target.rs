@@ -1,6 +1,6 @@
 //! The target of a stop: the requesters that its name matches.
 //!
-//! This is narrower than [`People::mentions`]. A stop of `sam` must not end the work of
+//! This is narrower than [`People::mentions`]. A stop of `sam` must not cancel the work of
 //! `sam.jones`. But if `sam.jones` approves a request for `sam`, they could be one person.
 
 use approval_api::names::{OnBehalfOf, Principal};
@@ -10,7 +10,7 @@ use crate::approval::{
     people::{Actor, People, Person},
 };
 
-/// Join the parts of one name, as in `sam.jones`.
+/// Characters that join the parts of a name, as in `sam.jones`.
 const JOINERS: [char; 3] = ['.', '-', '_'];
 
 /// The principals and names that a stop's `requester` matches.
@@ -19,7 +19,7 @@ pub struct Target {
     /// Principals, folded. A subject with a colon looks like one, so each can also be a complete
     /// subject, such as `system:serviceaccount:prod:agent-7`.
     principals: Vec<String>,
-    /// Names and addresses that the stop has.
+    /// The names and addresses given in the stop.
     names: Vec<Name>,
     /// Other names of the same listed people.
     others: Vec<Name>,
@@ -28,7 +28,7 @@ pub struct Target {
     subjects: Vec<Name>,
 }
 
-/// A name or a mail address, folded.
+/// A name or an email address, folded.
 #[derive(Debug, PartialEq, Eq)]
 struct Name {
     /// The name, or the part before the `@`, without a tag.
@@ -38,8 +38,8 @@ struct Name {
 }
 
 impl Target {
-    /// Whom a name means: a principal, or a name as it stands in `on_behalf_of`. If it is a name of
-    /// somebody whom the policy lists, it means their other names, too.
+    /// Resolves a stop's name: a principal, or a name as it appears in `on_behalf_of`. If it
+    /// belongs to a person listed in the policy, their other names match too.
     pub fn new(name: &OnBehalfOf, people: &People) -> Self {
         let target = Self::written(name);
         let keys = target.principals.iter().chain(target.names.iter().map(|name| &name.mailbox));
@@ -63,7 +63,7 @@ impl Target {
         target
     }
 
-    /// Adds the other names of those people whom it means.
+    /// Adds the other names of the people that it matches.
     pub(in crate::approval) fn with_names_of<'a>(
         mut self,
         people: impl Iterator<Item = &'a Person>,
@@ -86,7 +86,7 @@ impl Target {
             || names.any(|name| self.names.iter().any(|own| own.is_same_as(&name)))
     }
 
-    /// Whether it means a requester: the calling principal, or the person in `on_behalf_of`.
+    /// Whether it matches a requester: the calling principal, or the person in `on_behalf_of`.
     pub fn reaches(&self, requester: &Actor, on_behalf_of: Option<&OnBehalfOf>) -> bool {
         let subject = normalize(requester.principal.subject());
         // `auth0|sam`, `CORP\sam` and `spiffe://corp.example/people/sam`.
@@ -99,7 +99,7 @@ impl Target {
             || on_behalf_of.is_some_and(|text| self.occurs_in(&normalize(text.as_str())))
     }
 
-    /// All names, of whatever source.
+    /// All names, from any source.
     fn all(&self) -> impl Iterator<Item = &Name> {
         self.names.iter().chain(&self.others).chain(&self.subjects)
     }
@@ -117,8 +117,8 @@ impl Target {
             || self.names.iter().chain(&self.others).any(|name| name.occurs_in(text))
     }
 
-    /// The keys by which the subjects are found that have used an alias of this name. Two names are
-    /// the same if a key of one is among the [`alias_keys`] of the other.
+    /// The keys for looking up the subjects that have used this name as an alias. Two names are the
+    /// same if a key of one is among the [`alias_keys`] of the other.
     pub fn keys(&self) -> Vec<String> {
         let keys = |Name { mailbox, domain }: &Name| match domain {
             Some(domain) => [mailbox.clone(), format!("{mailbox}@{domain}")],
@@ -134,7 +134,7 @@ pub(in crate::approval) fn lookup_keys(name: &str) -> [String; 2] {
     [Name::of(&name).mailbox, name]
 }
 
-/// The part of a stop's name that decides whom the stop reaches, folded.
+/// The part of a stop's name that determines what the stop matches, folded.
 pub(in crate::approval) fn significant_name(name: &OnBehalfOf) -> String {
     let text = normalize(name.as_str());
     significant_part(&text).unwrap_or(&text).to_owned()
@@ -147,7 +147,7 @@ fn significant_part(text: &str) -> Option<&str> {
     address.or_else(|| text.split_once(" (").map(|(before, _)| before))
 }
 
-/// The keys of the aliases that somebody uses: the address, and the same with any domain.
+/// The keys of an actor's aliases: the address itself, and the same mailbox at any domain.
 pub fn alias_keys(actor: &Actor) -> Vec<String> {
     let names = actor.aliases().map(|alias| Name::of(&normalize(alias)));
     let keys = names.flat_map(|Name { mailbox, domain }| match domain {
@@ -176,7 +176,7 @@ impl Name {
             && (is_missing || self.domain == other.domain)
     }
 
-    /// Whether it stands in a text as a whole word, with or without its domain.
+    /// Whether it appears in a string as a whole word, with or without its domain.
     fn occurs_in(&self, text: &str) -> bool {
         !self.mailbox.is_empty()
             && text.match_indices(&self.mailbox).any(|(start, found)| {
@@ -191,7 +191,7 @@ impl Name {
     }
 }
 
-/// Whether a name continues beyond one of its ends. `beyond` are the characters there, the nearest
+/// Whether a name continues past one of its ends. `beyond` yields the adjacent characters, nearest
 /// first.
 fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin: bool) -> bool {
     let next = beyond.next();
@@ -199,7 +199,7 @@ fn is_joined(end: Option<char>, mut beyond: impl Iterator<Item = char>, is_begin
     is_one_word(end, if joins { beyond.next() } else { next })
 }
 
-/// The domain of an address whose mailbox ends where a text begins, maybe with a tag.
+/// The domain of an address, given the text that follows its mailbox, which may start with a tag.
 fn domain(text: &str) -> Option<&str> {
     let (tag, rest) = text.split_once('@')?;
     let is_tag = tag.is_empty() || tag.starts_with('+') && !tag.contains(char::is_whitespace);
@@ -208,7 +208,7 @@ fn domain(text: &str) -> Option<&str> {
     (is_tag && !domain.is_empty()).then_some(domain)
 }
 
-/// A text, folded, with one space between its words.
+/// Folds a string and collapses white space to single spaces.
 fn normalize(text: &str) -> String {
     fold(text).split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn stop_matches_only_its_target() {
         let prod = "corp:spiffe://x.example/ns/prod/sa/default";
-        // A stop, those whom it reaches, and those whom it does not.
+        // A stop, the requesters that it matches, and those that it does not.
         let table: [(&str, &[&str], &[&str]); 9] = [
             (
                 "system:serviceaccount:prod:agent-7",

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::error::Error;
 
-/// A command on an approval that exists.
+/// A command on an existing approval.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// An approver's verdict.
@@ -31,15 +31,15 @@ pub enum Command {
         /// Why the approver can decide, as in [`Verdict::path`].
         path: Vec<WorkspaceId>,
         groups: Vec<Principal>,
-        /// A denial starts no cooldown, so the same can be requested again at once. Only somebody
-        /// who could approve may ask for that. An approval ignores it.
+        /// Denies without a cooldown, so the operation can be requested again immediately. Only
+        /// someone who could approve may set this. Ignored when approving.
         allow_retry: bool,
     },
     /// The requester withdraws a pending request, or gives back an unused approval.
     Withdraw { requester: Principal, reason: Text },
     /// An approver revokes an unused approval.
     Revoke { approver: Principal, reason: Text },
-    /// An approver ends the cooldown of a denial, so that the same can be requested again.
+    /// An approver lifts a denial's cooldown, so that the operation can be requested again.
     LiftDenial { approver: Actor, reason: Text },
     /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
     Report {
@@ -48,7 +48,7 @@ pub enum Command {
         result: OperationResult,
         detail: Text,
     },
-    /// Ends an open approval.
+    /// Cancels an open approval.
     End {
         /// The approver who stopped it. `None`: the database was restored.
         by: Option<Principal>,
@@ -59,7 +59,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it needs the confirmation that the policy demands for a decision.
+    /// Whether it needs the confirmation that the policy requires for a decision.
     pub fn needs_confirmation(&self) -> bool {
         match self {
             Self::Decide { .. } | Self::LiftDenial { .. } => true,
@@ -71,8 +71,8 @@ impl Command {
         }
     }
 
-    /// Whether it can lead to a permission. Then the service must know which person gives it, and
-    /// its rule must refuse the requester.
+    /// Whether it can lead to an operation being allowed. If so, the service must know which person
+    /// issues it, and its rule must reject the requester.
     pub fn can_permit(&self) -> bool {
         match self {
             Self::Decide { decision: Decision::Approve, .. } | Self::LiftDenial { .. } => true,
@@ -102,7 +102,7 @@ impl<T> Outcome<T> {
     }
 }
 
-/// Applies a command to an approval, by the people of the policy in force.
+/// Applies a command to an approval, using the people of the current policy.
 pub fn apply(
     approval: &Approval,
     command: &Command,
@@ -127,7 +127,8 @@ pub fn apply(
             allow_retry,
         } => {
             let Actor { principal, alias } = approver.clone();
-            // Somebody's credentials can name different groups. All that they have shown count.
+            // A person's credentials can carry different groups. All groups that they have
+            // presented count.
             let earlier = approval.status.verdicts.iter();
             let shown = earlier
                 .filter(|verdict| verdict.approver == principal && verdict.decision == *decision)
@@ -167,8 +168,8 @@ pub fn apply(
     }
 }
 
-/// Records a verdict. Everybody who may decide may deny, also their own request, but a
-/// requester cannot choose a denial without a cooldown.
+/// Records a verdict. Anyone who may decide may deny, even their own request, but a requester
+/// cannot choose a denial without a cooldown.
 fn decide(
     approval: &Approval,
     verdict: Verdict,
@@ -186,7 +187,7 @@ fn decide(
     if request_hash.is_some_and(|shown| shown != request.operation.request_hash) {
         return Err(Error::HashMismatch);
     }
-    // The other kind of denial is no repeat: its caller would rely on the wrong cooldown.
+    // The other kind of denial is not a retry: its caller would rely on the wrong cooldown.
     let is_other_denial =
         decision == Decision::Deny && approval.allows_retry() != cooldown.is_zero();
     if !is_other_denial && repeats(approval, &verdict, people) {
@@ -238,7 +239,7 @@ fn check_last_run(approval: &Approval, seen: Option<Timestamp>) -> Result<(), Er
 }
 
 /// Whether the same person has given the same verdict before, it still counts, and the new one adds
-/// no group that must approve.
+/// no required group.
 fn repeats(approval: &Approval, new: &Verdict, people: &People) -> bool {
     let counts = |verdict: &Verdict| {
         new.decision == Decision::Deny
@@ -291,7 +292,8 @@ fn revoke(
     Ok(Some(revoke_by(approval, Some(approver), Some(reason), now)))
 }
 
-/// The requester, and the person it asked for, cannot do this: they would ask again at once.
+/// Neither the requester nor the person it acted for may do this, because they could then ask again
+/// immediately.
 fn lift_denial(
     approval: &Approval,
     approver: &Actor,
@@ -339,8 +341,8 @@ fn report(
     Ok(Some(event))
 }
 
-/// Ends an open approval, because somebody has stopped it. Also after a restore: approvals may be
-/// open again that were used since the backup. Callers ask again.
+/// Cancels an open approval because of a stop, or after a restore, which can reopen approvals that
+/// were consumed since the backup. Callers must request them again.
 pub(super) fn end(
     approval: &Approval,
     by: Option<&Principal>,
@@ -358,8 +360,8 @@ pub(super) fn end(
     }
 }
 
-/// Revokes an unused approval because somebody has denied the same. None: the denial does not
-/// concern this approval.
+/// Revokes an unused approval because the same operation was denied. `None` if the denial does not
+/// apply to this approval.
 pub(super) fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
     let hash = |approval: &Approval| approval.request.operation.denial_hash;
     let is_same = hash(approval) == hash(&denial.approval) && approval.id() != denial.approval.id();
@@ -378,7 +380,7 @@ fn recount(approval: &Approval, people: &People, now: Timestamp) -> Option<Event
     is_short.then(|| revoke_uncounted(approval, now))
 }
 
-/// Revokes an approval because too few of its verdicts count under the policy now.
+/// Revokes an approval because too few of its verdicts count under the current policy.
 pub(super) fn revoke_uncounted(approval: &Approval, now: Timestamp) -> Event {
     revoke_by(approval, None, None, now)
 }
@@ -397,7 +399,7 @@ pub(super) fn revoke_by(
     close(approval, EventKind::Revoked, State::Revoked, by, reason, now)
 }
 
-/// Ends an approval that was neither denied nor consumed.
+/// Closes an approval that was neither denied nor consumed.
 fn close(
     approval: &Approval,
     kind: EventKind,
@@ -441,7 +443,7 @@ pub(super) fn change(
     }
 }
 
-/// A deadline. It is never later than the last possible time, in the year 9999.
+/// Computes a deadline, saturating at the maximum timestamp in the year 9999.
 pub(super) fn after(now: Timestamp, duration: SignedDuration) -> Timestamp {
     now.checked_add(duration).unwrap_or(Timestamp::MAX)
 }

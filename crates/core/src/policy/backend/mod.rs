@@ -38,7 +38,7 @@ pub struct Backend {
     /// The proxies that may name it.
     pub principals: Selector<Principal>,
     pub routes: Routes,
-    /// In observe mode, if anything is enforced: the same routes and tools, of which only the
+    /// In observe mode, if anything is enforced: a copy of the routes and tools in which only the
     /// enforced ones are gated.
     #[serde(skip)]
     pub(super) enforced: Option<Routes>,
@@ -50,13 +50,13 @@ impl Backend {
         self.name.as_ref().map_or("", BackendName::as_str)
     }
 
-    /// Whether the stops of a namespace apply to its ungated requests. If a route sets another
-    /// namespace than the backend's, an ungated request could belong to either.
+    /// Whether the stops of a namespace apply to its ungated requests. If a route sets a different
+    /// namespace from the backend's, an ungated request could belong to either.
     pub fn serves(&self, namespace: &Namespace) -> bool {
         self.namespace == *namespace || self.routes.gated_namespaces().contains(namespace)
     }
 
-    /// The namespaces that it [serves](Self::serves), possibly with a repeat.
+    /// The namespaces that it [serves](Self::serves), possibly with a duplicate.
     pub fn namespaces(&self) -> impl Iterator<Item = &Namespace> {
         [&self.namespace].into_iter().chain(self.routes.gated_namespaces())
     }

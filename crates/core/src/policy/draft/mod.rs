@@ -20,8 +20,8 @@ mod tests;
 mod tools;
 mod words;
 
-/// The most operations or tools in one draft. Nobody reviews more, and the time to load a policy
-/// grows with the square of its routes.
+/// Maximum number of operations or tools in one draft. Nobody would review more, and policy load
+/// time is quadratic in the number of routes.
 pub const MAX_OPERATIONS: usize = 5_000;
 
 /// Action names start with the backend's name, and need room for more.
@@ -31,7 +31,7 @@ const MAX_BACKEND_NAME_CHARS: usize = 32;
 pub struct Draft {
     /// TOML to append to a policy: one backend in observe mode, and its actions.
     pub text: String,
-    /// Problems that need a review, each on one line and safe to print. The text repeats them.
+    /// Problems that need a review, each on one line and safe to print. They also appear in `text`.
     pub warnings: Vec<String>,
     /// The number of routes or tools that need an approval.
     pub held: usize,
@@ -73,7 +73,8 @@ impl Class {
 }
 
 impl Entry {
-    /// Adds an operation that the policy cannot tell apart from this one. The stricter class wins.
+    /// Merges an operation that the policy cannot distinguish from this one. The stricter class
+    /// wins.
     fn merge(&mut self, other: Self) {
         self.summaries.extend(other.summaries);
         self.hide.extend(other.hide);

@@ -26,7 +26,7 @@ struct Operation<'a> {
     /// With the base path.
     path: String,
     definition: &'a Value,
-    /// Its own, and those of its path.
+    /// Its own parameters and those of its path item.
     parameters: Vec<&'a Value>,
 }
 
@@ -40,8 +40,8 @@ struct Route {
 /// Drafts a backend that allows `GET` and `OPTIONS`, and holds every other method. `base_path`
 /// replaces the one in the description.
 ///
-/// Fails if the document is no description, or has more than [`MAX_OPERATIONS`] operations, or none
-/// that a route can express. Errors are safe to print.
+/// Fails if the document is not an API description, or has more than [`MAX_OPERATIONS`] operations,
+/// or none that a route can express. Errors are safe to print.
 pub fn from_openapi(
     document: &Value,
     backend: &BackendName,
@@ -138,7 +138,7 @@ fn operations<'a>(
     Ok(operations)
 }
 
-/// The base path of the first of an operation, its path item and the document that has one.
+/// The base path from the operation, its path item or the document, whichever has one first.
 fn described_base_path(owners: [&Value; 3], warnings: &mut BTreeSet<String>) -> String {
     let mut servers = owners.iter().filter_map(|owner| owner["servers"].as_array()?.split_first());
     let Some((first, others)) = servers.next() else {
@@ -241,7 +241,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// Sorts routes by class, but keeps a route before each wider one that overlaps it.
+/// Sorts routes by class, but keeps a route before any broader route that overlaps it.
 fn ordered(mut routes: Vec<Route>, warnings: &mut Vec<String>) -> Vec<Entry> {
     routes.sort_by_cached_key(|route| (route.path.shapes(), route.method.clone()));
     let shapes: Vec<Vec<Shape>> = routes.iter().map(|route| route.path.shapes()).collect();

@@ -129,8 +129,8 @@ fn summaries(entry: &Entry) -> String {
     summaries.filter(|summary| !summary.is_empty()).map(|line| format!("# {line}\n")).collect()
 }
 
-/// A name that is not yet `taken`. A long one loses words after the first, because ids have their
-/// verb at the start or at the end.
+/// A name that is not yet `taken`. Long names drop words after the first, because operation ids
+/// have their verb at the start or at the end.
 fn action_name(backend: &BackendName, entry: &Entry, taken: &mut HashSet<String>) -> String {
     let room = MAX_ACTION_CHARS - COUNTER_CHARS - backend.as_str().len() - 1;
     let first = entry.name.first().map_or("call", String::as_str);

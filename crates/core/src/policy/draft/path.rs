@@ -1,4 +1,4 @@
-//! Turns the path of an OpenAPI operation into that of a route.
+//! Converts an OpenAPI path to a route's path.
 
 use std::{cmp::Reverse, collections::HashSet, fmt};
 
@@ -19,14 +19,14 @@ pub(super) enum Shape {
     Literal(String),
     /// The suffix and its length.
     Field(Reverse<usize>, String),
-    /// A last field that takes all further segments.
+    /// A final field that matches all remaining segments.
     Rest(Reverse<usize>, String),
 }
 
 impl RoutePath {
     /// `multi_segment`: the parameters whose values can contain slashes.
     pub(super) fn parse(path: &str, multi_segment: &[&str]) -> Result<Self, String> {
-        // Descriptions of AWS append the query that selects an operation, as in `/{Bucket}#cors`.
+        // AWS descriptions append the query that selects an operation, as in `/{Bucket}#cors`.
         let path = path.split(['#', '?']).next().unwrap_or_default();
         let path = path.strip_prefix('/').ok_or("the path does not start with a slash")?;
         let path = path.strip_suffix('/').unwrap_or(path);
@@ -60,7 +60,7 @@ impl RoutePath {
         }
     }
 
-    /// In the order of these, literal segments come before fields.
+    /// A sort key that puts literal segments before fields.
     pub(super) fn shapes(&self) -> Vec<Shape> {
         let segments = self.0.iter().zip(1..);
         segments.map(|(segment, number)| segment.shape(number == self.0.len())).collect()

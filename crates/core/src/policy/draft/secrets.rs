@@ -11,10 +11,10 @@ use serde_json::Value;
 use super::words;
 use crate::policy::routes::Source;
 
-/// The deepest field that is searched. Schemas can be recursive.
+/// Maximum search depth. Schemas can be recursive.
 const MAX_DEPTH: usize = 8;
 
-/// The most secrets below one schema. The ones closest to it are kept.
+/// Maximum number of secrets under one schema. The shallowest are kept.
 const MAX_SECRETS: usize = 64;
 
 /// Bounds the time for one document.
@@ -110,7 +110,7 @@ impl<'a> SecretFinder<'a> {
         None
     }
 
-    /// JSON pointers, without list indices: the gate hides a list on the way as a whole.
+    /// JSON pointers without list indices, because the gate hides any list along the path entirely.
     fn pointers(&mut self, schema: &'a Value, depth: usize) -> Result<Vec<String>, String> {
         let key = (ptr::from_ref(schema), depth);
         if depth == MAX_DEPTH {

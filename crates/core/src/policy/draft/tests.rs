@@ -270,7 +270,7 @@ fn read_only_tool_with_an_output_file_is_flagged() {
     assert_eq!(draft.warnings, ["snapshot is allowed, but sounds like a write"]);
 }
 
-/// Text that tries to leave its string, its comment or its line.
+/// Text that tries to break out of its string, comment or line.
 fn hostile_text() -> impl Strategy<Value = String> {
     let long = "Long".repeat(30);
     let parts = [

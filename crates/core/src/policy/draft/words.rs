@@ -1,4 +1,4 @@
-//! Guesses from words what an operation does. A guess never decides whether it is held.
+//! Guesses what an operation does from its wording. A guess never decides whether it is held.
 
 use super::Class;
 
@@ -12,7 +12,8 @@ const OTHER_WRITE_VERBS: &str = "create add update set edit write send cancel di
                                  stop restart reboot execute exec connect rotate approve reject \
                                  invite kick logout clear rename upload submit trigger";
 
-/// Playwright's server marks tools as read-only that overwrite the file in their `filename`.
+/// Playwright's server marks some tools as read-only even though they overwrite the file in their
+/// `filename`.
 const OUTPUT_WORDS: &str = "filename output save destination";
 
 fn is_in(list: &str, word: &str) -> bool {

@@ -16,7 +16,8 @@ use crate::{
     },
 };
 
-/// Most calls within a window. They are added up while all others of the organisation wait.
+/// Maximum number of calls within a window. They are summed while all other calls in the namespace
+/// wait.
 const MAX_CALLS: u32 = 10_000;
 
 #[derive(Clone, Deserialize)]

@@ -29,7 +29,7 @@ pub(super) struct CaseTable {
     budget: Option<Spanned<super::budgets::BudgetTable>>,
 }
 
-/// The cases. Terms that they do not set are those of the action, which are the strictest.
+/// Parses the cases. Unset terms default to the action's, which are the strictest.
 pub(super) fn cases(
     tables: &[CaseTable],
     members: &Members,
@@ -75,7 +75,7 @@ pub(super) fn cases(
         }
         let budget =
             budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), errors));
-        // A sum limits nothing if the context can have another amount beside it.
+        // A sum limits nothing if the context can contain a second amount.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
         if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
             let message = "a case with allow must not read path, or follow a case that does, because an \

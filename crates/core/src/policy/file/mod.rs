@@ -38,7 +38,7 @@ pub const BUILT_IN: &str = include_str!("built_in.toml");
 /// Longest duration in a rule.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 366);
 
-/// Most steps of an escalation.
+/// Maximum number of escalation steps.
 const MAX_ESCALATION_STEPS: usize = 16;
 
 /// The span of an error that concerns the whole file.
@@ -111,7 +111,7 @@ struct BindingTable {
     actions: Option<Selector<Action>>,
 }
 
-/// Reads a policy. Fails with the first syntax error, or with all semantic errors.
+/// Parses a policy. Fails with the first syntax error, or with all semantic errors.
 pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     let file: PolicyFile = document::read(text)?;
     let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
@@ -135,7 +135,7 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     let actions = rules(file.actions, &built_in, &defaults, &mut errors);
     budgets::check_shared(&actions, &mut errors);
     series::check_shared(&actions, &mut errors);
-    // A file that was cut off before this key must not allow everything.
+    // A file that was truncated before this key must not allow everything.
     let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
 
     if people.listed.is_empty()
@@ -187,8 +187,8 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
         .map_err(|message| vec![FileError { line: 1, message }])
 }
 
-/// The built-in actions that a policy does not list. It refuses them, or gates them as all unlisted
-/// actions.
+/// The built-in actions that a policy does not list. It refuses them, or gates them like any other
+/// unlisted action.
 pub fn unlisted_built_ins(policy: &Policy) -> Vec<Action> {
     let built_in = document::read::<PolicyFile>(BUILT_IN).ok().and_then(|file| file.actions);
     let names = built_in.into_iter().flatten().map(|(name, _)| name.into_inner());
@@ -215,7 +215,7 @@ fn listed(entries: Vec<Spanned<Person>>, errors: &mut FileErrors) -> Vec<Person>
 }
 
 /// The rules of the listed actions, or of the built-in ones if the file lists none. A built-in
-/// action keeps its words and its quorum if the file leaves them out.
+/// action keeps its wording and its quorum if the file omits them.
 fn rules(
     listed: Option<ActionTables>,
     built_in: &ActionTables,
@@ -339,7 +339,7 @@ impl RuleTable {
     }
 }
 
-/// The name of a host, without a port.
+/// A host name without a port.
 fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
     let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
     if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {

@@ -15,7 +15,7 @@ use crate::policy::{
     title::Title,
 };
 
-/// Each response about an approval searches its context for each string.
+/// Every response about an approval searches its context for each string.
 const MAX_HIGHLIGHTS: usize = 32;
 const MAX_HIGHLIGHT_CHARS: usize = 100;
 

@@ -176,7 +176,7 @@ impl GateTable {
             }
         }
         for member in rule.required_context.iter().chain(rule.members.keys()) {
-            // Of a path, such as `plan.summary`, the route sets the first member.
+            // For a path such as `plan.summary`, the route sets the first field.
             let first = member.split('.').next().unwrap_or_default();
             if member != REQUEST_FIELD
                 && ![member.as_str(), first].iter().any(|name| context.contains_key(*name))

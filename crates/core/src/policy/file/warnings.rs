@@ -9,8 +9,8 @@ use crate::{
     policy::{Policy, lint},
 };
 
-/// Parts of a valid policy that its author may not mean. `is_empty`: whether nobody can be in a
-/// group.
+/// Warns about parts of a valid policy that its author may not intend. `is_empty` returns whether a
+/// group cannot have any members.
 pub fn warnings(
     text: &str,
     policy: &Policy,

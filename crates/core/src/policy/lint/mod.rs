@@ -1,7 +1,8 @@
-//! Finds cases that do something else than their author seems to mean, for `policy check`.
+//! Finds cases that behave differently from what their author probably intended, for
+//! `policy check`.
 //!
-//! It tries operations with values around the constants of the conditions. So it can show an
-//! operation for each warning. It proves nothing: some mistakes stay unseen.
+//! It tries operations with values around the constants in the conditions, so each warning comes
+//! with an example. It is not exhaustive, and can miss mistakes.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +80,8 @@ impl<'a> Linter<'a> {
         self.reaches(&matching_cases(self.rule, trial), index)
     }
 
-    /// Whether a case is the first of some that match. Beyond a budget, the next one applies.
+    /// Whether a case is reached among the matching ones. When a budget is exhausted, the next case
+    /// applies.
     fn reaches(&self, matching: &[usize], index: usize) -> bool {
         let ends = |one: &&usize| **one == index || self.rule.cases[**one].budget.is_none();
         matching.iter().find(ends) == Some(&index)
@@ -104,7 +106,7 @@ impl<'a> Linter<'a> {
     fn shadowed(&self, index: usize) -> Option<String> {
         let mut matching = self.trials.iter().filter(|(_, matching)| matching.contains(&index));
         let (trial, first) = matching.next().map(|(trial, matching)| (trial, matching[0]))?;
-        // Of operations with more members, an earlier case allows none.
+        // An earlier `allow` case does not match operations with additional fields.
         let is_for_others = !self.rule.cases[first].when.reads.is_empty()
             && self.rule.cases[first].terms == CaseTerms::Allow
             && self
@@ -122,7 +124,7 @@ impl<'a> Linter<'a> {
 
     /// `amount <= 50` also matches -5000.
     fn missing_lower_bounds(&self, index: usize, case: &Case) -> Vec<String> {
-        // A budget counts nothing below 0.
+        // A budget does not count negative amounts.
         let sum = case.budget.as_ref().and_then(|budget| budget.sum.as_ref());
         let is_number = |name: &&String| self.rule.members.get(*name) == Some(&MemberKind::Number);
         let open = case
@@ -220,7 +222,7 @@ fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
     })
 }
 
-/// A case with `allow` that leaves out a member which each request has.
+/// An `allow` case that ignores a field that every request has.
 fn unread(rule: &Rule, case: &Case) -> Option<String> {
     let reads = &case.when.reads;
     if case.terms != CaseTerms::Allow || reads.is_empty() {

@@ -64,7 +64,7 @@ fn correct_case_gets_no_warning() {
     let small = "context.env == 'EUR' && context.amount > 0 && context.amount <= 20";
     for cases in [
         &[(small, 0), ("context.amount > 0 && context.amount <= 1000 && 'test' in path", 1)][..],
-        // The second is for operations with more members.
+        // The second is for operations with additional fields.
         &[(small, 0), (small, 1)],
         &[("context.amount < 0", 1)],
         &[("context.amount > -100 && context.amount < 100", 0)],

@@ -14,14 +14,14 @@ use crate::policy::{
     condition::{ConditionInputs, MemberKind, Members},
 };
 
-/// The most operations to try for an action.
+/// Maximum number of operations to try for an action.
 const MAX_TRIALS: u64 = 2_000;
 
-/// Spreads the operations evenly over all combinations, if there are more: 2^64 divided by the
-/// golden ratio.
+/// 2^64 divided by the golden ratio. Spreads the samples evenly when there are too many
+/// combinations to try.
 const SAMPLING_STRIDE: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// How much further than the largest constant the furthest numbers are.
+/// The most extreme numbers are this many times the largest constant.
 const EXTREME_VALUE_FACTOR: f64 = 100.0;
 
 /// A value that a condition can read.
@@ -29,7 +29,7 @@ const EXTREME_VALUE_FACTOR: f64 = 100.0;
 pub(super) enum Variable {
     Member(String),
     Workspace,
-    /// The workspaces above it.
+    /// The workspace's ancestors.
     Above,
 }
 
@@ -58,7 +58,7 @@ pub(super) fn variables(condition: &IdedExpr, found: &mut Variables) {
         Expr::Comprehension(macro_) => {
             found.entry(Variable::Above).or_default();
             if let Expr::Call(CallExpr { args, .. }) = &macro_.loop_step.expr {
-                // The first operand is the result so far.
+                // The first operand is the accumulator.
                 args.iter().skip(1).for_each(|part| variables(part, found));
             }
         }
@@ -109,7 +109,7 @@ pub(super) fn near_misses(variable: &Variable, constants: &Constants) -> Vec<Str
         let after = match text.chars().last() {
             None => Some("anything"),
             Some('/') if *variable != Variable::Workspace => Some("../etc"),
-            // Workspaces are often named so: `sandbox-1`.
+            // Workspaces often have such names: `sandbox-1`.
             Some(last) if *variable == Variable::Workspace && !last.is_alphanumeric() => None,
             Some(_) => Some("-eu"),
         };
@@ -200,7 +200,7 @@ impl Trial {
         self.0.get(variable).unwrap_or(&Value::Null)
     }
 
-    /// The workspaces above that of the operation.
+    /// The ancestors of the operation's workspace.
     pub(super) fn above(&self) -> Vec<&str> {
         let above = self.value(&Variable::Above).as_array();
         above.into_iter().flatten().filter_map(Value::as_str).collect()
@@ -224,7 +224,7 @@ impl Trial {
         members.collect()
     }
 
-    /// For people to read, as far as a condition reads it.
+    /// Describes the variables that a condition reads, for a warning.
     pub(super) fn describe(&self, read: &Variables) -> String {
         let context = self.context();
         let context = (!context.is_empty()).then(|| canonical(&Value::Object(context)));

@@ -8,7 +8,7 @@ use super::{
     form_fields::{Field, pairs},
 };
 
-/// The kind of a body, by its type.
+/// The kind of a body, according to its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BodyKind {
     Empty,
@@ -18,7 +18,7 @@ pub(super) enum BodyKind {
     Multipart,
     /// A type in which no backend looks for fields, such as an image.
     Other,
-    /// The type names two kinds, so backends disagree about it.
+    /// The content type names two kinds, so backends disagree about it.
     Mixed,
 }
 
@@ -26,18 +26,18 @@ pub(super) enum BodyKind {
 pub(super) struct Body<'a> {
     pub(super) kind: BodyKind,
     pub(super) bytes: &'a [u8],
-    /// The body, if it is JSON, whatever its type says.
+    /// The body if it is valid JSON, regardless of its content type.
     pub(super) json: Option<&'a RawValue>,
     /// The fields of a form.
     pub(super) form: Vec<Field>,
-    /// Whether we have all of it.
+    /// Whether we have the complete body.
     is_complete: bool,
     /// Set if the body is ambiguous: why backends may find different fields in it.
     pub(super) error: Option<&'static str>,
 }
 
 impl<'a> Body<'a> {
-    /// `max_bytes`: the most bytes of a body that the proxy sends.
+    /// `max_bytes` is the maximum body size that the proxy forwards.
     pub(super) fn read(request: &HttpRequest<'a>, max_bytes: usize) -> Self {
         let (bytes, is_partial) = (request.body, request.says_partial());
         let has_length = !is_partial && request.has_length();
@@ -47,7 +47,7 @@ impl<'a> Body<'a> {
             _ if bytes.is_empty() && has_length => (BodyKind::Empty, true),
             // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
             None if bytes.is_empty() && reads => (BodyKind::Empty, true),
-            // A message of gRPC begins with 0 or 1. Some backends read any `+json` as JSON.
+            // A gRPC message begins with 0 or 1. Some backends parse any `+json` as JSON.
             Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => {
                 (BodyKind::Mixed, false)
             }
@@ -80,13 +80,13 @@ impl<'a> Body<'a> {
             _ => Some("is ambiguous: send it uncompressed, in UTF-8 and with a Content-Type"),
         };
         let json = read.and_then(Result::ok).filter(|_| is_usual && kind != BodyKind::Mixed);
-        // A proxy that sends less than it could has sent everything.
+        // A body shorter than the proxy's limit was not truncated.
         let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
         let is_complete = has_length || has_end && request.header("content-length").is_none();
         Self { kind, bytes, json, form: form.unwrap_or_default(), is_complete, error }
     }
 
-    /// Refuses a part of a body. `is_needed`: also a body that the proxy has dropped.
+    /// Refuses a partial body. With `is_needed`, also refuses a body that the proxy has dropped.
     pub(super) fn check_complete(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
         let why = match sent {
             BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
@@ -104,7 +104,7 @@ impl<'a> Body<'a> {
         Err(Refusal::Incomplete(why.to_owned()))
     }
 
-    /// The members of JSON, whatever the type of the body says.
+    /// The JSON fields, regardless of the body's content type.
     pub(super) fn members(&self) -> Vec<Field> {
         let text = |value: &RawValue| json::text(value).unwrap_or_else(|| value.get().to_owned());
         let members = self.json.and_then(json::members).unwrap_or_default();
@@ -138,15 +138,14 @@ fn parts(form: &str) -> Option<Vec<Field>> {
     Some(fields)
 }
 
-/// Charsets in which the bytes of ASCII mean ASCII. In others, such as UTF-7, a string can hide a
-/// name.
+/// ASCII-compatible charsets. In others, such as UTF-7, a string can hide a name.
 const ASCII_CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
 
-/// The kind of a type in lower case, and whether all backends read the type in the same way. Some
+/// The kind of a lower-case content type, and whether all backends interpret it the same way. Some
 /// look for a word anywhere in it.
 fn kind(content_type: &str) -> (BodyKind, bool) {
     let has = |word: &str| content_type.contains(word);
-    // The letters `json` alone can stand in a random boundary, and in `application/grpc+json`.
+    // The bare letters `json` can appear in a random boundary, and in `application/grpc+json`.
     let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
     let json = if needs_slash { "/json" } else { "json" };
     let kinds = ["application/grpc", "multipart", "urlencoded", json];

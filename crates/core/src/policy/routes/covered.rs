@@ -14,13 +14,14 @@ use super::{
 const SECRET_HEADER_WORDS: [&str; 8] =
     ["token", "key", "secret", "auth", "pass", "cred", "sign", "session"];
 
-/// Bytes of the hash that stands for a hidden value. Nobody can try values without its key.
+/// Length in bytes of the hash that replaces a hidden value. It is keyed, so values cannot be
+/// guessed from it.
 const HIDDEN_HASH_BYTES: usize = 16;
 
-/// The text before the hash of a hidden value.
+/// The prefix of a hidden value's hash.
 const HIDDEN_PREFIX: &str = "hidden ";
 
-/// A text without the hashes that stand for hidden values.
+/// Strips the hashes of hidden values from a string.
 pub fn without_hidden_values(text: &str) -> String {
     let mut parts = text.split(HIDDEN_PREFIX);
     let mut visible = parts.next().unwrap_or_default().to_owned();
@@ -37,11 +38,11 @@ pub fn without_hidden_values(text: &str) -> String {
 
 /// The values that an approval leaves out of one part of a request, and those that it hides there.
 pub(super) struct Covered<'a> {
-    /// The names that lead to values that it does not cover.
+    /// The paths of values that the approval does not cover.
     pub(super) ignored: Vec<Vec<String>>,
-    /// The names that lead to values that nobody sees.
+    /// The paths of hidden values.
     pub(super) hidden: Vec<Vec<String>>,
-    /// The key of the hashes that stand for hidden values.
+    /// The HMAC key for hidden values.
     pub(super) key: Option<&'a hmac::Key>,
 }
 
@@ -51,7 +52,7 @@ impl Covered<'_> {
         self.ignored.is_empty() && self.hidden.is_empty()
     }
 
-    /// The text that stands for a hidden value.
+    /// The placeholder for a hidden value.
     pub(super) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
         let key = self.key.ok_or("has a value to hide, but proxy.hiding_key_file is not set")?;
         let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN_HASH_BYTES]);
@@ -115,8 +116,8 @@ impl Covered<'_> {
             let Some(field) = credentials::query_field(pair) else {
                 return self.hide_jwts(pair).map_err(|why| format!("{why}: the query"));
             };
-            // The text beside a semicolon is either part of the secret or another field, depending
-            // on the backend. So it is safe neither to show nor to hide.
+            // The text next to a semicolon is either part of the secret or another field, depending
+            // on the backend, so neither showing nor hiding it is safe.
             if pair.contains(';') {
                 return Err(format!(
                     "has a semicolon next to the query field {field}: separate fields with &, \
@@ -143,7 +144,7 @@ impl Covered<'_> {
     ) -> Result<String, String> {
         let mut shown = Vec::new();
         for pair in text.split('&') {
-            // Some backends begin another field after a semicolon.
+            // Some backends start a new field after a semicolon.
             let fields = pairs(pair);
             let is_ignored = |names: &Vec<String>| {
                 names.len() == 1 && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
@@ -178,7 +179,7 @@ impl Covered<'_> {
             return Ok(None);
         }
         let members = json::members(value);
-        // A list is hidden as a whole, because nobody knows which of its items it is.
+        // A list is hidden entirely, because we cannot know which item holds the secret.
         if hidden.iter().any(|names| names.is_empty() || members.is_none()) {
             return self.hide(compact()).map(|hidden| Some(Value::from(hidden).to_string()));
         }

@@ -1,4 +1,4 @@
-//! The fields of a query, a form or an object, as backends may find them.
+//! The fields of a query, a form or an object, as backends may parse them.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::approval::case_fold::fold;
 
-/// The name of a field, and its value as text.
+/// A field's name, and its value as a string.
 pub(super) type Field = (String, String);
 
 /// The fields of a query or a form. Some backends also separate them with `;`.
@@ -15,7 +15,7 @@ pub(super) fn pairs(text: &str) -> Vec<Field> {
     text.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()).into_owned()).collect()
 }
 
-/// Whether a backend may take two names for the same: some read `workspace-id[]` or
+/// Whether a backend may treat two names as equal: some read `workspace-id[]` or
 /// `model.WorkspaceId` as `workspace_id`.
 pub(super) fn is_field(one: &str, other: &str) -> bool {
     let last = |name: &str| name.rsplit('.').next().map(plain);
@@ -28,8 +28,8 @@ pub(super) fn matches_pattern(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(name == pattern, |prefix| name.starts_with(prefix))
 }
 
-/// The letters and digits of a name, up to the first `[` that is closed. Some backends end a name
-/// at U+0000, and read `[a]` as `a`.
+/// The letters and digits of a name, up to the first `[` that is closed. Some backends truncate a
+/// name at U+0000, and read `[a]` as `a`.
 pub(super) fn plain(name: &str) -> String {
     let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
     let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
@@ -37,8 +37,8 @@ pub(super) fn plain(name: &str) -> String {
     fold(name).chars().filter(|c| c.is_alphanumeric()).collect()
 }
 
-/// The member of an object. It is an error if a member has nearly the same name: backends disagree
-/// about which one counts.
+/// Looks up a field of an object. Fails if another field has nearly the same name, because backends
+/// disagree about which one counts.
 pub(super) fn member<'a>(
     members: &BTreeMap<String, &'a RawValue>,
     name: &str,
@@ -79,7 +79,7 @@ pub(super) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<Strin
     let of_member = |(name, value): (String, &RawValue)| {
         let through = pointers.iter().filter(|pointer| pointer[0] == name);
         let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
-        // An empty object can say something, so a pointer must lead to it or into it.
+        // An empty object can be meaningful, so a pointer must lead to it or into it.
         let rests = if below.is_empty() { vec![String::new()] } else { uncovered(value, &below) };
         let name = name.replace('~', "~0").replace('/', "~1");
         rests.into_iter().map(move |rest| format!("/{name}{rest}"))
@@ -87,7 +87,8 @@ pub(super) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<Strin
     members.into_iter().flat_map(of_member).collect()
 }
 
-/// How often a field stands in a value, at any depth. Backends disagree about which one counts.
+/// How many times a field occurs in a value, at any depth. Backends disagree about which one
+/// counts.
 pub(super) fn count(value: &RawValue, name: &str) -> usize {
     let items = json::items(value).unwrap_or_default();
     let members = json::members(value).unwrap_or_default();

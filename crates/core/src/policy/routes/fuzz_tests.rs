@@ -1,5 +1,5 @@
-//! Random spellings of requests, read by many imaginary backends. None of them may delete a
-//! workspace for a request that passed, or another workspace than the approved one.
+//! Random spellings of requests, interpreted by many simulated backends. None may delete a
+//! workspace for a request that was allowed, or a different workspace from the approved one.
 
 use percent_encoding::percent_decode_str;
 use proptest::{
@@ -104,18 +104,18 @@ const TYPES: &[&str] = &[
     "application/x-www-form-urlencoded; a=multipart",
 ];
 
-/// How a backend reads a request.
+/// How a backend interprets a request.
 #[derive(Clone, Copy, Debug)]
 struct Backend {
-    /// It finds its path behind other segments, such as the name of a script or a language.
+    /// It matches its path after leading segments, such as a script name or a language.
     drops_segments: bool,
     /// A proxy has removed the gate's first segment.
     lacks_prefix: bool,
     /// It runs one handler for all methods that can change something.
     runs_all_methods: bool,
-    /// How often it decodes the path before it looks for slashes.
+    /// How many times it decodes the path before splitting at slashes.
     decodes_early: usize,
-    /// How often it decodes each segment.
+    /// How many times it decodes each segment.
     decodes_late: usize,
     cuts_parameters: bool,
     turns_backslashes: bool,
@@ -321,7 +321,7 @@ fn check_recommendation(
     Ok(())
 }
 
-/// Fields that take `%25` and `%23`, and a suffix, beside the widest routes that allow.
+/// Fields that accept `%25` and `%23`, and a suffix, alongside the broadest `allow` routes.
 const ESCAPES_POLICY: &str = r#"
 [[routes]]
 request = "POST /keys/{+name}"

@@ -1,5 +1,6 @@
 //! Finds the few routes and tools that can matter for a request, so that its cost does not depend
-//! on the size of the policy. The index only rules routes out. The rules decide about the rest.
+//! on the size of the policy. The index only rules routes out. The rules still check every
+//! candidate.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -76,8 +77,8 @@ impl Routes {
         self.tools.get(*first)
     }
 
-    /// The routes that a backend may find in some reading of these paths, or in the name or value
-    /// of a field. They are in the order of the file.
+    /// The routes that a backend may match under some interpretation of these paths, or in the name
+    /// or value of a field. They are in the order of the file.
     pub(super) fn candidates<'r>(
         &self,
         paths: impl Iterator<Item = &'r Path<'r>>,

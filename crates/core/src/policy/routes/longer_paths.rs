@@ -1,5 +1,5 @@
 //! API descriptions seldom say which fields can hold slashes, as in `contents/docs/a.md`. A route
-//! that ends with `{path}` then misses requests that the backend gives to its handler.
+//! that ends with `{path}` then misses requests that the backend passes to its handler.
 
 use super::{GateRule, Route, Routes, Template};
 

@@ -1,6 +1,6 @@
 //! Decides whether an HTTP request needs an approval, by the routes and tools of the policy.
 //!
-//! Backends disagree about what an unusual request says. So the policy lists what may pass:
+//! Backends disagree about what an unusual request means, so the policy lists what may pass:
 //!
 //! 1. A request must match a route, and a call of an MCP server one of the tools.
 //! 2. An `allow` route matches the path of a gated route only if it has the same fixed segments.
@@ -72,14 +72,14 @@ pub const REQUEST_FIELD: &str = "request";
 const METHODS: [&str; 9] =
     ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE", "LINK", "UNLINK"];
 
-/// The configuration, as far as it concerns requests.
+/// The configuration that affects how requests are interpreted.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The paths of the MCP server.
     pub mcp: Vec<Template>,
     /// The longest body that the proxy sends.
     pub longest_body: usize,
-    /// The key of the hashes that stand for hidden values. `None`: nothing can be hidden.
+    /// The HMAC key for hidden values. `None`: nothing can be hidden.
     pub hiding_key: Option<hmac::Key>,
     /// The header in which the proxy names the user, in lower case.
     pub user_header: Option<String>,
@@ -87,7 +87,7 @@ pub struct Settings {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Routes {
-    /// In the order of the file: the first that matches a request counts.
+    /// In file order. The first match wins.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
     #[serde(skip)]
@@ -98,16 +98,16 @@ pub struct Routes {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Route {
     pub request: Template,
-    /// `None`: they pass without an approval.
+    /// `None`: its requests are allowed without approval.
     pub gate: Option<GateRule>,
 }
 
 /// A tool of an MCP server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Tool {
-    /// Its name, in which `*` stands for any text.
+    /// Its name, in which `*` matches any string.
     pub tool: String,
-    /// `None`: its calls pass without an approval.
+    /// `None`: its calls are allowed without approval.
     pub gate: Option<GateRule>,
 }
 
@@ -135,7 +135,7 @@ pub struct GateRule {
     pub require_reason: bool,
     /// The values that an approval does not cover.
     pub ignore: Vec<Source>,
-    /// The values that an approval covers and nobody sees.
+    /// The values that an approval covers but that are never shown.
     pub hide: Vec<Source>,
     /// Zero for a tool. It does not affect an approval's terms.
     #[serde(skip)]
@@ -149,11 +149,11 @@ pub struct GateRule {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Treatment {
-    /// It passes.
+    /// It is allowed.
     Ungated,
     /// It needs an approval.
     Gated(Box<GatedRequest>),
-    /// It does not pass.
+    /// It is refused.
     Refused(Refusal),
 }
 
@@ -165,14 +165,14 @@ pub struct GatedRequest {
     pub action: Action,
     /// Everything that the approval is bound to.
     pub context: Context,
-    /// A denial holds for all requests with this hash.
+    /// A denial applies to all requests with this hash.
     pub denial_hash: RequestHash,
     /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
     /// a request that has any. The sender chose their names, so escape them.
     pub unnamed: Vec<String>,
     /// As in [`Operation::is_ambiguous`].
     pub is_ambiguous: bool,
-    /// The request in short, for approvers.
+    /// A summary of the request, for approvers.
     pub reason: Text,
     /// How long the request waits for a decision if it is held.
     pub wait: Wait,
@@ -194,7 +194,7 @@ impl GatedRequest {
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// Backends may read it in different ways, or it lacks a value.
+    /// Backends may interpret it in different ways, or it lacks a value.
     Invalid(String),
     /// The proxy did not send the complete body.
     Incomplete(String),
@@ -203,7 +203,7 @@ pub enum Refusal {
 }
 
 impl Routes {
-    /// Whether the policy says anything about requests.
+    /// Whether there are no routes and no tools.
     pub fn is_empty(&self) -> bool {
         self.routes.is_empty() && self.tools.is_empty()
     }
@@ -254,11 +254,11 @@ impl Routes {
     }
 }
 
-/// A request, as the rules read it.
+/// A request, parsed for the rules.
 struct ParsedRequest<'a> {
     policy: &'a Routes,
     settings: &'a Settings,
-    /// The routes that a backend may find in the request, in the order of the file.
+    /// The routes that a backend may match for the request, in file order.
     routes: Vec<&'a Route>,
     /// The gated ones among them, and the paths of the MCP server.
     gates: Vec<&'a Template>,
@@ -271,7 +271,7 @@ struct ParsedRequest<'a> {
 }
 
 impl ParsedRequest<'_> {
-    /// The treatment, and the route and the tool call if the request has one meaning.
+    /// The treatment, plus the route and the tool call if the request is unambiguous.
     fn gating(&self) -> (Treatment, Option<&Route>, Option<ToolCall<'_>>) {
         let checked = match self.request.transport {
             Transport::Http => self.check(),
@@ -284,7 +284,7 @@ impl ParsedRequest<'_> {
         (self.treatment(route, call.as_ref()).unwrap_or_else(Treatment::Refused), route, call)
     }
 
-    /// Checks that the request has one meaning. Returns its route, and its call of a tool.
+    /// Checks that the request is unambiguous. Returns its route and its tool call.
     fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
         let route = self.route_unless_mcp()?;
         self.request.check_headers()?;
@@ -302,7 +302,7 @@ impl ParsedRequest<'_> {
         }
     }
 
-    /// Checks the body as far as it can matter. Returns its call of a tool.
+    /// Checks the parts of the body that can matter. Returns its tool call.
     fn check_body(
         &self,
         route: Option<&Route>,
@@ -357,7 +357,7 @@ impl ParsedRequest<'_> {
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
     }
 
-    /// Another gated route that a backend may take the path for. It would close the path to an
+    /// Another gated route that a backend may match for this path. It would close the path to an
     /// `allow` route with this template, so it must close it to a case, too.
     fn rival_gate(&self, template: &Template) -> Option<&Template> {
         let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
@@ -370,8 +370,8 @@ impl ParsedRequest<'_> {
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
     }
 
-    /// The route of the request. Every reading of the path must be allowed, or have the same gated
-    /// route and workspace.
+    /// The route of the request. Every interpretation of the path must be allowed, or have the same
+    /// gated route and workspace.
     fn route(&self) -> Result<&Route, Refusal> {
         let operation = |route: &Route, path: &Path<'_>| {
             let workspace = route.gate.as_ref()?.workspace_id.text(&route.request.fields(path));
@@ -388,7 +388,8 @@ impl ParsedRequest<'_> {
         all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
     }
 
-    /// The route of one reading, whether a backend takes encoded slashes for plain ones or not.
+    /// The route for one interpretation of the path, whether or not the backend decodes encoded
+    /// slashes.
     fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let route = self.find(path)?;
         let Route { request: template, gate } = route;
@@ -465,7 +466,7 @@ impl ParsedRequest<'_> {
         if !is_on_gated_path {
             return Ok(false);
         }
-        // In JSON, `method` is often a field of its own, for example of a webhook.
+        // In JSON, `method` is often an ordinary field, for example of a webhook.
         let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
         let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
         let methods = policy.index.gated_methods.iter().map(String::as_str).chain(METHODS);

@@ -1,4 +1,4 @@
-//! Makes an operation of a gated request. Its context is shown to approvers and covered by their
+//! Converts a gated request to an operation. Its context is shown to approvers and covered by their
 //! approval. Its denial hash says which other requests a denial covers.
 
 use std::borrow::Cow;
@@ -23,10 +23,10 @@ use super::{
 };
 use crate::approval::case_fold::fold;
 
-/// Most characters of the request's line in a reason.
+/// Maximum length of the request line in a reason, in characters.
 const MAX_REQUEST_LINE_CHARS: usize = 500;
 
-/// Context fields that a hash can replace if they make it too long.
+/// Context fields that are replaced by a hash if they make the context too long.
 const HASHABLE_FIELDS: [&str; 2] = ["arguments", "body"];
 
 /// The body of a request, or the arguments of a tool call.
@@ -34,7 +34,7 @@ const HASHABLE_FIELDS: [&str; 2] = ["arguments", "body"];
 struct Content {
     /// The context fields that bind it.
     bound: Map<String, Value>,
-    /// The same in one spelling, for denials.
+    /// The content in normalised form, for denials.
     plain: String,
 }
 
@@ -47,9 +47,9 @@ impl GateRule {
             .any(|(location, _)| location == Location::Body)
     }
 
-    /// The operation, in the words of the policy. `resolved`: the fields of the path when it is
-    /// fully decoded and cut at `#`, if that is another reading. `rival`: another gated route that
-    /// a backend may take the path for.
+    /// Builds the operation in the policy's terms. `resolved` has the path's fields after full
+    /// decoding and truncation at `#`, if that gives a different interpretation. `rival` is another
+    /// gated route that a backend may match for the path.
     pub(super) fn operation(
         &self,
         parts: &RequestParts<'_>,
@@ -87,7 +87,7 @@ impl GateRule {
         // Nor must the spelling of the path: `a`, `%2561` or `a%23b`.
         let path = resolved.unwrap_or(parts.path);
         for (name, source) in &self.context {
-            // Otherwise its run would leave the other requests of its series fresh.
+            // Otherwise its run would not make the other requests in its series stale.
             if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
                 return Err(format!(
                     "{name} identifies a series, but differs on backends that decode the path \
@@ -168,8 +168,8 @@ impl GateRule {
         Ok(line)
     }
 
-    /// The tool and its arguments. A named one stands in the context already, unless it changed
-    /// there.
+    /// The tool and its arguments. A named argument is already in the context, unless it was
+    /// altered there.
     fn of_call(
         &self,
         call: &ToolCall<'_>,
@@ -180,7 +180,7 @@ impl GateRule {
         let mut covered = self.covered(Location::Arguments, key);
         let mut plain = String::new();
         if let Some(arguments) = call.arguments {
-            // If the tool names arguments, a denial holds whatever the others are.
+            // If the tool names arguments, a denial applies regardless of the others.
             let is_named = |source: &Source| {
                 source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
             };
@@ -202,7 +202,7 @@ impl GateRule {
         Ok(Content { bound, plain })
     }
 
-    /// The body, with all that can change its meaning.
+    /// The body, with everything that can change its meaning.
     fn of_body(
         &self,
         parts: &RequestParts<'_>,
@@ -229,7 +229,7 @@ impl GateRule {
         let shown = match (body.kind, json, text) {
             (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
             (BodyKind::Form, _, Some(form)) if !covered.is_all() => Some(covered.form(form)?),
-            // Nobody can find the hidden value in it.
+            // The hidden value cannot be located in such a body.
             _ if !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
             (_, _, text) => text.map(str::to_owned),
         };
@@ -248,7 +248,7 @@ impl GateRule {
             _ => value.clone(),
         };
         let mut bound = Map::from_iter([(name.to_owned(), value.into())]);
-        // The same bytes can say something else as another type.
+        // The same bytes can mean something else under another content type.
         if !["application/json", "application/json; charset=utf-8"]
             .contains(&&*content_type.to_ascii_lowercase())
         {
@@ -273,7 +273,7 @@ impl GateRule {
         }
     }
 
-    /// The request's line, and the requester's reason.
+    /// The request line, and the requester's reason.
     fn reason(
         &self,
         parts: &RequestParts<'_>,
@@ -314,7 +314,7 @@ impl GateRule {
     }
 }
 
-/// The context. If the arguments or the body make it too long, their hash stands for them.
+/// The context. If the arguments or the body make it too long, their hash replaces them.
 fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<Context, String> {
     let with = |request: &Map<String, Value>| {
         let mut context = named.clone();

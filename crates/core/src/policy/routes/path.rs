@@ -1,5 +1,5 @@
-//! Parses a path into the readings that backends may give it. A path with any other ambiguity has
-//! no reading at all.
+//! Parses a path into its readings: the ways in which backends may interpret it. A path with any
+//! other ambiguity has no reading at all.
 
 use std::borrow::Cow;
 
@@ -7,15 +7,16 @@ use percent_encoding::percent_decode_str;
 
 use crate::approval::case_fold::fold;
 
-/// The most segments of a path. No resource lies deeper, and a template needs a bit for each.
+/// Maximum number of path segments. No real resource is deeper, and a template needs one bit for
+/// each.
 const MAX_SEGMENTS: usize = 63;
 
-/// How often a backend and its proxies may decode a path.
+/// How many times a backend and its proxies may decode a path.
 const MAX_DECODE_ROUNDS: usize = 3;
 
 type Segments<'a> = Vec<Cow<'a, str>>;
 
-/// A path, as a client has sent it.
+/// A path as the client sent it.
 pub(super) struct Path<'a> {
     pub(super) written: &'a str,
     /// The segments, decoded once. `None`: backends disagree about them.
@@ -48,8 +49,8 @@ impl<'a> Path<'a> {
         segments.filter(|(_, segment)| has_escape(segment)).map(|(at, _)| at)
     }
 
-    /// The path for a backend that takes an encoded slash for a plain one, except in the segments
-    /// that it `keeps`. `None`: the path has no encoded slash.
+    /// The path as seen by a backend that treats an encoded slash as a separator, except in the
+    /// segments that it `keeps`. `None` if the path has no encoded slash.
     pub(super) fn with_plain_slashes(&self, keeps: impl Fn(usize) -> bool) -> Option<Self> {
         let all = self.segments.as_ref().filter(|all| all.iter().any(|one| one.contains('/')))?;
         let all = all.iter().zip((0..).map(keeps));
@@ -58,12 +59,12 @@ impl<'a> Path<'a> {
         Some(Self::reading(self.written, parts.collect()))
     }
 
-    /// Whether a backend may find all words in the path, however it reads it.
+    /// Whether a backend may find all the words in the path under some interpretation.
     pub(super) fn may_hold<'w>(&self, mut words: impl Iterator<Item = &'w str>) -> bool {
         let text = (0..MAX_DECODE_ROUNDS).fold(self.written.to_owned(), |text, _| {
             percent_decode_str(&text).decode_utf8_lossy().into_owned()
         });
-        // Some backends know more encodings.
+        // Some backends support more encodings.
         text.contains(char::REPLACEMENT_CHARACTER)
             || text.contains("%u")
             || words.all(|word| fold(&text).contains(&fold(word)))
@@ -106,8 +107,8 @@ fn has_escape(segment: &str) -> bool {
 }
 
 /// The readings that differ from the first. Each proxy on the way may decode the path once more,
-/// and may take a decoded `#` for the start of a fragment. `None`: one of them is not plain, or the
-/// path is encoded more often than that.
+/// and may treat a decoded `#` as the start of a fragment. `None`: one of them is not plain, or the
+/// path is encoded more times than that.
 fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     if !first.iter().any(|segment| has_escape(segment)) {
         return Some(Vec::new());
@@ -146,7 +147,7 @@ fn without_fragment<'a>(reading: &Segments<'a>) -> Option<Segments<'a>> {
     Some(kept)
 }
 
-/// Whether a backend may take two names for the same.
+/// Whether a backend may treat two names as equal.
 pub(super) fn is_same(one: &str, other: &str) -> bool {
     one.eq_ignore_ascii_case(other)
         || !(one.is_ascii() && other.is_ascii()) && fold(one) == fold(other)
@@ -173,7 +174,7 @@ pub(super) fn is_name_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_' || c == '-'
 }
 
-/// Whether a name matches a pattern, in which `*` stands for any text.
+/// Whether a name matches a pattern, in which `*` matches any string.
 pub(in crate::policy) fn glob_matches(pattern: &str, name: &str) -> bool {
     let (pattern, name) = (fold(pattern), fold(name));
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };

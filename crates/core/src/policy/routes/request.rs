@@ -13,7 +13,8 @@ const PATH_HEADERS: [&str; 6] =
 const GATE_HEADERS: [&str; 5] =
     ["content-encoding", "content-length", "content-type", "idempotency-key", "x-approval-id"];
 
-/// A request, as a proxy received it. It cannot be printed, since its headers hold credentials.
+/// A request as a proxy received it. It is deliberately not printable, because its headers hold
+/// credentials.
 #[derive(Clone, Copy, Default)]
 pub struct HttpRequest<'a> {
     pub method: &'a str,
@@ -34,15 +35,15 @@ pub struct HttpRequest<'a> {
 pub enum Transport {
     #[default]
     Http,
-    /// The body is one line of an MCP client, and nothing else of the request counts. Only tools
-    /// apply to it, and no route.
+    /// The body is one line from an MCP client, and the rest of the request is ignored. Only tools
+    /// apply to it, not routes.
     McpStdio,
 }
 
-/// How much of a body a proxy has sent, by its own word.
+/// How much of the body the proxy claims to have sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BodySent {
-    /// As much as it sends of any body. The request must prove that this is all.
+    /// Up to the proxy's size limit. The request itself must prove that the body is complete.
     #[default]
     Body,
     /// The beginning.
@@ -53,7 +54,7 @@ pub enum BodySent {
     HeadersOnly,
 }
 
-/// Whether the name of a header or a field says that it replaces the method.
+/// Whether a header or field name indicates a method override.
 pub(super) fn names_method(name: &str) -> bool {
     let name = plain(name);
     let words = ["method", "override", "http", "x"];
@@ -61,7 +62,7 @@ pub(super) fn names_method(name: &str) -> bool {
         && words.iter().fold(name, |rest, word| rest.replace(word, "")).is_empty()
 }
 
-/// Whether some backends take a header for another one: CGI reads `x_user` as `x-user`.
+/// Whether some backends confuse a header with another: CGI reads `x_user` as `x-user`.
 pub fn is_cgi_alias(name: &str, own: &str) -> bool {
     let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };
     name.len() == own.len() && name != own && name.bytes().map(in_cgi).eq(own.bytes().map(in_cgi))
@@ -102,18 +103,18 @@ impl<'a> HttpRequest<'a> {
             || self.header(PARTIAL_BODY_HEADER).is_some_and(|partial| partial != "false")
     }
 
-    /// Whether the client's length proves that the body is complete, or that of a single gRPC
-    /// message.
+    /// Whether the client's content length, or the length prefix of a single gRPC message, proves
+    /// that the body is complete.
     ///
     /// The proxy's own header does not: without `with_request_body` in Envoy, it comes from the
     /// client.
     pub(super) fn has_length(&self) -> bool {
-        // Envoy does not pass on that a body comes in chunks. Its type announces it too.
+        // Envoy does not report that a body is chunked, but a content type also implies a body.
         let has_type = self.is(&["POST", "PUT", "PATCH"]) && self.header("content-type").is_some();
         match (self.header("content-length"), self.body) {
             (Some(length), body) => length.parse() == Ok(body.len()),
             (None, []) => !has_type && self.header("transfer-encoding").is_none(),
-            // A message of gRPC has a flag and its length before it.
+            // A gRPC message is prefixed with a flag and its length.
             (None, [_, a, b, c, d, message @ ..]) if self.is_grpc() => {
                 u32::from_be_bytes([*a, *b, *c, *d]) as usize == message.len()
             }
@@ -135,7 +136,7 @@ impl<'a> HttpRequest<'a> {
             && ![self.target, self.path()].contains(&value)
     }
 
-    /// Refuses a header that some backends take for another method, path or header.
+    /// Refuses a header that some backends interpret as another method, path or header.
     pub(super) fn check_headers(&self) -> Result<(), Refusal> {
         // One buffer for all names, because this runs for each request.
         let mut letters = String::with_capacity(64);

@@ -15,7 +15,7 @@ use super::{
     tool_call::ToolCall,
 };
 
-/// Headers that clients and proxies send by themselves. They are not taken for a field of the same
+/// Headers that clients and proxies add automatically. They never conflict with a field of the same
 /// name elsewhere.
 const STANDARD_HEADERS: [&str; 12] = [
     "accept",
@@ -32,7 +32,7 @@ const STANDARD_HEADERS: [&str; 12] = [
     "via",
 ];
 
-/// The most digits of a decimal number that every double keeps (`f64::DIGITS`).
+/// The number of decimal digits that a double always preserves (`f64::DIGITS`).
 const EXACT_DIGITS: usize = f64::DIGITS as usize;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub struct Source {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum SourceKind {
-    /// Text with fields of the route's template.
+    /// A string with placeholders for the route's path fields.
     Text(Vec<Piece>),
     /// A field of the query.
     Query(String),
@@ -76,7 +76,7 @@ pub(super) struct RequestParts<'a> {
 
 /// A field, to be compared with others.
 struct SeenField {
-    /// The names that backends may take for its own, as [`plain`] writes them.
+    /// The names that backends may treat as equal to its own, in the form that [`plain`] returns.
     names: [String; 2],
     /// A value in JSON.
     json: Option<String>,
@@ -96,7 +96,7 @@ impl Source {
         Self { text: format!("{{{name}}}"), kind }
     }
 
-    /// Checks that a route with this template can have the source, or a tool if there is no
+    /// Checks that the source is valid for a route with this template, or for a tool if there is no
     /// template.
     pub fn check(&self, template: Option<&Template>) -> Result<(), String> {
         match (&self.kind, template) {
@@ -127,8 +127,8 @@ impl Source {
         }
     }
 
-    /// Checks that the approvals of a route can leave the value out or hide it. `others`: the
-    /// values that the route reads.
+    /// Checks that a route's approvals can ignore or hide the value. `others` are the values that
+    /// the route reads.
     pub fn check_unread(&self, others: &[&Self]) -> Result<(), String> {
         let Some((location, pointer)) = self.pointer() else {
             return Err("must be in the query, the headers, the body or the arguments".to_owned());
@@ -155,12 +155,12 @@ impl Source {
         }
     }
 
-    /// Whether it ends with `*`, and so stands for all headers or query fields with a prefix.
+    /// Whether it ends with `*`, and so matches all headers or query fields with a prefix.
     pub fn is_pattern(&self) -> bool {
         self.pointer().is_some() && self.text.ends_with('*')
     }
 
-    /// The location and the names that lead to the value there. `None`: it cannot be left out.
+    /// The location, and the path to the value within it. `None` if the value cannot be ignored.
     pub(super) fn pointer(&self) -> Option<(Location, Vec<String>)> {
         match &self.kind {
             SourceKind::Query(name) => Some((Location::Query, vec![name.clone()])),
@@ -189,7 +189,7 @@ impl Source {
         }
     }
 
-    /// Whether a value of the context shows an argument just as it was written.
+    /// Whether a context value shows an argument exactly as it was written.
     pub(super) fn is_written_as(&self, shown: &Value, arguments: &RawValue) -> bool {
         let SourceKind::Arguments(pointer) = &self.kind else { return false };
         let written = at(arguments, pointer).ok().flatten();
@@ -207,7 +207,7 @@ impl Source {
         }
     }
 
-    /// The text with these fields of the path filled in. `None`: the value comes from elsewhere.
+    /// The string with these path fields filled in. `None` if the value comes from elsewhere.
     pub(super) fn text(&self, path: &[Field]) -> Option<String> {
         let SourceKind::Text(pieces) = &self.kind else { return None };
         let pieces = pieces.iter().map(|piece| match piece {
@@ -219,7 +219,7 @@ impl Source {
         Some(pieces.collect())
     }
 
-    /// The value in a request, if it is there. A field that stands in two places is an error: one
+    /// The value in a request, if it is there. A field that appears in two places is an error: one
     /// backend takes the first, and another the last.
     pub(super) fn value(&self, parts: &RequestParts<'_>) -> Result<Option<Value>, String> {
         let text = |text: &str| Value::String(text.to_owned());
@@ -295,7 +295,7 @@ impl<'a> RequestParts<'a> {
         Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
     }
 
-    /// Refuses a field that stands twice, or in two places.
+    /// Refuses a field that appears twice, or in two places.
     fn check_once(&self, name: &str) -> Result<(), String> {
         let path = self.path.iter().find(|(other, _)| is_field(other, name));
         let known = plain(name);
@@ -333,7 +333,8 @@ fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a st
     }
 }
 
-/// A value for a context. A number that a double cannot hold becomes text, as it was written.
+/// Converts a value for a context. A number that a double cannot represent becomes a string, as
+/// written.
 fn shown(value: &RawValue) -> Value {
     if let Some(members) = json::members(value) {
         return members.into_iter().map(|(name, value)| (name, shown(value))).collect();

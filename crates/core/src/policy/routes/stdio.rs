@@ -5,15 +5,15 @@ use serde_json::{Value, value::RawValue};
 
 use super::{HttpRequest, ParsedRequest, Refusal, Transport, tool_call::ToolCall};
 
-/// A line of an MCP client, as far as it can be judged without the policy.
+/// A line from an MCP client, classified without the policy.
 #[derive(Debug)]
 pub enum StdioMessage<'a> {
     /// The policy's tools decide.
     ToolCall { id: Value, name: String, arguments: Option<&'a RawValue> },
-    /// An answer to the server that could choose what a tool does. It passes only if the policy
-    /// gates no tool.
+    /// A response to the server that could determine what a tool does. It is allowed only if the
+    /// policy gates no tool.
     Answer,
-    /// It passes under every policy.
+    /// It is allowed under every policy.
     Other,
 }
 
@@ -51,7 +51,7 @@ impl<'a> HttpRequest<'a> {
 }
 
 impl ParsedRequest<'_> {
-    /// Checks that the line has one meaning. Returns its call of a tool.
+    /// Checks that the line is unambiguous. Returns its tool call.
     pub(super) fn check_stdio(&self) -> Result<Option<ToolCall<'_>>, Refusal> {
         let invalid = |why| Refusal::Invalid(format!("the line {why}"));
         let message = one_message(self.request.body).map_err(invalid)?;

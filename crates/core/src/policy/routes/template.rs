@@ -36,7 +36,7 @@ impl Segment {
         (has_start && end.eq_ignore_ascii_case(&self.suffix)).then_some(start)
     }
 
-    /// Whether a backend may take a segment of a path for this one.
+    /// Whether a backend may match a path segment to this one.
     fn may_match(&self, segment: &str) -> bool {
         match self.kind {
             SegmentKind::Fixed => is_named(&self.name, segment),
@@ -55,14 +55,14 @@ enum SegmentKind {
     Field,
     /// `{+name}`: any segment. It may hold `%2F`, `%25` and `%23`.
     Slashes,
-    /// `{name...}`: all further segments, if there are any. They may hold the same escapes.
+    /// `{name...}`: all remaining segments, if any. They may contain the same escapes.
     Rest,
 }
 
 impl Template {
     /// Whether the template is for a method.
     pub(super) fn is_for(&self, method: &str) -> bool {
-        // Frameworks pass HEAD to the code for GET.
+        // Frameworks route HEAD to the GET handler.
         let method = if method.eq_ignore_ascii_case("HEAD") { "GET" } else { method };
         self.method.eq_ignore_ascii_case(method)
     }
@@ -72,15 +72,15 @@ impl Template {
         &self.text[self.method.len() + 1..]
     }
 
-    /// The last fixed segment. Every form in which a backend may find the template has it.
+    /// The last fixed segment. Every form of the template that a backend may match contains it.
     pub(super) fn last_literal(&self) -> Option<&str> {
         literals(&self.path).last()
     }
 
-    /// Whether a path is exactly what the template says.
+    /// Whether a path matches the template exactly.
     pub(super) fn matches(&self, path: &Path<'_>) -> bool {
         let Some(segments) = &path.segments else {
-            // Nobody can say what such a path means, so only a template for everything matches it.
+            // Such a path is ambiguous, so only a catch-all template matches it.
             return self.method == "GET" && min_segments(&self.path) == 0 && has_rest(&self.path);
         };
         let part_matches = |part: &Segment, segment: &str| match part.kind {
@@ -93,7 +93,7 @@ impl Template {
             && self.path.iter().zip(segments).all(|(part, segment)| part_matches(part, segment))
     }
 
-    /// Whether a path that matches has `%25` and `%23` only in the fields that take them.
+    /// Whether a matching path has `%25` and `%23` only in fields that accept them.
     pub(super) fn takes_escapes_of(&self, path: &Path<'_>) -> bool {
         let is_plain =
             |at| self.path.get(at).is_some_and(|part: &Segment| part.kind == SegmentKind::Field);
@@ -119,8 +119,8 @@ impl Template {
         self.path.get(at).is_some_and(|part| part.kind == SegmentKind::Slashes)
     }
 
-    /// Whether a backend may take a path for that of this template, and `route` does not name the
-    /// fixed segments and suffixes that it finds there. `route` matches the path.
+    /// Whether a backend may match a path to this template, and `route` does not name the fixed
+    /// segments and suffixes that it finds there. `route` matches the path.
     pub(super) fn is_hidden_from(&self, route: &Self, path: &Path<'_>) -> bool {
         let is_named_there = |word| literals(&route.path).any(|name| is_named(word, name));
         self.found_in(path).any(|form| {
@@ -144,7 +144,7 @@ impl Template {
         })
     }
 
-    /// Whether a backend may take a path for that of this template.
+    /// Whether a backend may match a path to this template.
     pub(super) fn is_in(&self, path: &Path<'_>) -> bool {
         path.readings().any(|path| {
             let plain = path.with_plain_slashes(|_| false);
@@ -193,7 +193,7 @@ impl Template {
         Self::try_from(format!("{start}/{{{name}...}}{suffix}")).ok()
     }
 
-    /// Whether the other path is this one with more segments, whatever their methods.
+    /// Whether the other path is this one with more segments, regardless of their methods.
     pub(super) fn is_parent_of(&self, other: &Self) -> bool {
         let is_like = |(own, other): (&Segment, &Segment)| match own.kind {
             SegmentKind::Fixed => other.kind == own.kind && is_same(&own.name, &other.name),
@@ -245,7 +245,7 @@ fn has_rest(path: &[Segment]) -> bool {
     path.last().is_some_and(|part| part.kind == SegmentKind::Rest)
 }
 
-/// The fewest segments that match.
+/// The minimum number of segments in a matching path.
 fn min_segments(path: &[Segment]) -> usize {
     let may_be_empty = |part: &Segment| part.kind == SegmentKind::Rest && part.suffix.is_empty();
     path.len() - usize::from(path.last().is_some_and(may_be_empty))
@@ -256,7 +256,7 @@ fn min_segments(path: &[Segment]) -> usize {
 fn may_be(path: &[Segment], segments: impl IntoIterator<Item: AsRef<str>>, drops: bool) -> bool {
     let is_fixed = |at: usize| path[at].kind == SegmentKind::Fixed;
     let may_drop = |at: usize| is_fixed(at) && at.checked_sub(1).map_or(drops, is_fixed);
-    // The positions in the template that the segments so far can lead to, as bits.
+    // A bit set of the template positions that are reachable after the segments so far.
     let states = segments.into_iter().fold(1_u64, |states, segment| {
         (0..path.len()).filter(|at| states >> at & 1 == 1).fold(0, |next, at| {
             let advances = path[at].may_match(segment.as_ref());

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{form_fields::member, path::is_same, tool_meta::BoundMeta};
 
-/// The members of a request in JSON-RPC. An approval would not cover others.
+/// The fields of a JSON-RPC request. An approval would not cover any others.
 const JSON_RPC_FIELDS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
 
 /// The parameter with a client's responses to what it was asked before.
@@ -21,20 +21,20 @@ const CAPABILITIES_META_KEY: &str = "io.modelcontextprotocol/clientCapabilities"
 /// The capability to show pages to the user: elicitation in URL mode (MCP 2026-07-28).
 const URL_ELICITATION_POINTER: &str = "/elicitation/url";
 
-/// The beginning of the name under which a client is asked to show the page of an approval. The
-/// approval's id follows.
+/// The prefix of the elicitation key that asks a client to show an approval's page. The approval's
+/// id follows.
 pub const ELICITATION_KEY_PREFIX: &str = "approval-";
 
-/// The members of a message.
+/// The fields of a message.
 type Message<'a> = BTreeMap<String, &'a RawValue>;
 
-/// The request of an MCP client that calls a tool, as far as the response depends on it.
+/// The parts of an MCP client's tool call that the response depends on.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientRequest {
     pub id: Value,
-    /// Whether the client can show a page to its user, and repeat the call.
+    /// Whether the client can show a page to its user and then retry the call.
     pub shows_pages: bool,
-    /// The approval whose page the client has shown. It repeats the call after that.
+    /// The approval whose page the client showed before retrying the call.
     pub shown: Option<Uuid>,
 }
 
@@ -48,12 +48,12 @@ pub(super) struct ToolCall<'a> {
     /// The other parameters in compact form. Without metadata that differs in each attempt, and
     /// without the client's response to our own request to show a page.
     pub(super) others: BTreeMap<String, String>,
-    /// The names of those that keep a case from allowing the call.
+    /// The names of the parameters that prevent a case from allowing the call.
     pub(super) unnamed: Vec<String>,
 }
 
 impl<'a> ToolCall<'a> {
-    /// Finds the call in a body. `is_for_mcp`: the body must be exactly one message of JSON-RPC.
+    /// Finds the call in a body. `is_for_mcp`: the body must be exactly one JSON-RPC message.
     /// `has_gates`: some tools are gated.
     pub(super) fn find(
         body: Option<&'a RawValue>,
@@ -119,7 +119,7 @@ impl<'a> ToolCall<'a> {
     }
 }
 
-/// The approval whose page was shown, if the client says this and nothing else.
+/// The approval whose page was shown, if that is the client's only response.
 fn shown_page(responses: &RawValue) -> Option<Uuid> {
     let responses = json::members(responses).filter(|all| all.len() == 1)?;
     let (name, response) = responses.into_iter().next()?;
@@ -160,7 +160,7 @@ fn chooses(message: &Message<'_>) -> bool {
             });
         says_no || json::compact(answer) == "{}"
     };
-    // A server may accept an answer without `jsonrpc`. An answer of MCP has an id, and its result
+    // A server may accept a response without `jsonrpc`. An MCP response has an id, and its result
     // is an object.
     let has_id = message.keys().any(|name| is_same(name, "id"));
     let is_answer =
@@ -170,7 +170,7 @@ fn chooses(message: &Message<'_>) -> bool {
     })
 }
 
-/// Whether a result is the answer to `roots/list`, and nothing more. A server cannot take it for
+/// Whether a result is the answer to `roots/list`, and nothing more. A server cannot mistake it for
 /// the answer to another question.
 fn lists_roots(result: &RawValue) -> bool {
     let is_root = |root: Message<'_>| {
@@ -184,7 +184,7 @@ fn lists_roots(result: &RawValue) -> bool {
         .is_some_and(|roots| roots.into_iter().all(|root| json::members(root).is_some_and(is_root)))
 }
 
-/// Whether any member that a server may take for the method says so.
+/// Whether any field that a server may read as the method names a tool call.
 fn calls_tool(message: &Message<'_>) -> bool {
     let mut methods = message.iter().filter(|(name, _)| is_same(name, "method"));
     methods

@@ -58,7 +58,7 @@ impl BoundMeta {
 }
 
 /// The part of Codex's turn metadata that tells a server where to act: the project's directories
-/// and the sandbox mode. The rest describes the turn, such as its id, its model and Git's status.
+/// and the sandbox mode. The rest describes the turn, such as its id, its model and the Git status.
 fn codex_turn(turn: &RawValue) -> Option<String> {
     let turn = json::members(turn)?;
     let directories = turn.get("workspaces").map(|all| match json::members(all) {

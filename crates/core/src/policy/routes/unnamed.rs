@@ -12,12 +12,12 @@ use super::{
     volatile::volatile_query_fields,
 };
 
-/// The sender chooses the names, and nginx must fit the response into its buffer for headers.
+/// The sender chooses the names, and the response must fit into nginx's header buffer.
 const MAX_REPORTED_VALUES: usize = 5;
 
 const MAX_REPORTED_NAME_BYTES: usize = 60;
 
-/// The first few names, each cut to a length that a response can hold.
+/// The first few names, each truncated to a length that a response can hold.
 pub(super) fn shortened(names: impl Iterator<Item = String>) -> Vec<String> {
     let cut = |name: String| name[..name.floor_char_boundary(MAX_REPORTED_NAME_BYTES)].to_owned();
     names.take(MAX_REPORTED_VALUES).map(cut).collect()
@@ -70,7 +70,7 @@ impl GateRule {
                 let fields = self.unnamed(body.form.iter().map(|(name, _)| name), Location::Body);
                 fields.map(|name| format!("body:/{name}")).collect()
             }
-            // The authority cannot tell its values apart.
+            // The authority cannot parse it into separate values.
             (None, _, _) => vec!["the body".to_owned()],
         }
     }

@@ -5,7 +5,7 @@ use super::{
     form_fields::{Field, matches_pattern},
 };
 
-/// Credentials, and headers that clients and proxies renew by themselves. A final `*` matches any
+/// Credentials, and headers that clients and proxies renew automatically. A final `*` matches any
 /// suffix.
 const STANDARD_HEADERS: &[&str] = &[
     "accept",
@@ -20,7 +20,7 @@ const STANDARD_HEADERS: &[&str] = &[
     "cf-ray",
     "connection",
     "content-length",
-    // The body has it.
+    // Covered with the body.
     "content-type",
     "cookie",
     "date",

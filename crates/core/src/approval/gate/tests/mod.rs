@@ -137,7 +137,7 @@ fn at_the_deadline(state: State) -> GateEffect {
     }
 }
 
-/// Reads what happened from the events and the answer together; they must agree.
+/// Derives the effect from both the events and the answer, which must agree.
 fn effect_of(open: &Approval, outcome: &Outcome<Permission>) -> GateEffect {
     let answer = outcome.answer.as_ref().unwrap();
     match (outcome.kinds().as_slice(), answer) {

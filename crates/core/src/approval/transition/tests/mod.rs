@@ -56,7 +56,7 @@ fn apply_in_time(approval: &Approval, command: &Command) -> Outcome<Approval> {
     apply(approval, command, &People::default(), approval.last_moment())
 }
 
-/// Where commands that all succeed lead.
+/// The approval after a series of commands, all of which must succeed.
 fn after_all(approval: Approval, commands: &[Command]) -> Approval {
     commands
         .iter()
@@ -215,7 +215,7 @@ fn nobody_approves_with_two_logins() {
     assert_eq!(after_all(reviewed.clone(), std::slice::from_ref(&other_login)), reviewed);
     assert_eq!(after_all(reviewed, &[other_login, approve("bob")]).state(), State::Approved);
 
-    // One name only takes rights away.
+    // Sharing a name can only remove rights, never grant them.
     let withdraw = Command::Withdraw {
         requester: Principal::parse("corp:alice").unwrap(),
         reason: text("No longer needed"),

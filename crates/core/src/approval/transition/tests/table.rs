@@ -15,10 +15,10 @@ fn commands() -> [Command; 8] {
     ]
 }
 
-/// The state after a command, the events it makes, and whether it is carried out.
+/// The state after a command, the events it emits, and whether it succeeds.
 type Row = (State, Vec<EventKind>, Result<(), Error>);
 
-/// The table of states, for an approval that has not expired and needs one approver.
+/// The transition table for an unexpired approval that needs one approver.
 fn in_time(state: State, command: &Command) -> Row {
     use Decision::{Approve, Deny};
     use State::{Approved, Consumed, Denied, Expired, Pending, Revoked, Withdrawn};
@@ -57,7 +57,7 @@ fn in_time(state: State, command: &Command) -> Row {
     }
 }
 
-/// The same at its deadline. An open approval expires first, and then meets the command.
+/// The transition table at the deadline. An open approval expires before the command is applied.
 fn at_the_deadline(state: State, command: &Command) -> Row {
     match state {
         State::Pending | State::Approved => {
@@ -93,7 +93,7 @@ fn commands_follow_the_state_table() {
     }
 }
 
-/// Clients and the terminal repeat a call after a lost response.
+/// Clients and the terminal retry a call after a lost response.
 #[test]
 fn a_repeated_command_changes_nothing() {
     for &state in State::ALL {

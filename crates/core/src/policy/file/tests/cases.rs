@@ -1,4 +1,4 @@
-//! Cases with milder terms.
+//! Cases with less strict terms.
 
 use approval_api::{digest::Context, names::WorkspaceId};
 use proptest::{prelude::*, sample::select};
@@ -20,7 +20,7 @@ members = { amount = "number", currency = "text" }
 /// Whether a condition holds for an amount and a currency.
 type Meaning = fn(f64, &str) -> bool;
 
-/// The tree does not know the workspace.
+/// The workspace is not in the tree.
 const UNKNOWN: &str = "'w1' in path || true";
 
 /// Conditions, and what they mean.
@@ -93,7 +93,7 @@ proptest! {
     }
 }
 
-/// A case allows only contexts that its author has thought of.
+/// A case allows only contexts that its author has considered.
 #[test]
 fn allow_case_does_not_match_a_context_with_unread_fields() {
     let gating = |case: &str, context: Value| {
@@ -117,7 +117,7 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
         (small, with("order"), false),
         (&others, with("order"), true),
         (&others, with("Order"), false),
-        // A caller cannot pass for a proxy, whose routes answer for this member.
+        // A caller cannot impersonate a proxy, whose routes account for this field.
         (&others, with("request"), false),
         (sandbox, with("amount_each"), true),
     ] {

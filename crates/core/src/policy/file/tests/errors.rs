@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::*;
 
-/// The only error of the text; `words` are in its message.
+/// Asserts that the policy has exactly one error, on `line`, whose message contains `words`.
 fn assert_error(text: &str, line: usize, words: &str) {
     let found = parse(text).expect_err("a faulty policy");
     let [error] = found.as_slice() else {
@@ -31,7 +31,7 @@ fn unknown_keys_are_refused_wherever_they_are() {
     assert_error(&misspelt, 4, "unknown field `principal`");
 }
 
-/// A value may be a secret that stands in the wrong place.
+/// A value may be a misplaced secret.
 #[test]
 fn typos_are_reported_without_their_values() {
     for (text, line, message) in [

@@ -13,7 +13,7 @@ mod cases;
 mod errors;
 mod presentation;
 
-/// A policy that says everything there is to say.
+/// A policy that uses every setting.
 const FULL_POLICY: &str = r#"
 unlisted_actions = "refuse"
 distrusted = ["corp:mallory"]
@@ -124,7 +124,7 @@ fn the_built_in_file_shows_the_defaults() {
     assert_eq!(*policy(BUILT_IN).defaults(), Rule::default());
 }
 
-/// A file may be cut off before its first action.
+/// A file may be truncated before its first action.
 #[test]
 fn a_file_without_actions_gates_the_built_in_ones_and_refuses_the_others() {
     let policy = policy("[defaults]\nmax_pending = 7\n");
@@ -334,7 +334,7 @@ fn omitted_quorum_keeps_the_built_in_value() {
     assert_eq!(mint.approvals_required, 2);
 }
 
-/// The built-in quorum of two took the place of a default of three.
+/// Regression test: the built-in quorum of two used to override a default of three.
 #[test]
 fn higher_default_quorum_overrides_the_built_in_one() {
     for listed in ["", "[actions.org_token_mint]\n[actions.delete_workspace]\n"] {

@@ -20,7 +20,7 @@ use crate::policy::{
     },
 };
 
-/// The most suggestions in one response. Each copies the routes of its backend.
+/// Maximum number of suggestions in one response. Each copies its backend's routes.
 const MAX_SUGGESTIONS: usize = 200;
 
 /// Leaves room for a number within the 64 characters of an action.
@@ -56,7 +56,7 @@ impl<'a> Adviser<'a> {
         Self { policy, new_actions: BTreeSet::new(), attempts: 0 }
     }
 
-    /// `routes`: those of the backend with all earlier suggestions. It gets this one, too.
+    /// `routes` are the backend's routes with all earlier suggestions. This one is added too.
     pub(super) fn advise(
         &mut self,
         backend: &Backend,
@@ -222,7 +222,7 @@ impl<'a> Adviser<'a> {
         self.attempts <= MAX_SUGGESTIONS
     }
 
-    /// A rule with an action of its own.
+    /// A rule with its own new action.
     fn new_gate(&self, backend: &Backend, name: &str) -> Option<GateRule> {
         let stem = format!("{}_{name}", backend.label()).to_ascii_lowercase();
         let stem = stem.trim_start_matches('_').chars().take(MAX_ACTION_STEM_CHARS);
@@ -265,7 +265,7 @@ impl<'a> Adviser<'a> {
         }
         self.new_actions.insert(gate.action.clone());
         toml += &format!("[actions.{}]\n", gate.action);
-        // The route cannot say where a request has these.
+        // The route cannot know where a request carries these values.
         if policy.defaults().require_reason {
             toml += "require_reason = false\n";
         }

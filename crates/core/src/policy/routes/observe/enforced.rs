@@ -42,8 +42,8 @@ impl Routes {
 }
 
 impl ParsedRequest<'_> {
-    /// Whether a backend may take the request for a gated route or tool. Unlike
-    /// [`gating`](Self::gating), this does not mind that the request is unlisted.
+    /// Whether a backend may interpret the request as a gated route or tool. Unlike
+    /// [`gating`](Self::gating), this ignores whether the request is unlisted.
     pub(super) fn may_reach_gate(&self) -> bool {
         let has_tools = !self.policy.tools.is_empty();
         let call = match self.request.transport {

@@ -22,10 +22,10 @@ pub(super) const READS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
 const MAX_METHOD_BYTES: usize = 16;
 const MAX_NAME_BYTES: usize = 64;
 
-/// A name with more digits may be a token.
+/// A name with more digits than this may be a token.
 const MAX_NAME_DIGITS: usize = 3;
 
-/// The most names of headers, and of query fields, that a group keeps.
+/// Maximum number of header names, and of query field names, that a group keeps.
 const MAX_NAMES: usize = 24;
 
 macro_rules! labels {
@@ -57,9 +57,9 @@ macro_rules! labels {
 labels! {
     /// What happened to a request.
     Outcome {
-        /// An `allow` route or tool let it pass.
+        /// An `allow` route or tool allowed it.
         Allowed: "allowed",
-        /// A case or a budget let it pass.
+        /// A case or a budget allowed it.
         Exempt: "exempt",
         Held: "held",
         Approved: "approved",
@@ -76,7 +76,7 @@ labels! {
 }
 
 impl Outcome {
-    /// The outcome if the request passes all the same.
+    /// The outcome if the request is allowed anyway.
     pub(super) fn waived(self) -> Self {
         match self {
             Self::Held => Self::WouldHold,
@@ -91,7 +91,7 @@ labels! {
     RefusalRule {
         UnlistedRoute: "unlisted_route",
         UnlistedTool: "unlisted_tool",
-        /// The path has an escape that its route does not take.
+        /// The path has an escape that its route does not accept.
         EncodedPath: "encoded_path",
         /// The refusal depends on a segment that the template leaves out.
         LookalikePath: "lookalike_path",
@@ -128,7 +128,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// The group of all requests with an outcome for whose own group there is no room.
+    /// The catch-all group for requests with this outcome when there is no room for their own
+    /// group.
     pub fn overflow(outcome: Outcome) -> Self {
         let [method, route, action, target] = Default::default();
         Self { outcome, rule: None, method, route, action, target }
@@ -179,7 +180,7 @@ pub(super) fn is_name(text: &str) -> bool {
 }
 
 impl Routes {
-    /// Whether a request with this method and path would find a route.
+    /// Whether a request with this method and path would match a route.
     pub(super) fn lists(&self, method: &str, target: &str) -> bool {
         let (request, settings) =
             (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
@@ -229,7 +230,7 @@ impl ParsedRequest<'_> {
                 None => {}
             }
         }
-        // Otherwise the report would take the refusal for one that a newer policy has fixed.
+        // Otherwise the report would mistake the refusal for one that a newer policy has fixed.
         if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
             && self.policy.lists(&group.method, &example_path(&group.target))
         {

@@ -1,6 +1,6 @@
 //! Observe mode, and the counts of a backend's requests in both modes.
 //!
-//! An observed backend takes the same decision as any other. [`Backend::decide`] also says whether
+//! An observed backend makes the same decision as any other. [`Backend::decide`] also says whether
 //! that decision takes effect, and under which [`Group`] it is counted.
 
 use approval_api::names::WorkspaceId;
@@ -30,15 +30,15 @@ pub struct Decision {
     pub treatment: Treatment,
     /// The client's part, if the request calls a tool.
     pub client: Option<ClientRequest>,
-    /// Whether the request passes although it is gated or refused, unless it is stopped.
+    /// Whether the request is allowed even though it is gated or refused, unless a stop applies.
     pub is_waived: bool,
     /// Its outcome is that of the treatment, until the gate or a stop changes it.
     pub group: Group,
 }
 
 impl Backend {
-    /// Decides about a request. In observe mode, a request that any reading takes for an enforced
-    /// route or tool is treated as in enforce mode.
+    /// Decides a request. In observe mode, a request that could be interpreted as an enforced route
+    /// or tool is treated as in enforce mode.
     pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
         let parsed = self.routes.parse(request, settings);
         let (treatment, route, call) = parsed.gating();

@@ -15,7 +15,7 @@ const MAX_SEGMENTS: usize = 16;
 /// The longest word that is kept. Long enough for `git-upload-archive`.
 const MAX_WORD_BYTES: usize = 20;
 
-/// The most letters in a row. Longer runs are seldom words, and can be tokens.
+/// Maximum number of consecutive letters. Longer runs are rarely words, and can be tokens.
 const MAX_LETTERS: usize = 13;
 
 impl Routes {

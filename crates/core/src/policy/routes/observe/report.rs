@@ -12,7 +12,8 @@ use super::{
 };
 use crate::policy::{Policy, backend::Backend};
 
-/// The counts of a backend, sorted for reading. Each list of groups has the most frequent first.
+/// The counts of a backend, sorted for reading. Each list of groups is ordered by frequency,
+/// highest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// All counted requests.
@@ -21,7 +22,7 @@ pub struct Report {
     pub ungrouped_requests: u64,
     /// Writes come before reads. Their TOML must be pasted in this order.
     pub refusals: Vec<(Group, Count, Advice)>,
-    /// The actions that ask people most often come first.
+    /// The actions that need approval most often come first.
     pub actions: Vec<(String, ActionCount)>,
     /// Writes and tool calls that only a wildcard allowed.
     pub wildcard_writes: Vec<(Group, Count)>,

@@ -6,10 +6,10 @@ use jiff::Timestamp;
 
 use super::{FieldNames, Group, Outcome};
 
-/// The most groups of a backend, in memory and in the database.
+/// Maximum number of groups per backend, in memory and in the database.
 pub const MAX_GROUPS: usize = 1_000;
 
-/// The most groups besides the overflow groups, of which there is one for each outcome.
+/// Maximum number of groups besides the overflow groups, of which there is one per outcome.
 pub const MAX_NAMED_GROUPS: usize = MAX_GROUPS - Outcome::ALL.len();
 
 /// How often the requests of a group were seen.
@@ -43,7 +43,8 @@ impl Tally {
         if let Some(known) = self.0.get_mut(&group) {
             return known.add(&count);
         }
-        // A sender can invent paths, but no gated routes, so half of the room is kept for those.
+        // A sender can invent paths but not gated routes, so half of the capacity is reserved for
+        // those.
         let limit = if group.action.is_empty() { MAX_GROUPS / 2 } else { MAX_NAMED_GROUPS };
         if self.0.len() < limit || group.is_overflow() {
             self.0.insert(group, count);

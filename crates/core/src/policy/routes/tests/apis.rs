@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The gated requests, the others that are allowed besides all that read, and the calls.
+/// The gated requests, the requests that are allowed in addition to all reads, and the calls.
 struct Api {
     gated: &'static [&'static str],
     allowed: &'static [&'static str],

@@ -1,4 +1,4 @@
-//! An approval covers the whole request, and approvers see it.
+//! An approval covers the complete request, and approvers see it.
 
 use super::*;
 
@@ -123,7 +123,7 @@ fn a_policy_ignores_a_header_everywhere_or_binds_a_credential() {
     assert_ne!(bound(("x-api-key", "1")), bound(("x-api-key", "2")));
 }
 
-/// The tests' policy with a route that ignores some members.
+/// The test policy with a route that ignores some fields.
 fn ignoring() -> Policy {
     with(
         r#"[[routes]]

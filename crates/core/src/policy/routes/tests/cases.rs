@@ -3,7 +3,7 @@
 use super::*;
 use crate::policy::Requirement;
 
-/// Refunds up to 20 are free.
+/// Refunds up to 20 need no approval.
 const REFUNDS: &str = r#"
 [actions.refund]
 members = { amount = "number" }

@@ -76,7 +76,7 @@ fn full(policy: &Policy, (line, headers, body): Sent<'_>) -> (Treatment, Option<
     policy.routes().gating(&request, &settings)
 }
 
-/// The result in a few words.
+/// A short summary of the result.
 fn brief(policy: &Policy, sent: Sent<'_>) -> String {
     match full(policy, sent).0 {
         Treatment::Ungated => "allow".to_owned(),

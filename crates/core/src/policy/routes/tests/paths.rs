@@ -61,7 +61,7 @@ fn percent_and_hash_pass_unless_a_reading_changes_the_route_or_the_workspace() {
         ("DELETE /b/50%25%20off.png", "delete_workspace in b"),
         ("DELETE /b/issue%237.txt", "delete_workspace in b"),
         ("DELETE /100%25/k", "delete_workspace in 100%"),
-        // Cut at `#`, these delete the bucket.
+        // Truncated at `#`, these delete the bucket.
         ("DELETE /b/%237.txt", "400"),
         ("DELETE /b/%2525237.txt", "400"),
         ("DELETE /b%23/k", "400"),
