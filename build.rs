@@ -1,5 +1,5 @@
-//! Compiles the services of the contract. The crate `approval-api` has their messages. protox
-//! parses the proto itself, so no protoc is needed on the machine.
+//! Compiles the gRPC services. Their messages are in the crate `approval-api`. protox parses the
+//! proto files, so the build does not need protoc.
 
 use std::{env, fs, path::PathBuf};
 
@@ -8,7 +8,7 @@ use tonic_prost_build::{Config, configure};
 
 const CONTRACT: &str = "approvals/v1/approvals.proto";
 
-/// The part of Envoy's API that the server answers.
+/// The part of Envoy's API that the server implements.
 const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -26,7 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.extern_path(".google.protobuf.Struct", "::approval_api::proto::Struct");
     // Bodies and headers of requests are read without a copy.
     config.bytes([".envoy.service.auth.v3"]);
-    // The clients are for tests.
+    // Only tests use the generated clients.
     configure().compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())
 }

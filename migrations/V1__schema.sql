@@ -1,10 +1,11 @@
 -- The schema: workspaces, approvals, denials, and the event log of each namespace.
 --
--- Until the first release, changes edit this file. After it, each change is a new migration with a reversal in
--- revert/. A migration only adds, so that the servers of the release before can go on.
+-- Until the first release, changes edit this file. After it, each change is a new migration with a
+-- reversal in revert/. Migrations are additive, so that servers of the previous release keep
+-- working.
 --
--- Text in an index has the collation "C". The order of others can change with an update of the operating system. Lookups then miss rows, and a unique
--- index lets a second one in.
+-- Indexed text uses the collation "C". Other collations can change their order with an operating
+-- system update. Lookups would then miss rows, and a unique index would accept a duplicate.
 
 CREATE TABLE approval_authority.schema_compatibility (
     migration     integer NOT NULL,
@@ -201,8 +202,8 @@ COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''
 COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
--- Updates of an approval stay within its page and write no index entries (HOT), because indexes hold only what never
--- changes. The one exception is the idempotency key, which is written once.
+-- Updates of an approval stay within its page and write no index entries (HOT), because indexes
+-- hold only immutable columns. The one exception is the idempotency key, which is written once.
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 CREATE INDEX approvals_of_a_workspace ON approval_authority.approvals (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.approvals_of_a_workspace IS 'Lists a workspace, newest first';
@@ -703,7 +704,8 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
 COMMENT ON FUNCTION approval_authority.clock() IS
     'The time. A transaction reads it once, after it has its locks';
 
--- The service cannot set this time, so a thief of its password cannot leave a session behind that never expires.
+-- The service cannot set this time, so an attacker with its password cannot leave behind a session
+-- that never expires.
 ALTER TABLE approval_authority.sessions ALTER COLUMN create_time SET DEFAULT approval_authority.clock();
 
 CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, credential_id_ bytea, credential_ jsonb) RETURNS boolean
@@ -741,8 +743,9 @@ CREATE FUNCTION approval_authority.tag(batch_id uuid) RETURNS bigint
 COMMENT ON FUNCTION approval_authority.tag(uuid) IS
     'The first eight bytes of a batch''s id. Cursors hold it, to recognise the event at their revision';
 
--- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait for it: a new row looks
--- its log up, which FOR NO KEY UPDATE allows, and an approval that somebody has locked stays.
+-- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait
+-- for it: inserting a row references its log, which FOR NO KEY UPDATE allows, and an approval that
+-- is locked is not deleted.
 CREATE FUNCTION approval_authority.cut_log(namespace_ text, age_ms bigint, chunk integer) RETURNS bigint
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -787,7 +790,7 @@ BEGIN
     IF last_revision IS NULL THEN
         RETURN 0;
     END IF;
-    -- With both ends, so that the planner expects few rows.
+    -- Both bounds are given so that the planner expects few rows.
     DELETE FROM approval_authority.events AS e
     WHERE e.namespace = namespace_ AND e.revision > floor_ AND e.revision <= last_revision;
     GET DIAGNOSTICS cut = ROW_COUNT;
@@ -845,8 +848,9 @@ COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budg
 CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
     FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.remember_use();
 
--- Retention usually deletes the oldest uses, and this changes nothing. But after a window was shortened, an older use can outlast
--- newer ones. Raising its totals closes the gap, and leaves alone the last row, which a batch may be continuing.
+-- Retention usually deletes the oldest uses, which leaves the totals valid. But after a window was
+-- shortened, an older use can outlast newer ones. Raising its totals closes the gap, and does not
+-- touch the last row, which a batch may be adding to.
 CREATE FUNCTION approval_authority.forget_uses() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -900,7 +904,7 @@ AS $$
 DECLARE
     closed record;
 BEGIN
-    -- One by one: for a join, the planner may read all open approvals.
+    -- Delete row by row, because for a join the planner may scan all open approvals.
     FOR closed IN SELECT n.namespace, n.id FROM new_approvals AS n WHERE n.state NOT IN ('PENDING', 'APPROVED') LOOP
         DELETE FROM approval_authority.open_approvals AS o WHERE o.namespace = closed.namespace AND o.approval_id = closed.id;
     END LOOP;
@@ -927,14 +931,16 @@ CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.appro
     FOR EACH ROW WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
     EXECUTE FUNCTION approval_authority.wake_earlier();
 
--- Guards against a thief of the service's password.
+-- Guards against an attacker who has the service's password.
 --
--- The service checks these rules itself, in src/approval. Without the triggers, a thief could break them and leave no trace.
--- An event is written before the change of its approval. Otherwise the order of statements does not matter.
+-- The service checks these rules itself, in crates/core/src/approval. Without the triggers, an
+-- attacker could break them and leave no trace. An event is written before its approval is updated.
+-- Otherwise the order of statements does not matter.
 
--- Verdicts change while an approval is pending. Once approved, it keeps its times until it is consumed. Once consumed, it
--- only gets its result, and an unknown one is settled once. The cooldown of a denial can end earlier. All other states are final. WHEN checks this, so that a good
--- change calls no function.
+-- Verdicts change while an approval is pending. Once approved, it keeps its times until it is
+-- consumed. Once consumed, it only gets its result, and an unknown result can be replaced once. The
+-- cooldown of a denial can end earlier. All other states are final. The WHEN clause checks this, so
+-- a valid update calls no function.
 CREATE FUNCTION approval_authority.refuse_change() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1047,8 +1053,8 @@ DECLARE
     first_ bigint;
     oldest timestamptz;
 BEGIN
-    -- Two lookups for each log. NOT EXISTS can become a scan of all events. To find the newest revision takes longer, too: a scan backwards reads a
-    -- whole page of the index.
+    -- Two lookups for each log. NOT EXISTS can become a scan of all events. Finding the newest
+    -- revision is also slower, because a backward scan reads a whole index page.
     SELECT min(n.oldest), min(n.first) FILTER (WHERE n.last - n.first + 1 <> n.events OR (
         SELECT e.revision FROM approval_authority.events AS e
         WHERE e.namespace = n.namespace AND e.revision = n.first - 1
@@ -1061,7 +1067,8 @@ BEGIN
     IF first_ IS NOT NULL THEN
         RAISE EXCEPTION 'revision % does not continue its log', first_ USING ERRCODE = 'insufficient_privilege';
     END IF;
-    -- Retention could delete an old event at once. The owner could remove this trigger.
+    -- Retention could immediately delete a backdated event. The owner is exempt, because it could
+    -- drop this trigger anyway.
     IF oldest < approval_authority.clock() - interval '1 hour'
         AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RAISE EXCEPTION 'an event is more than an hour old' USING ERRCODE = 'insufficient_privilege';
@@ -1105,9 +1112,9 @@ ALTER TABLE approval_authority.workspaces
 -- The planner knows nothing about a new table, and would scan it. So we insert sample rows, analyze them and delete them
 -- again. The statistics stay until 4,000 rows have changed. The empty pages stay too, so that no table looks small.
 --
--- open_approvals, denials and workspaces are often empty later, too. If VACUUM found them so, the planner would take any
--- index that begins with the namespace, and read all of its rows to find one. So their sample rows stay, in a namespace
--- that no organisation can have.
+-- open_approvals, denials and workspaces are often empty later, too. If VACUUM found them empty,
+-- the planner would take any index that begins with the namespace, and read all of its rows to find
+-- one. So their sample rows stay, in a namespace whose name is invalid for real ones.
 DO $$
 DECLARE
     table_ text;
@@ -1161,9 +1168,10 @@ DELETE FROM approval_authority.open_approvals WHERE namespace = 'sample';
 DELETE FROM approval_authority.approvals;
 DELETE FROM approval_authority.logs;
 
--- The last guard against a thief of the service's password. It comes after the sample rows, which have no events.
+-- The last guard against an attacker who has the service's password. It comes after the sample
+-- rows, which have no events.
 --
--- The tree says who may decide. So each move has an event, the last one of the log.
+-- The tree determines who may decide, so each move must be recorded as the last event of the log.
 CREATE FUNCTION approval_authority.check_move() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1171,7 +1179,7 @@ DECLARE
     event record;
 BEGIN
     IF TG_OP = 'INSERT' AND NEW.parent_id IS NULL OR TG_OP = 'UPDATE' AND NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id
-        -- The owner could remove this trigger.
+        -- The owner is exempt, because it could drop this trigger anyway.
         OR pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RETURN NULL;
     END IF;

@@ -1,10 +1,10 @@
--- The service's rights in the database.
+-- The service's database privileges.
 --
--- `migrate` runs this file each time, after the migrations, and so removes all other rights. After the first release, keep
--- the rights that servers of the release before still use.
+-- `migrate` runs this file after the migrations every time, which revokes all other privileges.
+-- After the first release, keep the privileges that servers of the previous release still use.
 --
--- Somebody who steals the service's password can write and decide approvals, as the service does. They cannot rewrite
--- requests, delete recent events, or change the schema.
+-- An attacker who steals the service's password can write and decide approvals, as the service
+-- does. They cannot rewrite requests, delete recent events, or change the schema.
 
 REVOKE ALL ON SCHEMA approval_authority FROM PUBLIC, approval_authority_service;
 REVOKE ALL ON ALL TABLES IN SCHEMA approval_authority FROM PUBLIC, approval_authority_service;
@@ -33,12 +33,12 @@ GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_b
 GRANT SELECT, INSERT, UPDATE (last_run) ON approval_authority.series TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_time), DELETE ON approval_authority.first_requests
     TO approval_authority_service;
--- The deadlines job moves the time at which it looks at an approval again.
+-- The deadlines job reschedules its next check of an approval.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (parent_id, display_name), DELETE ON approval_authority.workspaces
     TO approval_authority_service;
 
--- Nobody deletes a stop. The service can end one, together with an event.
+-- Stops are never deleted. The service can resume one, together with an event.
 GRANT SELECT, INSERT (id, namespace, workspace_id, requester, aliases, reason, stopped_by, stop_time), UPDATE (resume_time, is_swept)
     ON approval_authority.stops TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.used_aliases TO approval_authority_service;
@@ -48,7 +48,8 @@ GRANT SELECT, INSERT, UPDATE (names, request_count, first_time, last_time), DELE
 GRANT SELECT, INSERT (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey, use_time), UPDATE (use_time), DELETE
     ON approval_authority.sessions TO approval_authority_service;
 
--- The service cannot invite anybody, replace a public key or restore a removed one. It adds a key only with an invitation's secret.
+-- The service cannot invite anyone, replace a public key or restore a removed one. It adds a key
+-- only with an invitation's secret.
 GRANT SELECT, UPDATE (sign_count, use_time) ON approval_authority.passkeys TO approval_authority_service;
 GRANT EXECUTE ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.passkey_announcements TO approval_authority_service;
@@ -58,7 +59,7 @@ GRANT SELECT, INSERT, DELETE ON approval_authority.used_challenges TO approval_a
 GRANT SELECT, INSERT, UPDATE (holder, lease_end) ON approval_authority.endpoints TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (revision, tag) ON approval_authority.endpoint_cursors TO approval_authority_service;
 
--- A thief of the password can damage a tree, but cannot sign another head.
+-- An attacker with the password can corrupt a tree, but cannot sign a different checkpoint.
 GRANT SELECT, INSERT, UPDATE (size, root, signed_size, signed_head) ON approval_authority.trees TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (hashes) ON approval_authority.tree_tiles TO approval_authority_service;
 

@@ -1,8 +1,9 @@
 //! An authority for human approvals: each approval permits one destructive operation, once.
 //!
-//! This crate is the service. It has no API for others: it exists for the binary, its tests and its
-//! benchmarks. The rules are in [`approval_core`], the names and messages in [`approval_api`], and
-//! the commands for people in [`approval_cli`]. Backends use the crate `approval-client`.
+//! This crate is the service. Its API is not for external use: it exists for the binary, its tests
+//! and its benchmarks. The rules are in [`approval_core`], the names and messages in
+//! [`approval_api`], and the commands for people in [`approval_cli`]. Backends use the crate
+//! `approval-client`.
 //!
 //! | module | content |
 //! |---|---|
@@ -19,7 +20,7 @@
 //! | [`feed`] | new events, from the database to subscribers and to waiting calls |
 //! | [`store`] | all SQL |
 //! | [`config`] | the configuration file |
-//! | [`auth`] | tokens, certificates and JWTs: who calls, and what they may do |
+//! | [`auth`] | tokens, certificates and JWTs: who is calling, and what they may do |
 //! | [`telemetry`] | metrics, traces and outages |
 //! | [`restart`], [`pem`] | restarts background tasks that panic; reads certificates |
 //!

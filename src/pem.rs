@@ -1,4 +1,4 @@
-//! Reads certificates in PEM.
+//! Parses PEM certificates.
 
 use rustls::{
     RootCertStore,
@@ -14,7 +14,7 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
     Ok(roots)
 }
 
-/// Reads one certificate or more.
+/// Parses one or more certificates.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match read {

@@ -1,5 +1,4 @@
-//! Restarts background work that panics. Otherwise it would stay undone for as long as the process
-//! runs.
+//! Restarts background work that panics. Otherwise it would stay down until the process restarts.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -16,7 +15,7 @@ pub async fn restart_on_panic<Work: Future>(name: &str, begin: impl Fn() -> Work
     loop {
         match AssertUnwindSafe(begin()).catch_unwind().await {
             Ok(done) => return done,
-            // The process's hook has printed the panic.
+            // The panic hook has already printed the message.
             Err(_) => tracing::error!(name, "a background task panicked; restarting it"),
         }
         tokio::time::sleep(RESTART_DELAY).await;

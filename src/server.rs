@@ -1,4 +1,4 @@
-//! The server: runs the services until it is told to stop, and then finishes its calls.
+//! The server: runs the services until shutdown, and then finishes its calls.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,44 +47,44 @@ const HEALTH_CALL_BYTES: usize = 16 * 1024;
 /// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
 const REFLECTION_CALL_BYTES: usize = 96 * 1024;
 
-/// How long a draining server tries to store its last counts of requests.
+/// How long a draining server tries to store its final request counts.
 const LAST_COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a server.
 pub struct Server {
     /// The database, after a check of its schema.
     pub store: Store,
-    /// The policy and credentials in force.
+    /// The current policy and credentials.
     pub access: watch::Receiver<Arc<Access>>,
     /// The TLS configuration. `None` means plaintext.
     pub tls: Option<Tls>,
     pub limits: Limits,
     /// How long closed approvals and events are kept.
     pub retention: SignedDuration,
-    /// How long ungated operations are allowed while the database cannot tell what is stopped.
+    /// How long ungated operations are allowed while the stops cannot be read from the database.
     pub stop_max_staleness: Duration,
     pub proxy: Proxy,
-    /// The inbox page. `None`: there is none.
+    /// The inbox page. `None` if there is none.
     pub inbox: Option<inbox::Settings>,
     pub notify: Vec<Endpoint>,
     pub reflection: bool,
     /// Whether the server is ready for callers.
     pub readiness: Readiness,
-    /// Longest time for calls and streams to end after the server was told to stop.
+    /// How long calls and streams get to finish after a shutdown has begun.
     pub drain_grace: Duration,
 }
 
-/// How a server ended.
+/// The outcome of a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drained {
-    /// All calls and streams had ended.
+    /// All calls and streams finished.
     Completely,
-    /// Some calls were cut off.
+    /// Some calls were aborted.
     OutOfTime,
 }
 
 impl Server {
-    /// Serves calls until `shutdown`. Then it refuses new calls, ends streams after their last
+    /// Serves calls until `shutdown`. Then it refuses new calls, closes streams after their last
     /// event, and finishes the calls in progress.
     pub async fn run(self, listener: TcpListener, shutdown: impl Future<Output = ()>) -> Drained {
         let draining = CancellationToken::new();
@@ -224,7 +224,7 @@ fn services(
     MetricsService::new(routes.prepare(), &descriptors)
 }
 
-/// Clients may try both versions, so they need two calls on a connection.
+/// Clients may try both versions, so a connection must allow two calls.
 fn reflecting<S>(call_limits: &CallLimits, service: S) -> UnauthenticatedService<S> {
     UnauthenticatedService::new(2, REFLECTION_CALL_BYTES, call_limits, service)
 }

@@ -1,5 +1,5 @@
-//! The rights of a caller when they were checked. Policy and tokens may be read again, or the
-//! credential may expire, before a command is carried out.
+//! A caller's rights at the time they were checked. The policy and tokens may be reloaded, or the
+//! credential may expire, before the command runs.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 /// A commit in progress. A reload of the policy waits until it is dropped.
 pub type Commit = TaskTrackerToken;
 
-/// Commits under one reading of the policy and tokens.
+/// The commits in progress under one version of the policy and tokens.
 #[derive(Clone, Debug, Default)]
 pub struct Commits(TaskTracker);
 
@@ -27,12 +27,12 @@ impl Commits {
     }
 }
 
-/// Checks under the locks that a caller may give a command on an approval.
+/// Checks under the locks that a caller may run a command on an approval.
 #[derive(Clone)]
 pub struct ScopeCheck(Arc<ScopeCheckFn>);
 
-/// Gets the approval, and its workspace with all ancestors. Returns the part of this path that
-/// gives the right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
+/// Takes the approval, and its workspace with all ancestors. Returns the part of this path that
+/// grants the right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
 type ScopeCheckFn =
     dyn Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error> + Send + Sync;
 
@@ -65,21 +65,21 @@ impl std::fmt::Debug for ScopeCheck {
 #[derive(Clone, Debug, Default)]
 pub struct CommitRights {
     pub people: Arc<People>,
-    /// The reading of policy and tokens by which the rights were checked.
+    /// The version of the policy and tokens that the rights were checked against.
     pub commits: Commits,
     /// When the credential expires.
     pub expires: Option<Timestamp>,
-    /// Checks the rights to the approval of a command. None: they hold for every approval.
+    /// Checks the rights to the command's approval. `None` if they apply to every approval.
     pub scope_check: Option<ScopeCheck>,
 }
 
 impl CommitRights {
     /// Begins a commit.
     ///
-    /// [`Error::RightsChanged`] if policy and tokens have been read again,
-    /// [`Error::Unauthenticated`] if the credential has expired.
+    /// [`Error::RightsChanged`] if the policy and tokens were reloaded, [`Error::Unauthenticated`]
+    /// if the credential has expired.
     pub fn begin_commit(&self) -> Result<Commit, Error> {
-        // The token comes first: `close` either waits for it or has closed the tracker before.
+        // Take the token first: `close` then either waits for it or has already closed the tracker.
         let commit = self.commits.0.token();
         if self.commits.0.is_closed() {
             return Err(Error::RightsChanged);

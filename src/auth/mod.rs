@@ -32,16 +32,17 @@ pub mod tokens;
 /// credential for the API.
 pub const PASSKEYS: &str = "passkeys";
 
-/// Oldest login for a decision on an action with `confirm = "login"`.
+/// The maximum age of the login for a decision on an action with `confirm = "login"`.
 pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);
 
-/// The credentials and the policy in force. A reload replaces both at once, so no call sees an old
+/// The current credentials and the policy. A reload replaces both at once, so no call sees an old
 /// policy with new credentials.
 #[derive(Debug)]
 pub struct Access {
     pub tokens: Tokens,
     pub issuers: Issuers,
-    /// Which name of a client certificate is its subject. `None`: certificates authenticate nobody.
+    /// Which name in a client certificate is its subject. `None` disables certificate
+    /// authentication.
     pub mtls: Option<mtls::SubjectKind>,
     pub policy: Arc<Policy>,
     /// Commits under this policy and these tokens.
@@ -60,7 +61,7 @@ pub enum Credential {
     Session(Box<Identity>),
 }
 
-/// The credentials that came with a call. They cannot be printed.
+/// The credentials that came with a call. They are secret, so there is no `Debug`.
 #[derive(Clone, Copy, Default)]
 pub struct Credentials<'a> {
     pub bearer: Option<&'a str>,
@@ -77,8 +78,8 @@ pub struct Identity {
     pub expires: Option<Timestamp>,
     /// The value of the issuer's `alias_claim`.
     pub alias: Option<Alias>,
-    /// False if the issuer has an `alias_claim` and the token lacks it: nobody knows which person
-    /// this is.
+    /// False if the issuer has an `alias_claim` and the token lacks it, because the person is then
+    /// unknown.
     pub may_approve: bool,
     /// When the person logged in, if the credential shows it (`auth_time` in OpenID Connect Core
     /// 1.0, section 2).
@@ -103,8 +104,8 @@ impl Identity {
 }
 
 impl Access {
-    /// Authenticates the caller of a call that these grants open. Two credentials are refused: a
-    /// proxy or a thief may have added one of them.
+    /// Authenticates the caller of a method that requires one of these grants. A call with two
+    /// credentials is refused, because a proxy or an attacker may have added one of them.
     pub async fn authenticate(
         &self,
         credentials: Credentials<'_>,
@@ -155,14 +156,14 @@ impl Access {
         }
     }
 
-    /// The person of a session, for an API call. They may have no role.
+    /// The session's user as an API caller. They may have no role.
     pub fn signed_in(&self, identity: Identity, now: Timestamp) -> Result<Caller, Error> {
         let credential = Credential::Session(Box::new(identity));
         let identity = self.identify(&credential, now)?;
         Ok(self.caller(credential, identity, permissions::ANYBODY))
     }
 
-    /// A session ends when it expires, and when the source of its principal is removed.
+    /// A session is valid until it expires or its principal's authenticator is removed.
     fn still_signed_in(&self, identity: &Identity, now: Timestamp) -> Result<Identity, Error> {
         let principal = &identity.principal;
         let authenticator = principal.authenticator();
@@ -203,13 +204,13 @@ impl Access {
     }
 }
 
-/// Whether a login was in the last five minutes. An issuer's clock may be ahead of ours a little.
+/// Whether a login was in the last five minutes. An issuer's clock may be slightly ahead of ours.
 fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
     let age = now.duration_since(login);
     age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
 }
 
-/// An authenticated caller, making a call under the policy in force.
+/// An authenticated caller, making a call under the current policy.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The authenticated principal.
@@ -221,13 +222,13 @@ pub struct Caller {
     pub expires: Option<Timestamp>,
     /// The value of the issuer's `alias_claim`.
     pub alias: Option<Alias>,
-    /// Whether its credential is good enough to approve.
+    /// Whether its credential is sufficient to approve.
     pub may_approve: bool,
     /// When the person logged in, if the credential shows it.
     pub login_time: Option<Timestamp>,
     /// Why its token names no groups.
     pub no_groups: Option<String>,
-    /// The roles that open its call.
+    /// The grants that permit its call.
     pub grants: &'static [Grant],
     /// The policy that gives it roles.
     pub policy: Arc<Policy>,
@@ -240,17 +241,17 @@ pub struct Caller {
 /// The approvals of a namespace that a caller may see.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadScope {
-    /// All in these workspaces.
+    /// All approvals in these workspaces.
     pub scope: Scope,
-    /// All that this principal has requested.
+    /// All approvals that this principal has requested.
     pub requested_by: Option<Principal>,
 }
 
-/// The workspaces of a namespace for which a call is open to a caller.
+/// The workspaces of a namespace in which a caller may make a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     All,
-    /// These and all below them.
+    /// These workspaces and their descendants.
     Subtrees(Vec<WorkspaceId>),
 }
 
@@ -277,8 +278,8 @@ impl Scope {
 }
 
 impl Caller {
-    /// The caller under the policy and credentials in force now. [`Error::Unauthenticated`] if its
-    /// credential is no longer valid, or belongs to somebody else.
+    /// Re-authenticates the caller against the current policy and credentials. Fails with
+    /// [`Error::Unauthenticated`] if its credential is invalid or belongs to another principal.
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
         let renewed = access.caller(self.credential.clone(), identity, self.grants);
@@ -303,7 +304,7 @@ impl Caller {
         Self { grants: rpc.grants(), ..self.clone() }
     }
 
-    /// The same person of a session, with another time of the login.
+    /// The same session user with a different login time.
     pub fn logged_in_at(mut self, time: Option<Timestamp>) -> Self {
         self.login_time = time;
         if let Credential::Session(identity) = &mut self.credential {
@@ -312,13 +313,13 @@ impl Caller {
         self
     }
 
-    /// Whether the caller has a role in more than the default namespace.
+    /// Whether the caller has a role outside the default namespace too.
     pub fn is_in_many_namespaces(&self) -> bool {
         let usual = Selector::Some(vec![Namespace::default_namespace()]);
         self.bindings().any(|binding| binding.namespaces != usual)
     }
 
-    /// The caller, for the rules about people.
+    /// The caller as an [`Actor`], for the rules about people.
     pub fn actor(&self) -> Actor {
         Actor { principal: self.principal.clone(), alias: self.alias.clone() }
     }
@@ -346,7 +347,8 @@ impl Caller {
         }
     }
 
-    /// Checks that the caller has done what the policy demands for a decision on an action.
+    /// Checks that the caller has given the confirmation that the policy requires to decide on an
+    /// action.
     pub fn confirm(&self, action: &Action, now: Timestamp) -> Result<(), Error> {
         match self.policy.confirmation(action) {
             None => Ok(()),
@@ -354,7 +356,7 @@ impl Caller {
         }
     }
 
-    /// The same for all actions at once.
+    /// Checks the confirmation for all actions at once.
     pub fn confirm_all(&self, now: Timestamp) -> Result<(), Error> {
         if self.policy.has_confirmations() { self.check_login(now) } else { Ok(()) }
     }
@@ -364,15 +366,15 @@ impl Caller {
         if is_good { Ok(()) } else { Err(Error::LoginRequired) }
     }
 
-    /// The rights under which the executor carries out the caller's commands.
+    /// The rights under which the executor runs the caller's commands.
     pub fn commit_rights(&self) -> CommitRights {
         let people = self.policy.people().clone();
         let (commits, expires) = (self.commits.clone(), self.expires);
         CommitRights { people, commits, expires, scope_check: None }
     }
 
-    /// Checks after a read, which may have taken long, that policy and credential still hold.
-    /// [`Error::RightsChanged`] or [`Error::Unauthenticated`] if not.
+    /// Checks after a possibly slow read that the policy is unchanged and the credential is still
+    /// valid. Fails with [`Error::RightsChanged`] or [`Error::Unauthenticated`].
     pub fn check_again(&self) -> Result<(), Error> {
         self.commit_rights().begin_commit().map(drop)
     }
@@ -382,8 +384,8 @@ impl Caller {
         self.scope_by(self.grants, namespace, None)
     }
 
-    /// The approvals of a namespace that the caller may see with this call. `None`: the call is not
-    /// open to it.
+    /// The approvals of a namespace that the caller may see with this call. `None` if it may not
+    /// make the call.
     pub fn read_scope(&self, namespace: &Namespace) -> Option<ReadScope> {
         let scope = self.scope(namespace);
         let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
@@ -460,7 +462,7 @@ impl Caller {
         (!roots.is_empty()).then_some(Scope::Subtrees(roots))
     }
 
-    /// The caller's bindings. A distrusted principal is no approver.
+    /// The caller's bindings. A distrusted principal loses its approver role.
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
         self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index))
     }

@@ -34,7 +34,7 @@ pub enum SubjectKind {
 }
 
 impl Certificate {
-    /// Reads a certificate. An unreadable one authenticates nobody.
+    /// Parses a certificate. Returns `None` if it is invalid.
     pub fn read(der: &[u8]) -> Option<Self> {
         let read = Self::decode(der);
         if let Err(error) = &read {
@@ -55,13 +55,13 @@ impl Certificate {
         for name in names.map_or_else(Vec::new, |(_, names)| names.0) {
             match name {
                 GeneralName::UniformResourceIdentifier(uri) => uris.push(uri.to_string()),
-                // Case does not matter in DNS names.
+                // DNS names are case-insensitive.
                 GeneralName::DnsName(name) => dns_names.push(name.as_str().to_ascii_lowercase()),
                 _ => {}
             }
         }
         let not_after = certificate.validity().not_after.to_unix_duration().as_secs();
-        // Years beyond the range of timestamps are far enough away.
+        // A date beyond the range of `Timestamp` is treated as no expiry.
         let not_after =
             i64::try_from(not_after).ok().and_then(|at| Timestamp::from_second(at).ok());
         Ok(Self { uris, dns_names, not_after: not_after.unwrap_or(Timestamp::MAX) })

@@ -1,5 +1,5 @@
-//! The table of permissions, the only source for decisions about roles. Calls that are missing from
-//! it are closed to everybody.
+//! The permission table, which is the only source for role checks. A method that is not listed is
+//! denied to everyone.
 
 use approval_core::{
     error::Error,
@@ -11,7 +11,7 @@ use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
 /// The extent of a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GrantedFor {
-    /// The workspaces of the binding, and all below them.
+    /// The workspaces of the binding, and their descendants.
     Workspaces,
     /// These workspaces, for the actions of the binding.
     Actions,
@@ -23,7 +23,7 @@ pub enum GrantedFor {
     Everything,
 }
 
-/// A role that opens a call, and its extent.
+/// A role that permits a call, and its extent.
 pub type Grant = (Role, GrantedFor);
 
 macro_rules! rpcs {
@@ -85,10 +85,10 @@ rpcs! {
     }
 }
 
-/// Roles that read lists.
+/// Roles that may list approvals.
 const READERS: &[Grant] = &[(Viewer, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
 
-/// Roles that see an approval. For all others it does not exist.
+/// Roles that may see an approval. To all other callers it appears not to exist.
 pub const READERS_AND_REQUESTER: &[Grant] =
     &[(Requester, Own), (Viewer, Workspaces), (Approver, Workspaces), (Admin, Workspaces)];
 
@@ -101,7 +101,7 @@ pub fn grants_for(path: &str) -> &'static [Grant] {
     Rpc::ALL.iter().find(|rpc| rpc.path() == path).map_or(&[], |rpc| rpc.grants())
 }
 
-/// The error for a caller without a suitable role. The API has a reason of its own for
+/// The error for a caller without a suitable role. The API has a separate error reason for
 /// approvers.
 pub fn refusal(grants: &[Grant]) -> Error {
     match grants {

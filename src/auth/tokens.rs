@@ -30,8 +30,8 @@ const MIN_TOKEN_BYTES: usize = 16;
 pub struct TokenHash([u8; 32]);
 
 impl TokenHash {
-    /// Hashes a token. Only hashes are compared, so the time of a comparison reveals nothing about
-    /// the token.
+    /// Hashes a token. Only hashes are compared, so the timing of a comparison reveals nothing
+    /// about the token.
     pub fn of(token: &str) -> Result<Self, Error> {
         if token.len() < MIN_TOKEN_BYTES {
             return Err(Error::Unauthenticated);
@@ -70,7 +70,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// The hash and its holder; none if there is an error.
+    /// The hash and its holder; `None` if there is an error.
     fn read(self, errors: &mut FileErrors) -> Option<(TokenHash, Identity)> {
         let mut hash = [0; 32];
         let is_hash = hex::decode_to_slice(self.sha256.get_ref(), &mut hash).is_ok();
@@ -236,7 +236,7 @@ mod tests {
         }
     }
 
-    /// Somebody may put the token itself into the file. It must not get into the log.
+    /// A user may paste the token itself into the file. It must not reach the log.
     #[test]
     fn parse_errors_do_not_leak_a_misplaced_token() {
         let token = new_token();

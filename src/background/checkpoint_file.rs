@@ -19,7 +19,7 @@ use crate::store::{
     evidence::trees::{Tree, TreeRoot},
 };
 
-/// A checkpoint that was signed: the history of the log, its size and its root.
+/// A signed checkpoint: the log's epoch, size and root hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SavedCheckpoint {
     epoch: Uuid,
@@ -31,14 +31,14 @@ struct SavedCheckpoint {
 #[derive(Debug)]
 pub(super) struct CheckpointFile {
     file: PathBuf,
-    /// The file before it is complete. Servers can share `file`, so each has a name of its own for
-    /// this one.
+    /// The temporary file for atomic writes. Servers can share `file`, so each uses its own name
+    /// here.
     temp_file: PathBuf,
     checkpoints: BTreeMap<Namespace, Vec<SavedCheckpoint>>,
 }
 
 impl CheckpointFile {
-    /// Reads the file. If there is none, it is created, so that a wrong path is noticed at start.
+    /// Reads the file. If there is none, it is created, so that a wrong path is noticed at startup.
     pub(super) fn open(file: &Path) -> Result<Self, String> {
         let checkpoints = read(file)?;
         let temp_file = file.with_extension(format!("new-{}", Uuid::new_v4()));
@@ -47,7 +47,7 @@ impl CheckpointFile {
         Ok(checkpoints)
     }
 
-    /// Writes the file. A crash leaves the old one or the new one.
+    /// Writes the file atomically.
     pub(super) fn save(&self) -> Result<(), String> {
         let mut text = String::new();
         for (namespace, seen) in &self.checkpoints {
@@ -71,7 +71,7 @@ impl CheckpointFile {
         (seen.epoch == tree.epoch).then_some(TreeRoot { size: seen.size, root: seen.root })
     }
 
-    /// Whether a tree extends the checkpoint that was seen of its log.
+    /// Whether a tree extends the saved checkpoint of its log.
     pub(super) async fn is_extended(&self, store: &Store, tree: &Tree) -> Result<bool, StoreError> {
         let Some(seen) = self.checkpoints.get(&tree.namespace) else { return Ok(true) };
         match seen.iter().rposition(|seen| seen.epoch == tree.epoch) {
@@ -101,7 +101,7 @@ impl CheckpointFile {
     }
 
     /// Remembers the checkpoint of a tree, if this key has signed it and it is newer than the last
-    /// one. Returns whether it is.
+    /// one. Returns whether it was saved.
     pub(super) fn remember(&mut self, tree: &Tree, key: &PublicKey) -> bool {
         let (Some(seen), Some((_, note))) = (signed(tree), &tree.signed) else { return false };
         if self.last(tree).is_some_and(|last| seen.size <= last.size) {

@@ -10,17 +10,17 @@ use crate::{store::Store, telemetry::outage::Outage};
 /// The time between two comparisons.
 const INTERVAL: Duration = Duration::from_mins(1);
 
-/// The largest difference without a line in the log.
+/// Larger differences are logged.
 const MAX_SKEW: SignedDuration = SignedDuration::from_secs(10);
 
-/// Compares until it is dropped.
+/// Compares the clocks periodically until the future is dropped.
 pub(super) async fn run(store: &Store) {
     let outage = Outage::of("this machine's clock".into());
     loop {
         let before = Timestamp::now();
         // The other background jobs log database failures.
         if let Ok(database_time) = store.clock().await {
-            // The database has read its clock in between.
+            // The database read its clock between `before` and now.
             let nearest = database_time.max(before).min(Timestamp::now());
             let ahead = nearest.duration_since(database_time);
             match ahead.abs() > MAX_SKEW {

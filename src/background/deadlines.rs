@@ -16,10 +16,10 @@ use crate::{
 /// The time between two rounds. Approvals expire at most this much late.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a round waits for the approvals of the last one.
+/// How long a round waits for its approvals to be updated.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most approvals of one round.
+/// The maximum number of approvals of one round.
 const MAX_APPROVALS_PER_ROUND: i64 = 1000;
 
 /// Some approvals are still due. The log says why.

@@ -1,5 +1,5 @@
-//! Distrust: an unused approval that rests on a distrusted principal is revoked, and people are
-//! asked again.
+//! Revokes unused approvals that depend on a distrusted principal, so that approvers are asked
+//! again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
 /// The delay between two attempts to revoke approvals of distrusted principals.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Revokes unused approvals of principals that the policy distrusts, at the start and after each
+/// Revokes unused approvals of principals that the policy distrusts, at startup and after each
 /// reload.
 pub async fn revoke_distrusted(
     store: Store,

@@ -1,4 +1,4 @@
-//! Background jobs, each in a file of its own.
+//! Background jobs, one per file.
 //!
 //! Every server runs all of them, without coordination: the executor reads an approval again under
 //! its locks, so a second server finds nothing left to do.

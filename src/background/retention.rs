@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Chunks that are deleted from one log before the next log has its turn.
 const MAX_CHUNKS_PER_LOG: usize = 50;
 
-/// Deletes old events and approvals until this is dropped. `age`: how long events are kept.
+/// Deletes old events and approvals until this is dropped. `age` is how long events are kept.
 pub(super) async fn run(store: &Store, age: SignedDuration) {
     loop {
         let done = one_round(store, age).await;
@@ -37,14 +37,14 @@ pub(super) async fn run(store: &Store, age: SignedDuration) {
     }
 }
 
-/// Whether a round leaves work. If so, the next round follows at once.
+/// Whether a round left work undone. If so, the next round starts immediately.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RemainingWork {
     Nothing,
     More,
 }
 
-/// Cuts every log that is due. Returns the last failure.
+/// Truncates every log that has expired events. Returns the last failure.
 async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, StoreError> {
     let mut done = Ok(RemainingWork::Nothing);
     for namespace in store.logs_to_cut(age).await? {

@@ -26,17 +26,17 @@ use crate::{
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Logs that are signed at once. They share the database's commits.
+/// How many logs are signed concurrently. They share the database's commits.
 const MAX_CONCURRENCY: usize = 4;
 
 /// Tells the operator what to do about a restored database.
 const RESTORE_ADVICE: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
      restore could be used twice";
 
-/// Why nothing is signed.
+/// Why signing failed.
 #[derive(Debug)]
 pub enum SignerError {
-    /// The database was restored from a backup. The text says what to do.
+    /// The database was restored from a backup. The string says what to do.
     Restored(String),
     Store(StoreError),
 }
@@ -52,8 +52,8 @@ pub struct Signer {
     key: PrivateKey,
     seen: CheckpointFile,
     changed: Arc<ChangedLogs>,
-    /// Whether checkpoints that another key has signed are signed again. Only at start: during a
-    /// rotation, servers have different keys.
+    /// Whether checkpoints that another key has signed are re-signed. This happens only at startup,
+    /// because servers have different keys during a rotation.
     replaces_checkpoints: bool,
 }
 
@@ -88,7 +88,7 @@ impl Signer {
         Err(SignerError::Restored(why))
     }
 
-    /// Signs until it is dropped, or until the database was restored.
+    /// Signs until it is dropped, or until the database is found to be restored.
     pub async fn run(mut self) {
         let mut rounds = interval(INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -108,7 +108,7 @@ impl Signer {
         }
     }
 
-    /// Signs each log that has new events. Returns whether every event is below a signed
+    /// Signs each log that has new events. Returns whether every event is covered by a signed
     /// checkpoint.
     async fn round(&mut self) -> Result<bool, SignerError> {
         let logs = self.changed.take(&self.store).await?;
@@ -119,7 +119,7 @@ impl Signer {
         // Another server may have signed them.
         let is_new = self.remember(&trees);
         trees.retain(|tree| self.replaces_checkpoints || tree.signed_size() < tree.newest);
-        // Until a round finds them signed, here or by another server.
+        // Keep them marked as changed until a round finds them signed, by this server or another.
         trees.iter().for_each(|tree| self.changed.insert(&tree.namespace));
         let signing =
             stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(MAX_CONCURRENCY);
@@ -162,7 +162,7 @@ impl Signer {
                 Some((grown, note)) if grown.size > tree.signed_size() => {
                     (last, tree.signed) = (Some(grown), Some((grown.size, note)));
                 }
-                // Another server is signing it, or has done it.
+                // Another server is signing it, or already has.
                 Some(_) | None => break,
             }
         }

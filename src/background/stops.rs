@@ -1,8 +1,8 @@
-//! Stops, as this server knows them. [`rpc`](crate::rpc) begins, lifts and lists them.
+//! This server's cache of the stops. [`rpc`](crate::rpc) creates, resumes and lists them.
 //!
-//! Gated calls read the stops in the transaction that consumes. Ungated calls need no database:
-//! they go by the stops that this server has read last. If that was more than a second ago, for
-//! example because the process was frozen, they wait for another read first. The same task ends the
+//! Gated calls read the stops in the transaction that consumes the approval. Ungated calls need no
+//! database, because they use the cached stops. If the cache is more than a second old, for example
+//! because the process was frozen, they wait for a refresh first. The same task closes the
 //! approvals that are older than a stop.
 
 use std::{sync::Arc, time::Duration};
@@ -34,39 +34,41 @@ use crate::{
     telemetry::log_retry,
 };
 
-/// How often the stops are read. So a stop reaches ungated calls on other servers within a second.
+/// How often the stops are read, so that a stop reaches ungated calls on other servers within a
+/// second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How old the stops may be without another read.
+/// The age of the cache after which calls wait for a refresh.
 const MAX_FRESH_AGE: Duration = Duration::from_secs(1);
 
-/// How long calls wait for such a read.
+/// How long calls wait for a refresh.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The delay between failed reads within that time.
+/// The delay between failed reads during a refresh.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long no call waits again after that failed: the database is unreachable, and reading traffic
-/// continues.
+/// How long calls skip the wait after a refresh timed out, so that read traffic continues while the
+/// database is unreachable.
 const REFRESH_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Open approvals that are read at once.
+/// How many open approvals are read at a time.
 const SWEEP_PAGE_SIZE: usize = 100;
 
-/// The stops of all organisations, as this server knows them.
+/// This server's cache of the stops in all namespaces.
 #[derive(Clone)]
 pub struct Stops {
     store: Store,
     cache: Arc<watch::Sender<StopCache>>,
     /// How long ungated calls continue without the database.
     max_staleness: Duration,
-    /// When calls have waited for a read in vain. Locked by the call that waits for all.
+    /// When a refresh last timed out. The call that refreshes on behalf of all others holds the
+    /// lock.
     waited: Arc<Mutex<Option<Duration>>>,
 }
 
 struct StopCache {
     stops: Arc<[Stop]>,
-    /// The [`uptime`] before the read. `None`: never.
+    /// The [`uptime`] before the read. `None` until the first read.
     read: Option<Duration>,
 }
 
@@ -76,7 +78,7 @@ impl StopCache {
     }
 }
 
-/// The time since the machine was started, also while it was suspended.
+/// The time since boot, including time spent suspended.
 fn uptime() -> Option<Duration> {
     #[cfg(target_os = "linux")]
     const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
@@ -85,21 +87,21 @@ fn uptime() -> Option<Duration> {
     CLOCK.now().ok().map(Duration::from)
 }
 
-/// How long ago something was. `None`: nobody knows.
+/// The time elapsed since an [`uptime`]. `None` if it is unknown.
 fn age(time: Option<Duration>) -> Option<Duration> {
     uptime()?.checked_sub(time?)
 }
 
-/// Somebody who may be stopped.
+/// A caller that a stop may apply to.
 pub struct StopSubject<'a> {
     pub requester: Actor,
-    /// The person for whom it calls.
+    /// The person it acts for.
     pub on_behalf_of: Option<&'a OnBehalfOf>,
     pub people: &'a People,
 }
 
 impl StopSubject<'_> {
-    /// Whether a stop concerns it, wherever.
+    /// Whether a stop applies to it, ignoring the workspace.
     pub fn is_stopped_by(&self, stop: &Stop) -> bool {
         stop.concerns(&self.requester, self.on_behalf_of, self.people)
     }
@@ -117,7 +119,7 @@ impl Stops {
         }
     }
 
-    /// The stops in force. [`Error::StoreUnavailable`] if they are too old to go by.
+    /// The active stops. Fails with [`Error::StoreUnavailable`] if the cache is too stale.
     pub async fn in_force(&self) -> Result<Arc<[Stop]>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
@@ -133,7 +135,7 @@ impl Stops {
         self.cache.borrow().is_fresh()
     }
 
-    /// Reads the stops, once for all calls that wait.
+    /// Refreshes the cache, with a single read for all waiting calls.
     async fn wait_for_read(&self) {
         let mut waited = self.waited.lock().await;
         // A later read shows that the database is back.
@@ -143,7 +145,7 @@ impl Stops {
         }
         let (stops, deadline) = (self.clone(), Instant::now() + REFRESH_TIMEOUT);
         // One failure does not show that the database is down: after a freeze, the pool can hold
-        // sessions that have ended. A task of its own lets a slow read finish after the deadline.
+        // dead connections. A separate task lets a slow read finish after the deadline.
         tokio::spawn(async move {
             while !stops.is_fresh() && Instant::now() < deadline {
                 if stops.read().await.is_err() {
@@ -178,14 +180,14 @@ impl Stops {
                     return Err(Error::stopped(stop));
                 }
             }
-            // The tree may have taken long, and there may be another stop by now.
+            // Reading the tree may have been slow, and there may be a new stop by now.
             if self.in_force().await? == stops {
                 return Ok(());
             }
         }
     }
 
-    /// Reads the stops, forever, and ends the approvals that are older.
+    /// Polls the stops forever, and closes the approvals that are older than a stop.
     pub async fn follow(self, executor: Executor, access: watch::Receiver<Arc<Access>>) {
         // A sweep can take minutes. The stops are read meanwhile.
         let mut sweeping = tokio::task::JoinSet::new();
@@ -235,7 +237,7 @@ async fn sweep_all(store: Store, executor: Executor, stops: Vec<Stop>, people: A
     }
 }
 
-/// Ends all open approvals that are older than a stop. Other servers may do the same.
+/// Closes all open approvals that are older than a stop. Other servers may do the same.
 async fn sweep(
     store: &Store,
     executor: &Executor,
@@ -258,7 +260,8 @@ async fn sweep(
     }
 }
 
-/// Some of the open approvals that a stop concerns, newest first, and where the others begin.
+/// A page of the open approvals that a stop applies to, newest first, and the start of the next
+/// page.
 pub(crate) async fn open_approvals(
     store: &Store,
     stop: &Stop,

@@ -1,5 +1,5 @@
 //! Counts the requests that proxies ask about. The counts are kept in memory and stored every few
-//! seconds, so no request waits for the database. A crash loses those of the last seconds.
+//! seconds, so no request waits for the database. A crash loses the counts of the last few seconds.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,7 +25,7 @@ use crate::{
 
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long no further refusals of a backend are logged after [`MAX_GROUPS`] were.
+/// How long logging of a backend's refusals pauses after [`MAX_GROUPS`] of them were logged.
 const LOG_BACKOFF: Duration = Duration::from_secs(3_600);
 
 type BackendKey = (Namespace, Option<BackendName>);
@@ -122,7 +122,8 @@ impl Traffic {
         }
     }
 
-    /// Stores all that was counted before the call. What fails is logged, and kept for next time.
+    /// Stores everything counted so far. After a failure, it logs the error and keeps the counts
+    /// for the next attempt.
     pub async fn store(&self) {
         let _storing = self.0.storing.lock().await;
         let unstored = std::mem::take(&mut *lock(&self.0.unstored));

@@ -1,4 +1,4 @@
-//! What the clients of `Check` share: `mcp` and `proxy`.
+//! Code shared by the clients of `Check`: `mcp` and `proxy`.
 
 use approval_api::proto::{self, NAMESPACE_KEY, ReportResultRequest};
 use approval_cli::authority::Authority;
@@ -21,7 +21,7 @@ pub(super) enum Decision {
     /// Forward the request now, once, with these changes to its headers.
     Pass(OkHttpResponse, Option<ConsumedApproval>),
     Reject(DeniedHttpResponse),
-    /// The response is neither of these, so nothing passes.
+    /// The response is neither of these, so the request is not forwarded.
     Invalid,
 }
 

@@ -133,7 +133,7 @@ struct Recorded<'a> {
     requester: &'a str,
     person: &'a str,
     reason: &'a str,
-    /// How the policy of that time treated it.
+    /// How the policy treated it at the time.
     treatment: String,
     was_over_budget: bool,
 }

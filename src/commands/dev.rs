@@ -42,7 +42,7 @@ use crate::{
     },
 };
 
-/// Rewritten at each start. Its name tells the directories of `dev` and `init` apart.
+/// Rewritten at each start. Its name distinguishes a `dev` directory from an `init` one.
 pub(super) const DEV_CONFIG_FILE: &str = "dev.toml";
 const BACKEND: &str = "workspace-server";
 const AGENT: &str = "coding-agent";
@@ -53,7 +53,7 @@ const DEFAULT_INBOX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::L
 /// How long the link to the inbox page works.
 const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
 const APPROVER_GROUP: &str = "approvers";
-/// The tokens beside those of `init`, with their groups. Only `dev` gives approvers a token.
+/// Extra tokens beyond those of `init`, with their groups. Only `dev` gives approvers a token.
 const SAMPLE_TOKENS: &[(&str, &[&str])] = &[
     (BACKEND, &[]),
     (AGENT, &[]),
@@ -104,7 +104,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         );
     }
     let _lock = lock(&dir)?;
-    // A tunnel leads to a fixed port, so there is no fallback to another one.
+    // A tunnel forwards to a fixed port, so there is no fallback to another one.
     let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
     let settings = Settings {
         listen: arguments.listen,
@@ -155,8 +155,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     with_database(&database, serve(&config, inbox, on_listening, stop)).await
 }
 
-/// Waits until the terminal is closed. Without one, SIGHUP only reads the policy and the tokens
-/// again.
+/// Waits until the terminal is closed. Without a terminal, SIGHUP only reloads the policy and the
+/// tokens.
 fn closed_terminal() -> Result<impl Future<Output = ()>> {
     let (mut hangup, has_terminal) = (signal(SignalKind::hangup())?, io::stdout().is_terminal());
     Ok(async move {
@@ -237,7 +237,7 @@ async fn bind_inbox(address: Option<SocketAddr>) -> Result<TcpListener> {
     listener.context("cannot listen for the inbox page")
 }
 
-/// A page for this machine, and a link that signs in the holder of a token.
+/// Settings for a local inbox page, and a link that signs in the holder of a token.
 fn inbox_with_link(listener: TcpListener, token: String) -> Result<(inbox::Settings, String)> {
     let public_url = format!("http://{}", listener.local_addr()?);
     let public_url =
@@ -247,7 +247,7 @@ fn inbox_with_link(listener: TcpListener, token: String) -> Result<(inbox::Setti
     Ok((inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }, url))
 }
 
-/// Creates the directory and locks it, since two programs cannot share the database.
+/// Creates the directory and locks it, since two processes cannot share the database.
 fn lock(dir: &Path) -> Result<File> {
     if !dir.exists() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
@@ -282,7 +282,8 @@ fn read_token(dir: &Path, subject: &str) -> Result<String> {
     Ok(token.with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned())
 }
 
-/// Writes a file for shells: the binary's directory, the server's address, and the credentials.
+/// Writes a shell environment file with the binary's directory, the server's address and the
+/// credentials.
 fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
     let (backend, person) = (read_token(dir, BACKEND)?, read_token(dir, FIRST_APPROVER)?);
     let executable_path = config::executable_path();

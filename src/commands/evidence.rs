@@ -78,7 +78,7 @@ pub(super) struct AuditArgs {
     config: PathBuf,
 }
 
-/// Exit codes. If an audit of several logs has several, the first in this order counts.
+/// Exit codes. If the logs of an audit have different outcomes, the first in this order wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum AuditOutcome {
     Altered = 1,
@@ -199,7 +199,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         let checkpoints: Vec<Checkpoint> =
             seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
         let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints).await {
-            // Another log may be altered, which is the worse news.
+            // Continue, because another log may have been altered, which is more serious.
             Err(error) => {
                 print_line!(
                     "{}: cannot verify: {}",
@@ -226,7 +226,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
     worst.context("there are no events")
 }
 
-/// Checks one log. The checkpoints that somebody has seen must be part of it.
+/// Audits one log. It must be consistent with the checkpoints that were seen earlier.
 async fn audit_log(
     store: &Store,
     tree: &Tree,
@@ -234,8 +234,7 @@ async fn audit_log(
     is_its_own: impl Fn(&Checkpoint) -> bool,
     mut checkpoints: Vec<Checkpoint>,
 ) -> Result<std::result::Result<(String, AuditOutcome), VerifyError>> {
-    // The audit of the logs before this one can take long, and servers sign new checkpoints
-    // meanwhile.
+    // Auditing the previous logs can take a long time, and servers sign new checkpoints meanwhile.
     let trees = store.trees(Some(&tree.namespace)).await?;
     let tree = trees.first().unwrap_or(tree);
     let Some((_, note)) = &tree.signed else {
@@ -261,7 +260,7 @@ async fn audit_log(
     }))
 }
 
-/// The checkpoint in a file: of a receipt, or by itself.
+/// Reads the checkpoint from a file that contains a receipt or a bare checkpoint.
 fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let checkpoint = match text.starts_with('{') {
@@ -271,7 +270,7 @@ fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     checkpoint.with_context(|| file.display().to_string())
 }
 
-/// Erases what a closed approval or a budget use says about people.
+/// Erases the personal data of a closed approval or a budget use.
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let owner = open_as_owner(&config).await?;
@@ -293,7 +292,7 @@ pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Res
     Ok(())
 }
 
-/// Makes a key. Writes the private half to a file and prints the public half.
+/// Generates a key pair. Writes the private key to a file and prints the public key.
 pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
     if file.exists() {
         bail!("{} already exists; refusing to overwrite a key", file.display());

@@ -1,4 +1,4 @@
-//! `explain --principal`: prints the rest of an operation's budgets.
+//! `explain --principal`: prints what remains of an operation's budgets.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ use jiff::tz::TimeZone;
 
 use crate::{commands::open_store::open_store, config::Config, proto::convert, store::Store};
 
-/// The budgets of a principal. Without one, they are taken as unused.
+/// The budgets of a principal. Without a principal, they are assumed to be unused.
 pub(super) struct Budgets(Option<(Principal, Store)>);
 
 impl Budgets {

@@ -104,8 +104,8 @@ pub(super) fn amounts(policy: &Policy, operation: &Operation) -> String {
     amounts.map(|(name, amount)| format!("\n{name} is shown as {amount}")).collect()
 }
 
-/// The case that sets the terms, or why none does. Each sentence has a line of its own.
-/// `unnamed`: the values of a proxied request that its route does not name.
+/// The case that sets the terms, or why none does. Each sentence is on its own line. `unnamed`
+/// lists the values of a proxied request that its route does not name.
 pub(super) fn case_explanation(
     policy: &Policy,
     operation: &Operation,
@@ -127,7 +127,7 @@ pub(super) fn case_explanation(
                 text += &format!("\ncase {number} does not match{}: {when}", Sentence(&values));
             }
             (CaseMatch::Unread(fields), _) => {
-                // The rest of a proxy's request.
+                // The field with the remaining parts of a proxied request.
                 let is_rest =
                     |name: &&str| *name == REQUEST_FIELD && operation.own_denial_hash().is_some();
                 let (rest, named): (Vec<&str>, Vec<&str>) =
@@ -176,7 +176,7 @@ fn values_read(case: &Case, operation: &Operation) -> String {
     if values.is_empty() { String::new() } else { format!(" with {}", values.join(", ")) }
 }
 
-/// Somebody for whom an operation may be requested.
+/// An example of a person on whose behalf an operation may be requested.
 pub(super) fn example_person(policy: &Policy) -> Option<OnBehalfOf> {
     let listed = policy.people().listed.first().map(|person| person.name.as_str());
     OnBehalfOf::parse(listed.unwrap_or("somebody")).ok()

@@ -1,4 +1,4 @@
-//! Reads the policy, tokens and key files, at start and after each SIGHUP.
+//! Reads the policy, tokens and key files, at startup and after each SIGHUP.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,12 +33,12 @@ use crate::{
     telemetry::{metrics::METRICS, outage::failing},
 };
 
-/// All errors of the files, each on a line: `FILE: line N: message`.
+/// All errors in the files, one per line: `FILE: line N: message`.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub(super) struct FileErrors(Vec<String>);
 
-/// Reads a file. The error has all its errors.
+/// Reads a file. The error lists all problems in it.
 pub(super) fn read<T>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, Vec<FileError>>,
@@ -51,8 +51,8 @@ pub(super) fn read<T>(
     })
 }
 
-/// Reads the files, and reads them again after each SIGHUP. If all are good, they replace the old
-/// ones together. Otherwise nothing changes.
+/// Loads the files, and reloads them after each SIGHUP. If all are valid, they replace the old ones
+/// atomically. Otherwise nothing changes.
 pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
     // Before the first read, so that no signal is missed.
     let mut hangups = signal(SignalKind::hangup())?;
@@ -81,7 +81,7 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
     Ok(access)
 }
 
-/// Puts the files in force. When this returns, no commit relies on the old ones any more.
+/// Activates the new files. When this returns, no commit relies on the old ones any more.
 async fn replace(in_force: &watch::Sender<Arc<Access>>, access: Access) {
     let policy = access.policy.clone();
     let old = in_force.send_replace(Arc::new(access));
@@ -151,7 +151,7 @@ fn key_set(file: &Path) -> Result<KeySet, FileErrors> {
 }
 
 impl AccessFiles {
-    /// Starts to fetch the keys of issuers with a URL.
+    /// Starts fetching the keys of issuers that have a URL.
     fn of(config: &Config) -> Result<Self> {
         let inbox = config.inbox.as_ref();
         let issuers = config.auth.jwt.iter().map(|(name, config)| {
@@ -175,7 +175,7 @@ impl AccessFiles {
         })
     }
 
-    /// Fetches the keys of issuers again: one may have been withdrawn.
+    /// Refetches the issuers' keys, because one may have been revoked.
     async fn fetch_keys(&self) {
         let refreshes = self.issuers.iter().filter_map(|issuer| match &issuer.keys {
             KeySource::Url(fetched) => Some(fetched.refresh()),
@@ -224,7 +224,7 @@ impl AccessFiles {
     }
 }
 
-/// Names the backends in observe mode in the log and the metrics, so that nobody takes them for
+/// Reports the backends in observe mode in the log and the metrics, so that nobody assumes they are
 /// protected.
 fn announce_observed(policy: &Policy) {
     METRICS.backend_observed.reset();

@@ -30,7 +30,7 @@ async fn get(url: Url, timeout: Duration) -> reqwest::Result<(StatusCode, String
     Ok((response.status(), response.text().await?))
 }
 
-/// The address for connecting from this machine to a server that listens there.
+/// The address at which a local client reaches a server that listens on `listen`.
 fn reachable(listen: SocketAddr) -> Result<SocketAddr> {
     if listen.port() == 0 {
         bail!("admin.listen = {listen} uses a random port, which `health` cannot find");

@@ -14,7 +14,8 @@ pub(super) fn init(format: LogFormat) {
         Err(_) => filter,
     };
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr);
-    // It would report a failed write on stderr, and panic. `serve &` outlives its terminal.
+    // Otherwise the logger would report a failed write on stderr, and panic. `serve &` outlives its
+    // terminal.
     let log = log.log_internal_errors(false);
     match format {
         LogFormat::Human => log.with_ansi(stderr().is_terminal()).init(),

@@ -127,7 +127,7 @@ async fn restore(config: &Config, dump: &Path) -> Result<OwnerStore> {
 }
 
 async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
-    // Its lock belongs to a session.
+    // The command takes a session-level lock.
     if store.session_mode().await? != SessionMode::Dedicated {
         bail!("this command needs a database.url that bypasses the pooler");
     }
@@ -145,7 +145,8 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
         let ended = executor.begin_history(&namespace).await?;
         print_line!("{namespace}: started a new history; open approvals expired: {ended}");
     }
-    // While servers still refuse to start, so that no call gets ahead of the stops.
+    // Do this while servers still refuse to start, so that no call runs before the stops are
+    // active.
     for namespace in to_stop {
         owner_stops::stop_after_restore(&begun.store, namespace).await?;
     }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use self::files::FileErrors;
 use crate::config::{self, LogFormat};
 
-/// Prints a line. It is not an error if the reader has gone, as in `audit | true`.
+/// Prints a line. It is not an error if the pipe is closed, as in `audit | true`.
 macro_rules! print_line {
     ($($text:tt)*) => {
         drop(std::io::Write::write_fmt(&mut std::io::stdout(), format_args!("{}\n", format_args!($($text)*))))
@@ -255,7 +255,7 @@ Examples:
     },
 }
 
-/// Runs the command of the command line.
+/// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     let command = parse().command;
     match command {
@@ -326,7 +326,7 @@ pub fn main() -> ExitCode {
     done.map_or_else(report_error, |()| ExitCode::SUCCESS)
 }
 
-/// The exit code of a failure. Prints its reason.
+/// Prints an error and returns the exit code for it.
 fn report_error(error: anyhow::Error) -> ExitCode {
     if error.is::<FileErrors>() {
         // Each of these errors names its file.
@@ -337,7 +337,7 @@ fn report_error(error: anyhow::Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Parses the command line. Prints help or an error if it must, and exits.
+/// Parses the command line. For `--help` or invalid arguments, it prints a message and exits.
 fn parse() -> CommandLine {
     let typed = config::command_line();
     let matches = help::with_groups(CommandLine::command()).try_get_matches_from(&typed);
@@ -356,7 +356,7 @@ fn parse() -> CommandLine {
     })
 }
 
-/// Runs a command with exit codes of its own.
+/// Runs a command that chooses its own exit code.
 fn in_runtime_with_exit_code(command: impl Future<Output = ExitCode>) -> ExitCode {
     in_runtime(async { Ok(command.await) }).unwrap_or_else(report_error)
 }

@@ -1,4 +1,4 @@
-//! `notify`: sends a test message to an endpoint, or events again.
+//! `notify`: sends a test message to an endpoint, or replays events.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sends the events from a revision on again, or tries at once to send the next one.
+/// Replays the events from a revision onwards, or retries the next event immediately.
 pub(super) async fn replay(
     config: &Path,
     name: &str,
@@ -43,7 +43,7 @@ pub(super) async fn replay(
         Some(revision) => Some(before(&store, namespace, revision).await?),
         None => None,
     };
-    // The server that delivers loses its lease. It reads the cursors again when it has a new one.
+    // The delivering server loses its lease, and rereads the cursors when it acquires a new one.
     let lease =
         store.take_endpoint(name, true).await?.context("cannot acquire the endpoint's lease")?;
     if let Some(cursor) = cursor

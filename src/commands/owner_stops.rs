@@ -38,7 +38,7 @@ fn reason(text: &str) -> Result<Text, String> {
     if reason.is_blank() { Err("must not be blank".to_owned()) } else { Ok(reason) }
 }
 
-/// Lifts a stop, whoever it names.
+/// Resumes a stop, regardless of its target.
 pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let ForceResume { stop: wanted, reason, config } = arguments;
     let database = open_as_owner(&Config::load(&config).map_err(|why| anyhow!(why))?).await?;
@@ -74,7 +74,7 @@ pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> R
     Ok(())
 }
 
-/// The stops in force, one on each line, below a heading.
+/// Formats the active stops, one per line, below a heading.
 pub(super) fn list(stops: &[Stop]) -> String {
     if stops.is_empty() {
         return "No stops are active.".to_owned();
@@ -91,7 +91,8 @@ fn describe(stop: &Stop) -> String {
 }
 
 /// The principal under which the log records the owner. The database would let the service's login
-/// change stops too, so this is what keeps a server's configuration from being enough.
+/// change stops too, so only this check keeps these commands from working with a server's
+/// configuration.
 async fn owner(store: &Store) -> Result<Principal> {
     match store.rights().await? {
         LogPrivileges::Rewrite(login) => {

@@ -189,7 +189,7 @@ fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
     )
 }
 
-/// Draws the light modules, which suits a dark background. A terminal is told to use one.
+/// Draws the light modules, which suits a dark background. On a terminal, escape codes select one.
 fn qr_code(link: &str) -> Result<String> {
     let code = QrCode::with_error_correction_level(link, EcLevel::L)
         .map_err(|error| anyhow!("the link is too long for a QR code: {error}"))?;

@@ -20,11 +20,11 @@ use crate::{
     config::{self, RequestsConfig},
 };
 
-/// Stands for an empty cell.
+/// The placeholder for an empty cell.
 const EMPTY_CELL: &str = "-";
 
-/// Checks the file, or that of the configuration. With a configuration, also checks that it matches
-/// the policy.
+/// Checks the file, or the policy that the configuration names. With a configuration, also checks
+/// that it matches the policy.
 pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let config = config.map(RequestsConfig::load).transpose().map_err(|why| anyhow!(why))?;
     let configured = config.as_ref().and_then(|config| config.policy.file.as_deref());
@@ -138,7 +138,7 @@ fn describe(policy: &Policy) -> String {
     )
 }
 
-/// The actions whose requests can wait in vain.
+/// The actions whose requests may never reach their quorum.
 fn tight_quorums(policy: &Policy) -> String {
     let tight = policy.quorums_of_all().into_iter().map(|(action, needed)| {
         let action = action.map_or("unlisted actions", Action::as_str);
@@ -176,7 +176,8 @@ fn requests(routes: &Routes) -> String {
     format!("\n{table}{}", closed_paths(routes))
 }
 
-/// The requests that gated routes close to wildcards, and the routes that would allow them.
+/// The requests that wildcards don't match because of a gated route, and the routes that would
+/// allow them.
 fn closed_paths(routes: &Routes) -> String {
     let closed = routes.closed_paths();
     if closed.is_empty() {
@@ -232,7 +233,7 @@ fn rule_row(name: &str, rule: &Rule) -> [String; 9] {
     ]
 }
 
-/// The quorum, and the groups of which somebody must approve.
+/// The quorum, and the groups of which someone must approve.
 fn approvals(required: u32, from: &[Principal]) -> String {
     match from {
         [] => required.to_string(),
@@ -277,7 +278,7 @@ fn binding_row(binding: &Binding) -> [String; 6] {
     ]
 }
 
-/// As people write it in the file.
+/// Formats a duration as it is written in the policy file.
 fn duration(duration: &SignedDuration) -> String {
     format!("{duration:#}")
 }

@@ -1,4 +1,4 @@
-//! Where the database is, and with it the one secret of the configuration.
+//! `[database]`: how to reach the database. Its URL can contain a password.
 
 use std::{
     fs,
@@ -24,25 +24,26 @@ pub fn socket_url(dir: &Path, login: &str, database: &str) -> String {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DatabaseConfig {
-    /// A `postgres://` URL or a `key=value` list; once read, also where it came out of `url_file`.
+    /// A `postgres://` URL or a `key=value` list. After loading, it also holds the content of
+    /// `url_file`.
     #[serde(default)]
     pub url: String,
-    /// A file that holds the URL, which has a password in it; instead of `url`.
+    /// An alternative to `url`: a file that contains the URL, which can include a password.
     pub url_file: Option<PathBuf>,
     /// A file with the URL of the schema's owner. Only the owner's commands read it.
     owner_url_file: Option<PathBuf>,
-    /// The directory of a private PostgreSQL that `serve` runs, instead of `url`. Once read, it is
-    /// absolute, and `url` leads to it.
+    /// The directory of a private PostgreSQL that `serve` runs, instead of `url`. After loading, it
+    /// is absolute, and `url` points to it.
     pub data_dir: Option<PathBuf>,
-    /// For LISTEN, where `url` leads to a pooler in transaction mode; empty: `url`.
+    /// The URL for LISTEN, if `url` points to a pooler in transaction mode. Defaults to `url` if
+    /// empty.
     #[serde(default)]
     pub notify_url: String,
-    /// A file that holds that URL; instead of `notify_url`.
+    /// An alternative to `notify_url`: a file that contains that URL.
     pub notify_url_file: Option<PathBuf>,
-    /// A PEM file of authorities for the database's certificate; unset: the authorities that the
-    /// system trusts.
+    /// A PEM file of CAs for the database's certificate. Defaults to the system's trusted CAs.
     pub ca: Option<PathBuf>,
-    /// Connections held at most, beside the one that listens.
+    /// The maximum number of connections, not counting the one for LISTEN.
     #[serde(default = "default_pool_size")]
     pub pool_size: usize,
     /// Whether `serve` applies missing migrations.
@@ -51,7 +52,7 @@ pub struct DatabaseConfig {
 }
 
 impl std::fmt::Debug for DatabaseConfig {
-    /// Leaves the URLs out: they can hold a password.
+    /// Omits the URLs, because they can contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("DatabaseConfig")
             .field("pool_size", &self.pool_size)
@@ -64,7 +65,8 @@ fn default_pool_size() -> usize {
     8
 }
 
-/// Removes the URLs of the file that the environment sets, whether as `url` or as `url_file`.
+/// Removes a URL from the file's settings if the environment overrides it, as either `url` or
+/// `url_file`.
 pub(super) fn remove_overridden(file: &mut Table, overrides: &[(String, String)]) {
     let Some(Value::Table(database)) = file.get_mut("database") else { return };
     for (key, _) in overrides {
@@ -78,7 +80,8 @@ pub(super) fn remove_overridden(file: &mut Table, overrides: &[(String, String)]
             database.remove(&format!("{url}_file"));
         }
         if url == "url" {
-            // Otherwise `migrate` would change another database than the one that was named.
+            // Otherwise `migrate` would change a different database from the one in the
+            // environment.
             database.remove("owner_url_file");
             database.remove("data_dir");
         }

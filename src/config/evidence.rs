@@ -20,7 +20,7 @@ pub struct EvidenceConfig {
 }
 
 impl EvidenceConfig {
-    /// Makes the paths relative to a directory.
+    /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let heads_file = self.heads_file.map(|file| dir.join(file));
         Self { key_file: dir.join(self.key_file), heads_file }

@@ -16,7 +16,7 @@ use crate::auth::PASSKEYS;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InboxConfig {
-    /// The address, for a proxy that does TLS.
+    /// The listen address, behind a proxy that terminates TLS.
     pub listen: SocketAddr,
     /// Allows plaintext on addresses other than loopback, for example if the proxy is on another
     /// machine of a private network.
@@ -29,9 +29,9 @@ pub struct InboxConfig {
     /// The page's client id at that issuer. Empty with passkeys.
     #[serde(default)]
     pub client_id: String,
-    /// A file with the client's secret. `None`: the issuer asks for none.
+    /// A file with the client's secret. `None` if the issuer asks for none.
     pub client_secret_file: Option<PathBuf>,
-    /// What to ask the issuer for. It decides which claims the ID token has.
+    /// The OAuth scopes to request. They determine which claims the ID token has.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
 }
@@ -84,7 +84,7 @@ impl TryFrom<String> for PublicUrl {
     }
 }
 
-/// Whether nobody on the network can read or change what is sent to a URL.
+/// Whether traffic to a URL is safe from eavesdropping and tampering on the network.
 pub fn is_secure_url(url: &Url) -> bool {
     url.scheme() == "https" || url.scheme() == "http" && is_loopback(url)
 }
@@ -95,7 +95,7 @@ impl InboxConfig {
         self.login == PASSKEYS
     }
 
-    /// Makes the path of the secret relative to a directory.
+    /// Resolves the path of the secret relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let client_secret_file = self.client_secret_file.map(|file| dir.join(file));
         Self { client_secret_file, ..self }

@@ -24,7 +24,7 @@ pub struct JwtConfig {
     pub issuer: String,
     /// The required audience: `aud` is or contains it.
     pub audience: String,
-    /// The claim that stands in for a missing `aud`. `None`: `aud` is needed.
+    /// The claim to use if `aud` is missing. If `None`, `aud` is required.
     pub audience_claim: Option<String>,
     /// The claim that names the principal.
     #[serde(default = "default_subject_claim")]
@@ -35,7 +35,7 @@ pub struct JwtConfig {
     pub groups_claim: Option<String>,
     /// The claim that names the person, such as an e-mail address. Only tokens with it can approve.
     pub alias_claim: Option<String>,
-    /// Longest time from now to a token's `exp`.
+    /// The maximum time from now to a token's `exp`.
     #[serde(default = "default_max_lifetime", deserialize_with = "duration::deserialize")]
     pub max_lifetime: SignedDuration,
 }
@@ -91,7 +91,7 @@ pub fn is_loopback(url: &Url) -> bool {
 }
 
 impl JwksSource {
-    /// Makes the path of a file relative to a directory.
+    /// Resolves the path of a file relative to `dir`.
     pub(super) fn resolve_path(&mut self, dir: &Path) {
         if let Self::File(file) = self {
             *file = dir.join(&*file);

@@ -35,13 +35,13 @@ pub use proxy::{
 };
 pub use tls::{MtlsConfig, TlsConfig};
 
-/// Starts the names of our environment variables.
+/// The prefix of our environment variables.
 const ENV_PREFIX: &str = "APPROVAL_AUTHORITY_";
 
 /// Recent denials and retries need the approvals of a day.
 const MIN_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
-/// Variables with the same beginning that are not keys: the client commands read them.
+/// Variables with the same prefix that are not configuration keys. The client commands read them.
 const CLIENT_ENV_VARS: [&str; 5] = ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA"];
 
 /// The configuration of a server. It needs a database and an authenticator; other keys have
@@ -64,15 +64,15 @@ pub struct Config {
     pub auth: AuthConfig,
     #[serde(default)]
     pub policy: PolicyConfig,
-    /// Proxies that ask about their requests.
+    /// Proxies that call `Check`.
     #[serde(default)]
     pub proxy: ProxyConfig,
     /// The MCP server behind a proxy.
     #[serde(default)]
     pub mcp: McpConfig,
-    /// The page on which people decide. `None`: there is no page.
+    /// The page on which people decide. `None` if there is no page.
     pub inbox: Option<InboxConfig>,
-    /// The endpoints of notifications.
+    /// Notification endpoints.
     #[serde(default)]
     pub notify: Vec<NotifyConfig>,
     #[serde(default)]
@@ -82,7 +82,7 @@ pub struct Config {
     pub retention: RetentionConfig,
     #[serde(default)]
     pub stop: StopConfig,
-    /// The proofs of events. `None`: there are none.
+    /// The proofs of events. `None` if there are none.
     pub evidence: Option<EvidenceConfig>,
 }
 
@@ -92,13 +92,13 @@ pub struct Config {
 pub struct ServerConfig {
     /// The address. Port 0: any free port.
     pub listen: SocketAddr,
-    /// Allows plaintext on addresses other than loopback, for example if a mesh does TLS.
+    /// Allows plaintext on addresses other than loopback, for example if a mesh terminates TLS.
     pub allow_plaintext: bool,
     /// The certificate. `None`: plaintext.
     pub tls: Option<TlsConfig>,
     /// Whether the server offers gRPC reflection.
     pub reflection: bool,
-    /// How long calls may finish after the server was told to stop.
+    /// How long calls get to finish after a shutdown has begun.
     #[serde(deserialize_with = "duration::deserialize")]
     pub drain_grace: SignedDuration,
 }
@@ -119,7 +119,8 @@ impl Default for ServerConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AdminConfig {
-    /// The address for `/metrics`, `/livez` and `/readyz`. `None`, written "": no listener.
+    /// The address for `/metrics`, `/livez` and `/readyz`. An empty string in the file means
+    /// `None`, which disables the listener.
     #[serde(deserialize_with = "address_or_none")]
     pub listen: Option<SocketAddr>,
 }
@@ -143,7 +144,7 @@ pub enum LogFormat {
     /// For people.
     #[default]
     Human,
-    /// A JSON object on each line, for programs.
+    /// One JSON object per line.
     Json,
 }
 
@@ -208,7 +209,7 @@ pub struct PolicyConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StopConfig {
-    /// How long ungated operations are allowed while the database cannot tell what is stopped.
+    /// How long ungated operations are allowed while the stops cannot be read from the database.
     #[serde(deserialize_with = "duration::deserialize")]
     pub max_staleness: SignedDuration,
 }
@@ -237,11 +238,12 @@ impl StopConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsConfig {
-    /// Connections at once.
+    /// The maximum number of concurrent connections.
     pub connections: usize,
-    /// Most calls at once, including subscriptions and calls that wait for a decision.
+    /// The maximum number of concurrent calls, including subscriptions and calls that wait for a
+    /// decision.
     pub calls: usize,
-    /// Most calls of one principal at once.
+    /// The maximum number of concurrent calls per principal.
     pub calls_per_principal: usize,
 }
 
@@ -293,7 +295,7 @@ impl Config {
         Self::read(file, overrides)
     }
 
-    /// Reads the file alone. A variable that is meant for a real server must not connect `dev` to
+    /// Reads only the file. A variable that is meant for a real server must not connect `dev` to
     /// its database, or open it to the network.
     pub fn load_without_environment(file: &Path) -> Result<Self, String> {
         Self::read(file, Vec::new())
@@ -367,7 +369,7 @@ impl Config {
 }
 
 /// The key and value of an environment variable that overrides the file. Misspelt variables are
-/// refused: somebody relies on them.
+/// refused, because the operator expects them to have an effect.
 fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, String> {
     let Some(key) = name.to_str().and_then(|name| name.strip_prefix(ENV_PREFIX)) else {
         return Ok(None);
@@ -392,7 +394,7 @@ fn set(table: &mut Table, key: &str, text: String) {
     match key.split_once("__") {
         Some((section, key)) => {
             let section = table.entry(section).or_insert_with(|| Table::new().into());
-            // If it is no table, the file is wrong and will be refused.
+            // If it is not a table, the file is invalid and will be refused.
             if let Value::Table(section) = section {
                 set(section, key, text);
             }
@@ -417,7 +419,7 @@ pub fn executable_path() -> PathBuf {
     env::current_exe().unwrap_or_else(|_| PathBuf::from("approval-authority"))
 }
 
-/// The names of the variables that PostgreSQL's own programs read.
+/// The names of the variables that PostgreSQL's own tools read.
 pub fn libpq_variables() -> impl Iterator<Item = OsString> {
     env::vars_os().map(|(name, _)| name).filter(|name| name.as_encoded_bytes().starts_with(b"PG"))
 }

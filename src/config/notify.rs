@@ -1,4 +1,4 @@
-//! `[[notify]]`: where to tell people and programs about events.
+//! `[[notify]]`: where to send notifications about events.
 
 use std::{
     collections::BTreeSet,
@@ -19,12 +19,12 @@ const MAX_NAME_CHARS: usize = 63;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NotifyConfig {
-    /// The name. The endpoint's cursors in the database belong to it.
+    /// The name. The endpoint's cursors in the database are keyed by it.
     pub name: String,
     pub kind: EndpointKind,
-    /// A file with the URL, which is a secret of most receivers.
+    /// A file with the URL, which is a secret for most receivers.
     pub url_file: PathBuf,
-    /// For webhooks: a file with the keys that sign each event, one on each line.
+    /// For webhooks: a file with the keys that sign each event, one per line.
     pub keys_file: Option<PathBuf>,
     /// For webhooks: a file with HTTP headers to send, one `Name: value` on each line.
     pub headers_file: Option<PathBuf>,
@@ -40,7 +40,7 @@ pub struct NotifyConfig {
     pub events: Selector<EntryKind>,
     #[serde(default = "default_namespace")]
     pub namespaces: Selector<Namespace>,
-    /// The workspaces, with all below them.
+    /// The workspaces, including their descendants.
     #[serde(default = "Selector::all")]
     pub workspaces: Selector<WorkspaceId>,
 }
@@ -49,13 +49,13 @@ pub struct NotifyConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EndpointKind {
-    /// A program that gets every event as JSON, with a signature.
+    /// A service that receives every event as signed JSON.
     Webhook,
-    /// A channel of Slack or Mattermost.
+    /// A Slack or Mattermost channel.
     Slack,
-    /// A channel or chat of Microsoft Teams, through a Workflows webhook.
+    /// A Microsoft Teams channel or chat, through a Workflows webhook.
     Teams,
-    /// A topic of ntfy, which phones subscribe to.
+    /// An ntfy topic, which phones subscribe to.
     Ntfy,
     /// Addresses, through an SMTP server.
     Email,
@@ -70,7 +70,7 @@ fn default_namespace() -> Selector<Namespace> {
 }
 
 impl NotifyConfig {
-    /// Makes the paths relative to a directory.
+    /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let url_file = dir.join(self.url_file);
         let headers_file = self.headers_file.map(|file| dir.join(file));
@@ -113,7 +113,7 @@ impl NotifyConfig {
     }
 }
 
-/// Checks all endpoints. Their names must differ, since their cursors belong to them.
+/// Checks all endpoints. Their names must differ, since their cursors are keyed by name.
 pub(super) fn check(endpoints: &[NotifyConfig]) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for endpoint in endpoints {

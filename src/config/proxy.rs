@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::{PolicyConfig, TokensConfig};
 
-/// The fewest characters of the key that hides values.
+/// The minimum length of the key that hides values.
 const MIN_HIDING_KEY_BYTES: usize = 32;
 
 /// Top-level keys that a policy has and a configuration does not.
@@ -25,11 +25,11 @@ const POLICY_KEYS: [&str; 7] =
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ProxyConfig {
-    /// Where a proxy says who sent a request. The commands `proxy` and `mcp` don't need it.
+    /// Where to find the user who sent a request. The commands `proxy` and `mcp` don't need it.
     pub on_behalf_of: UserSource,
     /// The longest body that the proxy sends, in bytes.
     pub longest_body: usize,
-    /// The key of the hashes that stand for hidden values. All servers need the same.
+    /// The HMAC key for the hashes that replace hidden values. All servers need the same key.
     pub hiding_key_file: Option<PathBuf>,
     /// The HTTP status of a pending request.
     pub pending_status: PendingStatus,
@@ -50,13 +50,13 @@ impl Default for ProxyConfig {
 }
 
 impl ProxyConfig {
-    /// Makes the path relative to a directory.
+    /// Resolves the path relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let hiding_key_file = self.hiding_key_file.map(|file| dir.join(file));
         Self { hiding_key_file, ..self }
     }
 
-    /// The settings for the rules for requests.
+    /// The settings for matching requests against the policy.
     pub fn settings(&self, mcp: &McpConfig) -> Result<Settings, String> {
         let read = |file: &PathBuf| {
             let with_path =
@@ -74,7 +74,7 @@ impl ProxyConfig {
         Ok(self.settings_with_key(mcp, hiding_key))
     }
 
-    /// The same with another hiding key, for commands that cannot read the server's.
+    /// Like `settings`, but with another hiding key, for commands that cannot read the server's.
     pub fn settings_with_key(&self, mcp: &McpConfig, hiding_key: Option<hmac::Key>) -> Settings {
         let user_header = match &self.on_behalf_of {
             UserSource::Header(name) => Some(name.clone()),
@@ -92,8 +92,8 @@ impl ProxyConfig {
     }
 }
 
-/// The HTTP status of a pending request. The default is 403, because clients take 202 for a
-/// success: `tea` and rclone then report a deletion that has not happened.
+/// The HTTP status of a pending request. The default is 403, because clients treat 202 as success:
+/// `tea` and rclone then report a deletion that has not happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "u16")]
 pub struct PendingStatus(pub u16);
@@ -133,7 +133,7 @@ impl TryFrom<String> for RequestIdHeader {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum UserSource {
-    /// The key is not set, so every check is refused that does not name its user itself.
+    /// The key is not set, so a check is refused unless it names its user itself.
     Unset,
     /// `"nobody"`: one agent is behind the proxy, so its requests need no name.
     Nobody,
@@ -241,13 +241,13 @@ struct TokensPart {
 }
 
 impl RequestsConfig {
-    /// Reads these parts alone. The rest may name files and secrets that only the server has.
+    /// Reads only these parts. The rest may name files and secrets that only the server has.
     pub fn load(file: &Path) -> Result<Self, String> {
         let with_path = |why: String| format!("{}: {why}", file.display());
         let text = std::fs::read_to_string(file);
         let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
         let keys: toml::Table = document::parse(&text).unwrap_or_default();
-        // These parts are all optional, so a policy would pass for an empty configuration.
+        // These parts are all optional, so a policy would be accepted as an empty configuration.
         if POLICY_KEYS.iter().any(|key| keys.contains_key(*key)) {
             let why = "is a policy, but --config expects the configuration file, which refers to the \
                  policy in policy.file";

@@ -6,15 +6,15 @@ use serde::Deserialize;
 
 use crate::auth::mtls::SubjectKind;
 
-/// `[server.tls]`: PEM files. The server reads them again when they change.
+/// `[server.tls]`: PEM files. The server reloads them when they change.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsConfig {
-    /// The server's certificate, and the chain behind it.
+    /// The server's certificate, followed by its chain.
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The authorities of client certificates. `None`: callers are not asked for one.
+    /// The CAs for client certificates. `None` if callers are not asked for one.
     pub client_ca: Option<PathBuf>,
 }
 
@@ -27,7 +27,7 @@ pub struct MtlsConfig {
 }
 
 impl TlsConfig {
-    /// Makes the paths relative to a directory.
+    /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         Self {
             cert: dir.join(self.cert),

@@ -37,25 +37,25 @@ use crate::{
     telemetry::{metrics::METRICS, traces},
 };
 
-/// How often a batch is tried if the database was not there, or has rolled it back.
+/// How many times a batch is attempted if the database was unreachable or rolled it back.
 const MAX_ATTEMPTS: u32 = 2;
 
 /// Runs a batch and replies to its callers.
 ///
-/// If it fails for a reason that may lie in one command, each command is run by itself: the others
-/// must not suffer for it.
+/// If a single command may have caused a failure, each command is rerun on its own, so that it
+/// cannot fail the others.
 pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, locks: Locks) {
     let failed = run_together(&shared, jobs, locks).await;
     let each = failed.into_iter().map(|job| run_together(&shared, vec![job], locks));
     stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
 }
 
-/// Runs commands in one transaction and replies to their callers. Returns the jobs if the failure
-/// may lie in one of several.
+/// Runs commands in one transaction and replies to their callers. Returns the jobs if there are
+/// several and one of them may have caused the failure.
 async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) -> Vec<Job> {
     let mut attempts = 0;
     loop {
-        // Nothing is consumed for a caller that has gone.
+        // Nothing is consumed for a caller that has disconnected.
         jobs.retain(|job| !job.is_abandoned());
         if jobs.is_empty() {
             return jobs;
@@ -69,7 +69,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
                 if !changed.is_empty() {
                     WRITE_OUTAGE.works();
                 }
-                // The callers come first.
+                // Announce the changes only after the callers have their replies.
                 let announcer = shared.store.announcer();
                 changed.iter().for_each(|namespace| announcer.announce(namespace));
                 return Vec::new();
@@ -142,7 +142,7 @@ async fn attempt(
                 Err(StoreError::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,
                 Err(_) => &METRICS.unknown_commit_unresolved,
             };
-            // Once for each organisation, whoever shares the batch.
+            // Once for each namespace, regardless of which others share the batch.
             let answered = jobs.iter().filter(|job| job.needs_commit());
             let organisations: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
             found.inc_by(organisations.len() as u64);
@@ -197,7 +197,7 @@ async fn begin(
     };
     loop {
         match store.lock_and_read(&subjects, locks).await {
-            // The first command of a namespace.
+            // This is the first command in a namespace.
             Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
             begun => return begun,
         }
@@ -215,7 +215,7 @@ fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes
             continue;
         }
         match job.begin_commit().and_then(|commit| check_scope(job, &found).map(|()| commit)) {
-            // Without inputs, nobody knows whether a denial is in force.
+            // Without inputs, we can't tell whether a denial is active.
             Ok(_) if job.call().is_some() && inputs.is_none() => {
                 job.refuse(Error::internal("a call without its inputs"));
             }
@@ -247,7 +247,8 @@ fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes
     (commits, changes)
 }
 
-/// What becomes of a job whose log or approvals the batch has not locked. `None`: it has them all.
+/// What to do with a job whose log or approvals the batch has not locked. `None` if it holds all
+/// the locks.
 fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -> Option<Effect> {
     let named = job.named();
     let is_needed = |key: &ApprovalKey| {
@@ -274,7 +275,7 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -
 }
 
 /// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
-/// A verdict records the path that gave the right.
+/// A verdict records the path that granted the right.
 fn check_scope(job: &mut Job, found: &BatchReads) -> Result<(), Error> {
     let (Task::Command(id, command, _), Some(check)) = (&mut job.task, &job.rights.scope_check)
     else {
@@ -296,8 +297,8 @@ fn path<'a>(
     paths.get(key).map_or(&[], Vec::as_slice)
 }
 
-/// A UUIDv7 (RFC 9562 section 5.7) of the database's time, so that ids are in the order of time on
-/// all servers.
+/// A UUIDv7 (RFC 9562 section 5.7) of the database's time, so that ids sort by time across all
+/// servers.
 fn new_id(now: Timestamp) -> Uuid {
     let seconds = now.as_second().max(0).cast_unsigned();
     let nanoseconds = now.subsec_nanosecond().max(0).cast_unsigned();

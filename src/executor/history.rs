@@ -1,4 +1,4 @@
-//! Beginning another history, as after a restore from a backup.
+//! Starts a new history, for example after a restore from a backup.
 
 use approval_api::names::Namespace;
 use approval_core::{approval::transition::Command, error::Error};

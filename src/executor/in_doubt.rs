@@ -13,11 +13,10 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Finds out whether a batch was committed. A batch without events
-/// leaves nothing to look for.
+/// Finds out whether a batch was committed. A batch without events leaves no trace to check.
 ///
-/// [`StoreError::Unavailable`] if it was rolled back, [`StoreError::Unknown`] if that cannot be
-/// found out.
+/// Fails with [`StoreError::Unavailable`] if it was rolled back, or [`StoreError::Unknown`] if the
+/// outcome cannot be determined.
 pub(super) async fn find_outcome(store: &Store, events: &NewEvents<'_>) -> Result<(), StoreError> {
     if events.is_empty() {
         return Err(StoreError::Unknown);

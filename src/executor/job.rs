@@ -26,15 +26,15 @@ pub(super) struct Job {
     pub(super) rights: CommitRights,
     /// The approvals that a call to the gate found in its lookup. Its batch locks these.
     pub(super) found: Vec<ApprovalKey>,
-    /// Whether the batch must read what bears on a new request, although the call has found
-    /// something.
+    /// Whether the batch must read the facts for a new request, even though the lookup found an
+    /// approval.
     pub(super) needs_facts: bool,
     pub(super) was_looked_up: bool,
     /// How often a batch has sent the call back to a lookup.
     pub(super) retries: u32,
-    /// The trace of the call that gives the command.
+    /// The trace of the call that issued the command.
     pub(super) trace: Trace,
-    /// Cancelled when the caller has gone.
+    /// Cancelled when the caller has disconnected.
     pub(super) cancelled: CancellationToken,
     /// Set by each attempt to run the batch.
     pub(super) effect: Effect,
@@ -54,9 +54,10 @@ pub(super) enum Task {
 pub(super) enum Effect {
     /// The reply is prepared, and is sent once the batch is durable.
     Decided,
-    /// Other approvals are there than at the lookup: the call is looked up again.
+    /// The approvals have changed since the lookup, so the call is looked up again.
     LookUpAgain,
-    /// Somebody else has locked the log or the approval. The command goes into a batch that waits.
+    /// Another transaction has locked the log or the approval. The command goes into a batch that
+    /// waits.
     Blocked,
 }
 
@@ -68,8 +69,8 @@ pub(super) enum Claim {
     Attempt(Namespace, Principal, IdempotencyKey),
 }
 
-/// The way back to a caller. The result is prepared when the command is decided, and sent when it
-/// is durable.
+/// The reply channel to a caller. The result is prepared when the command is decided, and sent when
+/// it is durable.
 pub(super) struct Reply<T> {
     sender: oneshot::Sender<Result<T, Error>>,
     result: Option<Result<T, Error>>,
@@ -89,7 +90,7 @@ impl<T> Reply<T> {
         matches!(self.result, Some(Ok(_)))
     }
 
-    /// Sends a result. A caller that has gone does not receive it.
+    /// Sends a result. A caller that has disconnected does not receive it.
     fn send(self, result: Result<T, Error>) {
         let _ = self.sender.send(result);
     }
@@ -132,7 +133,7 @@ impl Job {
         matches!(&self.task, Task::Command(_, Command::Withdraw { .. }, _))
     }
 
-    /// Whether it reads or changes other approvals than its own.
+    /// Whether it reads or changes approvals other than its own.
     pub(super) fn needs_related(&self) -> bool {
         self.denies() || self.call().is_some_and(Require::reads_other_approvals)
     }
@@ -170,14 +171,14 @@ impl Job {
         self.cancelled.is_cancelled() || is_closed
     }
 
-    /// Begins to commit the command, unless its caller has gone or the caller's rights have
+    /// Begins to commit the command, unless its caller has disconnected or the caller's rights have
     /// changed.
     pub(super) fn begin_commit(&self) -> Result<Commit, Error> {
-        // The locks may have taken long.
+        // Acquiring the locks may have taken a long time.
         if self.is_abandoned() { Err(Error::OutcomeUnknown) } else { self.rights.begin_commit() }
     }
 
-    /// Prepares an error as the reply; nothing happens.
+    /// Sets an error as the reply. The command has no effect.
     pub(super) fn refuse(&mut self, error: Error) {
         self.effect = Effect::Decided;
         match &mut self.task {
@@ -206,8 +207,8 @@ impl Job {
         }
     }
 
-    /// Whether the reply says that something is so. Then it must be durable, also if it was read
-    /// and not written: the COMMIT that wrote it may not have been confirmed.
+    /// Whether the reply asserts some state. That state must be durable even if it was only read,
+    /// because the COMMIT that wrote it may not have been confirmed.
     pub(super) fn needs_commit(&self) -> bool {
         match &self.task {
             _ if matches!(self.effect, Effect::LookUpAgain | Effect::Blocked) => false,

@@ -1,4 +1,5 @@
-//! Notices a database that was restored under a running server: a log has become shorter.
+//! Detects a database that was restored under a running server, by noticing that a log has become
+//! shorter.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,7 +26,7 @@ impl LogLengths {
         }
     }
 
-    /// Notes a commit after `heads`. `logs` names the log of each new event.
+    /// Records a commit after `heads`. `logs` names the log of each new event.
     pub(super) fn record_commit<'a>(
         &self,
         mut heads: BTreeMap<Namespace, i64>,

@@ -7,10 +7,10 @@
 //!
 //! There is one lookup and one batch at a time, for all namespaces. Jobs that arrive meanwhile form
 //! the next batch, so a single caller does not wait and concurrent callers share one commit: see
-//! [`queue`]. If a batch hangs, the next one begins beside it.
+//! [`queue`]. If a batch hangs, the next one starts concurrently.
 //!
-//! Batches do not wait for locks. If somebody else has locked a log or an approval, its commands go
-//! into another batch, which belongs to their namespace alone and waits.
+//! Batches do not wait for locks. If another transaction has locked a log or an approval, its
+//! commands go into another batch, which belongs to their namespace alone and waits.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -45,20 +45,20 @@ use job::{Effect, Job, Reply, Task};
 use queue::{ExpectedCallers, Lane, Queues};
 use seen_operations::SeenOperations;
 
-/// Most commands in one transaction. More gain little and hold the log longer.
+/// The maximum number of commands in one transaction. Larger batches gain little and hold the log's
+/// lock longer.
 const MAX_BATCH_SIZE: usize = 128;
 
-/// After this time, the next batch or lookup begins, even if the last one has not ended. For
-/// example, its connection may have gone silent. Only the organisations in the last one keep
-/// waiting.
+/// After this time, the next batch or lookup begins, even if the last one has not finished. For
+/// example, its connection may be unresponsive. Only the namespaces in the last one keep waiting.
 const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// Most lookups at once, most batches of the shared lane, and most commands of a batch that has
-/// failed. Others need connections, too.
+/// The concurrency limit for lookups, for batches of the shared lane, and for the commands of a
+/// failed batch. Other work needs connections too.
 const MAX_CONCURRENCY: usize = 4;
 
 /// How often a call to the gate is looked up again because its approvals changed meanwhile, before
-/// the caller has to come back. Waiting for its turn behind equal calls does not count.
+/// the caller has to retry. Waiting for its turn behind identical calls does not count.
 const MAX_RETRIES: u32 = 50;
 
 /// Applies commands to approvals. Cheap to clone.
@@ -95,7 +95,7 @@ impl Executor {
     ) -> Result<Permission, Error> {
         let (reply, result) = Reply::new();
         let namespace = require.namespace.clone();
-        // A namespace with a lane of its own is locked. A lookup does not wait for that lock.
+        // A namespace with its own lane is locked. A lookup does not wait for that lock.
         let is_shared = self.shared.commits.lane_of(&namespace) == Lane::Shared;
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
         let is_first = self.shared.seen.insert(&require) && is_shared;
@@ -213,13 +213,13 @@ impl Shared {
             self.commits.put_back(&lane, rest);
             let (began, answered) = (Instant::now(), batch.len());
             run(&mut running, concurrency, batch::run(self.clone(), batch, locks)).await;
-            // A slow batch may have answered nobody, and a lane of a namespace's own should end
-            // soon.
+            // A slow batch may have answered nobody, and a namespace's own lane should be
+            // short-lived.
             if lane == Lane::Shared && began.elapsed() < SLOW_BATCH_THRESHOLD {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }
-            // Another call has just done the same: these join it.
+            // An identical call has just run, so these calls join its approval.
             self.look_up(duplicates);
         }
         running.detach_all();
@@ -247,7 +247,7 @@ impl Shared {
             let people = &job.rights.people;
             let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
-            // The lookup may have taken long.
+            // The lookup may have been slow.
             let answer = answer.map(|permission| job.begin_commit().map(|_| permission));
             match (answer, &mut job.task) {
                 (Some(answer), Task::Require(_, reply)) => {
@@ -279,9 +279,9 @@ impl Shared {
     }
 }
 
-/// Runs a batch or a lookup in a task of its own: a panic costs its callers an error, and the queue
-/// continues. Returns when the next one may begin: when this one ends, or when it is slow and fewer
-/// than `concurrency` are running.
+/// Runs a batch or a lookup in a separate task, so that a panic fails only its callers and the
+/// queue continues. Returns when the next one may begin: when this one finishes, or when it is slow
+/// and fewer than `concurrency` are running.
 async fn run(
     running: &mut JoinSet<()>,
     concurrency: usize,
@@ -299,7 +299,8 @@ async fn run(
 }
 
 /// Splits the waiting jobs into three: a batch in which no two commands concern the same approval,
-/// repeated calls of that batch, and the rest. Drops the jobs of callers who have disconnected.
+/// duplicates of calls in that batch, and the rest. Drops the jobs of callers who have
+/// disconnected.
 fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
     let (mut batch, mut duplicates, mut rest) = (Vec::new(), Vec::new(), Vec::new());
     let mut claimed = HashSet::new();

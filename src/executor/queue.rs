@@ -1,9 +1,9 @@
-//! Batching: jobs that arrive while a batch is in flight wait, and make the next batch.
+//! Batching: jobs that arrive while a batch is in flight wait, and form the next batch.
 //!
-//! The callers of a batch often come back together, a little after its end. So the next batch waits
-//! for them a little. Otherwise it would begin with the first caller alone, and the others would
-//! need another batch. A batch costs the database as much as a dozen commands. A single caller
-//! never waits.
+//! The callers of a batch often come back together, shortly after it completes, so the next batch
+//! waits briefly for them. Otherwise it would begin with the first caller alone, and the others
+//! would need another batch. A batch costs the database as much as a dozen commands. A single
+//! caller never waits.
 
 use std::{
     collections::HashMap,
@@ -21,15 +21,15 @@ use tokio::{
 pub(super) enum Lane {
     /// Jobs of all namespaces. They share batches, and these do not wait for locks.
     Shared,
-    /// Jobs of one namespace, while somebody else has locked its log or one of its approvals. Only
-    /// these jobs wait.
+    /// Jobs of one namespace, while another transaction has locked its log or one of its approvals.
+    /// Only these jobs wait.
     Of(Namespace),
 }
 
 /// The waiting jobs of each lane. A lane has an entry only while a worker takes its jobs.
 pub(super) struct Queues<J> {
     by_lane: Mutex<HashMap<Lane, Vec<J>>>,
-    /// Notified when jobs join others.
+    /// Notified when jobs are added to a lane that already has some.
     joined: Notify,
 }
 
@@ -38,13 +38,13 @@ pub(super) struct Queues<J> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ExpectedCallers {
     size: usize,
-    /// They are not expected later than this.
+    /// When to stop waiting for them.
     until: Instant,
 }
 
 impl ExpectedCallers {
-    /// The callers to expect after a batch that began at `began`, answered so many callers and has
-    /// just ended.
+    /// The callers to expect after a batch that began at `began`, answered `answered` callers and
+    /// has just finished.
     pub(super) fn after(began: Instant, answered: usize, waiting: usize) -> Self {
         let now = Instant::now();
         Self { size: answered + waiting, until: now + (now - began) }
@@ -58,7 +58,7 @@ impl<J> Default for Queues<J> {
 }
 
 impl<J> Queues<J> {
-    /// Adds jobs to a lane. If this returns `true`, no worker takes them yet: the caller has to
+    /// Adds jobs to a lane. If this returns `true`, the lane has no worker yet, and the caller must
     /// start one.
     #[must_use]
     pub(super) fn push(&self, lane: &Lane, jobs: Vec<J>) -> bool {
@@ -90,14 +90,14 @@ impl<J> Queues<J> {
         }
     }
 
-    /// Where a job of a namespace goes.
+    /// The lane for a namespace's jobs.
     pub(super) fn lane_of(&self, namespace: &Namespace) -> Lane {
         let own = Lane::Of(namespace.clone());
         let queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
         if queues.contains_key(&own) { own } else { Lane::Shared }
     }
 
-    /// Takes all waiting jobs. None: there are none, and the worker has to end.
+    /// Takes all waiting jobs. Returns `None` if there are none, and the worker must then exit.
     pub(super) fn take(&self, lane: &Lane) -> Option<Vec<J>> {
         let mut queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
         match queues.get_mut(lane) {

@@ -1,12 +1,12 @@
 //! Remembers which operations callers have asked about, and which have just been approved.
 //!
-//! The first call for an operation nearly always makes a new request. A lookup would find nothing,
-//! so the call goes into a batch at once. Later calls mostly join what the first one has made, and
-//! a lookup is enough for them. The first call after an approval uses it, so it goes into a batch,
-//! too.
+//! The first call for an operation nearly always creates a new request. A lookup would find
+//! nothing, so the call goes into a batch at once. Later calls mostly join the request that the
+//! first one created, and a lookup is enough for them. The first call after an approval uses it, so
+//! it goes into a batch, too.
 //!
-//! This only saves work. A batch that finds an approval of another server sends the call to a
-//! lookup, and a lookup that finds nothing sends it to a batch.
+//! This is only an optimisation. A batch that finds an approval of another server sends the call to
+//! a lookup, and a lookup that finds nothing sends it to a batch.
 
 use std::{
     collections::HashMap,
@@ -21,7 +21,7 @@ use approval_api::names::Namespace;
 use approval_core::approval::{Approval, Operation, gate::Require};
 use uuid::Uuid;
 
-/// Operations that are remembered. They use half a megabyte. If there are more, some evict others.
+/// How many operations are remembered, in half a megabyte. Beyond that, new ones evict others.
 const CAPACITY: usize = 1 << 16;
 
 /// Operations by their hashes.
@@ -47,7 +47,7 @@ impl SeenOperations {
         self.slots[hash as usize % CAPACITY].swap(hash, Ordering::Relaxed) != hash
     }
 
-    /// Adds an approval that was just given.
+    /// Records an approval that was just granted.
     pub(super) fn approve(&self, approval: &Approval) {
         let request = &approval.request;
         let hash = self.hash(&request.namespace, &request.operation);

@@ -9,8 +9,8 @@ use approval_api::names::Namespace;
 
 use crate::store::log::Position;
 
-/// For each late tail: the end of the log when it was found late, and the time. The tail has caught
-/// up when it reaches that position, even if there are newer events.
+/// For each lagging tail: the end of the log when it was found lagging, and the time of that. The
+/// tail has caught up when it reaches that position, even if there are newer events.
 #[derive(Default)]
 pub(super) struct LagTracker(HashMap<Namespace, (i64, Instant)>);
 

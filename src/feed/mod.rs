@@ -2,8 +2,8 @@
 //!
 //! Each namespace with subscribers has one tailer. It reads new events once, after a notification
 //! or a poll, and publishes those that no failover can remove. A subscriber that falls behind reads
-//! the table by itself until it reaches the tail. So it misses nothing and delays nobody. Calls
-//! that wait for a decision are only woken.
+//! the table by itself until it reaches the tail. That way it misses nothing and delays no other
+//! subscriber. Calls that wait for a decision are only woken.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -40,17 +40,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Events that the tail keeps. Subscribers that are further behind read the table.
 const TAIL_CAPACITY: usize = 1024;
 
-/// Most memory for the events of all tails, in bytes.
+/// The maximum memory for the events of all tails, in bytes.
 const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
 
-/// Most events in one read of the table. Each can have the largest context.
+/// The maximum number of events in one read of the table. Each can have the largest context.
 const MAX_PAGE_SIZE: i64 = 128;
 
 /// Events in a subscriber's first read. The number doubles with each read, so that little memory is
 /// used for a client that does not read.
 const FIRST_PAGE_SIZE: i64 = 32;
 
-/// The delay after an error of the database.
+/// The delay after a database error.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Follows logs. Cheap to clone.
@@ -81,7 +81,7 @@ impl EventCache {
     }
 }
 
-/// The newest events of one log. It exists while somebody follows it.
+/// The newest events of one log. It exists while it has a follower.
 struct Tail {
     messages: broadcast::Sender<TailMessage>,
     /// The last published position. `None` until the tailer has found the log's end.
@@ -109,14 +109,14 @@ impl TailMessage {
 }
 
 impl Drop for Tail {
-    /// Wakes the tailer, which ends if nobody follows the log.
+    /// Wakes the tailer, which exits if the log has no followers.
     fn drop(&mut self) {
         self.wake.notify_one();
     }
 }
 
 impl Feed {
-    /// Makes a feed. It does nothing until [`run`](Self::run).
+    /// Creates a feed. It does nothing until [`run`](Self::run).
     pub fn new(store: Store) -> Self {
         Self {
             tailer_store: store.for_background(),
@@ -126,7 +126,7 @@ impl Feed {
         }
     }
 
-    /// The same feed for one principal. Its subscriptions read the table on few connections.
+    /// The same feed for one principal. Its subscriptions share a small number of connections.
     pub fn for_reader(&self, principal: &Principal) -> Self {
         Self { store: self.store.for_reader(principal), ..self.clone() }
     }
@@ -203,7 +203,7 @@ impl Feed {
                     }
                 }
                 Err(broadcast::error::RecvError::Lagged(_)) => self.wake_all(),
-                // This task keeps the store, so it never ends by itself.
+                // This task holds the store, so the channel never closes.
                 Err(broadcast::error::RecvError::Closed) => return,
             }
         }
@@ -294,7 +294,8 @@ async fn publish(
         };
         let Some(last) = page.last() else { return Ok(()) };
         published = Position { revision: last.revision, tag: last.tag };
-        // Before the events: a subscriber who drops one that comes too early finds it in the table.
+        // Publish the position before the events, so that a subscriber that drops an early event
+        // finds it in the table.
         tail.published.send_replace(Some(published));
         for logged in page {
             if let Some(event) = logged.approval_event() {

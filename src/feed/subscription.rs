@@ -16,7 +16,7 @@ use crate::store::{
     log::{Position, events::LoggedEvent},
 };
 
-/// The most bytes of contexts in a page, except that a page has at least one event.
+/// The maximum number of bytes of contexts in a page, except that a page has at least one event.
 const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
 /// The smallest read, after large events.
@@ -33,7 +33,7 @@ pub struct Subscription {
     position: Position,
     /// Events from the table that are not delivered yet.
     page: VecDeque<Arc<LoggedEvent>>,
-    /// About how much memory the page used when it was read, in bytes.
+    /// The approximate size of the page in memory when it was read, in bytes.
     page_bytes: usize,
     /// The size of the next read.
     page_size: i64,
@@ -75,7 +75,7 @@ impl Subscription {
         }
     }
 
-    /// The next event. You can drop the future without losing an event.
+    /// The next event. Cancel safe: dropping the future loses no event.
     ///
     /// [`Error::CursorExpired`] if retention has deleted undelivered events.
     /// [`Error::HistoryChanged`] if the last delivered event is no longer in the log.
@@ -111,7 +111,7 @@ impl Subscription {
         Some(self.deliver(logged))
     }
 
-    /// About how much memory the undelivered events use.
+    /// The approximate memory used by the undelivered events.
     pub fn buffered_bytes(&self) -> usize {
         match (self.page.is_empty(), &self.next_events) {
             // The next page is being read. It may be as large.
@@ -121,7 +121,7 @@ impl Subscription {
         }
     }
 
-    /// Drops the events that were read ahead. They are read again later.
+    /// Drops the prefetched events. They are read again later.
     pub fn drop_read_ahead(&mut self) {
         self.page_size = FIRST_PAGE_SIZE;
         if let NextEvents::Table(_) = self.next_events {
@@ -167,7 +167,7 @@ impl Subscription {
                 (Box::pin(self.read(self.position)).await, false)
             }
         };
-        // The read has ended, with or without an error.
+        // The read has finished, with or without an error.
         self.next_events = NextEvents::Table(None);
         let mut page = page?;
         // A failover may remove the events that the tailer has not published yet. They come from

@@ -12,9 +12,9 @@ use uuid::Uuid;
 
 use super::Tail;
 
-/// The waiting calls of one namespace. A denial wakes all calls with the same hash, whoever made
-/// them. Other events wake only the calls of the same requester. If a call asked again without
-/// need, it could miss the withdrawal of its own request, and request again.
+/// The waiting calls of one namespace. A denial wakes all calls with the same hash, regardless of
+/// requester. Other events wake only the calls of the same requester. If a call asked again
+/// unnecessarily, it could miss the withdrawal of its own request, and create a new one.
 #[derive(Default)]
 pub(super) struct Waiters {
     by_request: Mutex<HashMap<RequestHash, HashMap<OperationKey, watch::Sender<Closed>>>>,
@@ -23,7 +23,7 @@ pub(super) struct Waiters {
 /// The closed approvals of one operation that the gate would not report to a waiting call.
 #[derive(Default)]
 struct Closed {
-    /// The latest withdrawn and revoked ones, the newest last.
+    /// The latest withdrawn and revoked ones, newest last.
     withdrawn: VecDeque<Uuid>,
     /// The latest one that was denied without a cooldown.
     denied: Option<Approval>,
@@ -37,7 +37,7 @@ const MAX_WITHDRAWN_IDS: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WakeReason {
     Nothing,
-    /// The operation was denied, also to other requesters: ask the gate again.
+    /// The operation was denied, possibly for another requester: ask the gate again.
     Denied,
     /// The approval was approved or has expired: ask the gate again.
     AskAgain,
@@ -46,7 +46,7 @@ enum WakeReason {
 }
 
 impl Waiters {
-    /// Wakes the calls that an event concerns.
+    /// Wakes the calls that an event affects.
     pub(super) fn notify(&self, event: &Event) {
         let change = change(event.approval.state());
         if change == WakeReason::Nothing {
@@ -96,7 +96,7 @@ fn change(state: State) -> WakeReason {
     }
 }
 
-/// A waiting call. It holds no connection and sends no statements.
+/// A waiting call. It holds no connection and runs no queries.
 pub struct Waiter {
     /// Keeps the tailer running.
     tail: Arc<Tail>,
@@ -124,7 +124,7 @@ impl Waiter {
 
     /// Waits until the tailer has found the log's end. From then on, no event is missed.
     pub async fn ready(&self) {
-        // If the tailer has ended, so has this waiter.
+        // If the tailer has exited, there is nothing to wait for.
         let _ = self.tail.published.subscribe().wait_for(Option::is_some).await;
     }
 
@@ -138,7 +138,7 @@ impl Waiter {
         self.woken.as_ref()?.borrow().denied.clone().filter(|denied| denied.id() == approval)
     }
 
-    /// Waits for a change since this waiter was made, or since the last return.
+    /// Waits for a change since this waiter was created, or since the last return.
     pub async fn wake(&mut self) {
         let changed = match &mut self.woken {
             Some(woken) => woken.changed().await.is_ok(),

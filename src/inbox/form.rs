@@ -1,4 +1,4 @@
-//! The fields of a form or a query. A name can come several times.
+//! The fields of a form or a query. A name can occur several times.
 
 use std::convert::Infallible;
 
@@ -11,7 +11,8 @@ use axum::{
 
 use crate::proto::links::NAMESPACE;
 
-/// Largest form: a reason, and each request of a group's page twice, as displayed and as selected.
+/// The size limit for a form. It covers a reason, and each request of a group's page twice: as
+/// displayed and as selected.
 pub(super) const MAX_FORM_BYTES: usize = 80 * 1024;
 
 /// The fields, in order.
@@ -19,7 +20,7 @@ pub(super) const MAX_FORM_BYTES: usize = 80 * 1024;
 pub(super) struct FormFields(Vec<(String, String)>);
 
 impl FormFields {
-    /// Reads the form that browsers send (`application/x-www-form-urlencoded`).
+    /// Parses a form body (`application/x-www-form-urlencoded`).
     pub(super) fn parse(text: &[u8]) -> Self {
         Self(form_urlencoded::parse(text).into_owned().collect())
     }
@@ -29,7 +30,7 @@ impl FormFields {
         self.0.into_iter()
     }
 
-    /// The first value of a field, without spaces around it. Empty if it is missing.
+    /// The first value of a field, trimmed. Empty if it is missing.
     pub(super) fn get(&self, name: &str) -> &str {
         self.all(name).next().unwrap_or_default().trim()
     }

@@ -1,4 +1,4 @@
-//! The lookups of the pages, with the rights of the person.
+//! The reads behind the pages, made with the current user's rights.
 
 use std::cmp::Reverse;
 
@@ -27,13 +27,14 @@ use crate::{
     store::approvals::listing::Page,
 };
 
-/// Most requests in the inbox. The oldest ones expire first, so a page should list all of them.
+/// The maximum number of requests in the inbox. The oldest ones expire first, so a page should list
+/// all of them.
 pub(super) const MAX_PENDING: usize = 1_000;
 
-/// Most other organisations that a page names.
+/// The maximum number of other namespaces that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
 
-/// The part of a path whose names a person may know: the workspace itself, and what is above it in
+/// The part of a path whose names a person may know: the workspace itself, and its ancestors within
 /// their scope.
 fn visible_part(path: &[WorkspaceId], scope: Option<Scope>) -> &[WorkspaceId] {
     match scope {
@@ -46,7 +47,7 @@ fn visible_part(path: &[WorkspaceId], scope: Option<Scope>) -> &[WorkspaceId] {
     }
 }
 
-/// The pages that stop the principal of an approval, and the person or agent for whom it asked. An
+/// Links to the pages that stop an approval's principal, and the person or agent it acted for. An
 /// approver who cannot stop them everywhere stops them in the approval's workspace.
 fn stop_links(
     caller: &Caller,
@@ -105,7 +106,7 @@ impl Inbox {
     }
 
     /// The requests that the person can approve. Empty if they cannot be listed, because the page
-    /// that shows them at its side is useful without them.
+    /// that shows them in its sidebar is useful without them.
     pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
         let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
         let Ok(found) = self.find(user, search, None, MAX_PENDING).await else {
@@ -211,7 +212,7 @@ impl Inbox {
         };
         match self.find(user, search, Some(approval.id()), 1).await {
             Ok(found) => Ok(found.approvals.into_iter().next()),
-            // A requester sees this approval alone.
+            // A requester sees only this approval.
             Err(Error::RoleMissing) => Ok(None),
             Err(error) => Err(error),
         }

@@ -1,8 +1,8 @@
 //! The inbox: pages on which people read requests and decide them.
 //!
-//! The pages come from a listener of their own. They make the calls of the gRPC services with the
-//! rights of the person who is signed in, so no rule has a second copy here. They work without
-//! JavaScript, which only keeps them up to date and opens the passkey prompt.
+//! The pages are served by a separate listener. They call the gRPC handlers with the rights of the
+//! person who is signed in, so no rule is duplicated here. They work without JavaScript, which only
+//! keeps them up to date and opens the passkey prompt.
 //!
 //! | module | content |
 //! |---|---|
@@ -41,7 +41,6 @@ mod person_limit;
 mod search;
 mod view;
 
-/// Most connections of browsers.
 pub const MAX_CONNECTIONS: usize = 1_000;
 
 /// Open pages keep a connection each. Behind a proxy, connections stay open between requests.
@@ -53,7 +52,7 @@ const LIMITS: HttpLimits = HttpLimits {
     keep_alive: true,
 };
 
-/// Pages that are made at once. Each can hold a megabyte of contexts.
+/// Each page being rendered can hold a megabyte of contexts.
 const MAX_CONCURRENT_RENDERS: usize = 8;
 
 /// The settings of the page, and its listener.
@@ -75,13 +74,14 @@ struct Inbox {
     service: Arc<ApprovalService>,
     public_url: PublicUrl,
     login: LoginMethod,
-    /// Limits the pages that are made at once.
+    /// Limits how many pages render concurrently.
     pages: Semaphore,
     /// The open pages of each person that listen for changes.
     refresh_streams: PersonLimit,
     /// The running downloads of each person.
     exports: PersonLimit,
-    /// For the sessions. Requests without one must not delay readers.
+    /// A separate share of the pool for session lookups, so that unauthenticated requests cannot
+    /// delay readers.
     sessions: Store,
 }
 
@@ -95,7 +95,7 @@ impl Inbox {
     }
 }
 
-/// Answers browsers until it is dropped.
+/// Serves the inbox until it is dropped.
 pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>) {
     let Settings { listener, public_url, login } = settings;
     let sessions = service.store.with_own_share();
@@ -142,7 +142,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
 }
 
-/// The static files. Anybody may read them.
+/// The static files. Anyone may read them.
 fn assets() -> Router<Arc<Inbox>> {
     macro_rules! asset {
         ($name:literal, $kind:literal) => {

@@ -1,4 +1,4 @@
-//! Limits the long-lived responses of each person, so that nobody can use up those of the others.
+//! Limits the long-lived responses of each person, so that one person cannot starve the others.
 
 use std::{
     collections::HashMap,

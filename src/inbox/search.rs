@@ -8,7 +8,7 @@ use approval_core::{
 
 use crate::proto::convert;
 
-/// Whether each word occurs, in any case, in the title, the workspace, the requester, the reasons
+/// Whether each word occurs, ignoring case, in the title, the workspace, the requester, the reasons
 /// or the parameters. Hidden values never match.
 pub(super) fn matches(approval: &Approval, policy: &Policy, words: &str) -> bool {
     let reasons = [&approval.request.reason].into_iter().chain(&approval.status.further_reasons);
@@ -37,7 +37,7 @@ fn operation_matches<'a>(
     texts.extend(reasons.map(ToString::to_string));
     texts.extend(fields(&operation.context, &rule).into_iter().flat_map(<[String; 2]>::from));
     let text = without_hidden_values(&texts.join("\n")).to_lowercase();
-    // Parameters are escaped, and the other texts are not.
+    // Parameters are escaped, and the other fields are not.
     let occurs = |word: &str| text.contains(word) || text.contains(&exact(word));
     words.to_lowercase().split_whitespace().all(occurs)
 }

@@ -1,4 +1,4 @@
-//! Sends HTTP requests to endpoints, and says when to try again.
+//! Sends HTTP requests to endpoints, and computes retry delays.
 
 use std::{fmt, time::Duration};
 
@@ -9,26 +9,25 @@ use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
 use crate::{auth::http_client, config::is_secure_url};
 
-/// Longest time for one attempt.
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The delay after the first failure. It doubles with each further one.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The longest delay, so that an endpoint that is back soon gets its messages.
+/// The longest delay, so that an endpoint gets its messages soon after it recovers.
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 
 /// The longest delay that a receiver can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 
-/// Why a receiver has not taken a message.
+/// Why a receiver did not accept a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendError {
     /// It wants no more messages (410).
     Gone,
-    /// It does not take this message (400, 413). Holds the reason, without secrets.
+    /// It rejects this message (400, 413). Holds the reason, without secrets.
     Refused(String),
-    /// It may take the message later, but not before the delay that it asked for.
+    /// It may accept the message later, but not before the delay that it asked for.
     Retryable {
         /// The reason, without secrets.
         why: String,
@@ -51,7 +50,7 @@ impl fmt::Display for SendError {
     }
 }
 
-/// The URL of a receiver. It is a secret: whoever knows it can write there.
+/// The URL of a receiver. It is a secret: anyone who knows it can post to it.
 pub(super) struct ReceiverUrl {
     client: Client,
     pub(super) url: Url,
@@ -60,7 +59,7 @@ pub(super) struct ReceiverUrl {
 impl ReceiverUrl {
     /// Reads a URL: `https`, or `http` on this machine.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        // The errors do not repeat the URL.
+        // The errors do not include the URL.
         let url = Url::parse(text).context("does not contain a URL")?;
         if !is_secure_url(&url) {
             bail!("must contain an https URL, or the messages could be read in transit");
@@ -68,7 +67,7 @@ impl ReceiverUrl {
         Ok(Self { client: http_client::new(&url).context("cannot set up TLS")?, url })
     }
 
-    /// Begins a request with a JSON body.
+    /// Builds a request with a JSON body.
     pub(super) fn post(&self, json: Vec<u8>) -> RequestBuilder {
         self.client
             .post(self.url.clone())
@@ -84,13 +83,13 @@ impl fmt::Debug for ReceiverUrl {
     }
 }
 
-/// Sends a request. Every status but 2xx is a failure, also a redirect: the operator named this URL
-/// and no other.
+/// Sends a request. Any status other than 2xx is a failure. That includes redirects, because only
+/// the configured URL may be contacted.
 pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
     let response = request.send().await;
     let response = response.map_err(|error| SendError::retryable(describe(error.without_url())))?;
     let status = response.status();
-    // The body is left out: it can repeat the URL.
+    // The body is omitted, because it can contain the URL.
     let why = format!("the receiver returned {status}");
     match status {
         _ if status.is_success() => return Ok(()),
@@ -136,12 +135,12 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// The delay after another failure. It is random, so that endpoints that fail together do not
-    /// return together.
+    /// The delay after another failure. It has jitter, so that endpoints that fail together do not
+    /// retry together.
     pub(super) fn next_delay(&mut self, failure: &SendError) -> Duration {
         let usual = self.0.next().unwrap_or(MAX_RETRY_DELAY);
         let asked = match failure {
-            // Until another server takes over, or somebody asks for a replay.
+            // Pause until another server takes over or an operator requests a replay.
             SendError::Gone => return Duration::MAX,
             SendError::Refused(_) => Duration::ZERO,
             SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_AFTER),

@@ -1,4 +1,5 @@
-//! Sends people few messages: bursts become one, and what is decided already is left out.
+//! Keeps notifications for people infrequent: a burst becomes one message, and requests that are
+//! already decided are omitted.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
@@ -26,24 +27,24 @@ use crate::store::{
     log::{Position, events::LoggedEvent},
 };
 
-/// How long the first news waits for more.
+/// How long to wait for more events after the first one.
 const BATCH_WINDOW: Duration = Duration::from_secs(2);
 
 /// The usual interval between two messages, because people mute a phone that rings more often. See
 /// [`Digest::skips_interval`] for the exceptions.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Most approvals in one message. The others are in the next one.
+/// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 
-/// The news since the last message.
+/// The events since the last message.
 #[derive(Default)]
 struct Digest {
     /// How far each log was read.
     positions: HashMap<Namespace, Position>,
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
-    /// Stops and their ends, with their times. They do not wait for more news.
+    /// Stops and resumes, with their times. They are sent without waiting for more events.
     urgent: VecDeque<(Timestamp, Message)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
@@ -64,21 +65,21 @@ impl Digest {
 }
 
 impl EndpointWorker {
-    /// Sends the news of all logs. Returns when the lease is lost, or the server is told to stop.
+    /// Sends digests for all logs. Returns when the lease is lost, or the server shuts down.
     pub(super) async fn send_digests(
         &self,
         lease: &EndpointLease,
         channel: &Channel,
     ) -> Result<(), Error> {
         let (decided, decisions) = mpsc::channel(MAX_NOTICES_PER_MESSAGE);
-        // Side by side, so that no request waits for the message about a decision.
+        // Run concurrently, so that no request waits for the message about a decision.
         tokio::select! {
             done = self.run_digest_loop(lease, channel, &decided) => done,
             () = self.send_decisions(channel, decisions) => Ok(()),
         }
     }
 
-    /// Tells a chat which of its requests were decided. Each message gets one attempt.
+    /// Posts to a chat which of its requests were decided. Each message gets one attempt.
     async fn send_decisions(&self, chat: &Channel, mut decisions: mpsc::Receiver<Notice>) {
         let mut notices = Vec::new();
         while decisions.recv_many(&mut notices, MAX_NOTICES_PER_MESSAGE).await > 0 {
@@ -108,7 +109,8 @@ impl EndpointWorker {
             }
             let interval_start = last_message.filter(|_| !digest.skips_interval());
             match digest.since {
-                // More news would not be read, and a stop may be among them.
+                // Don't wait if the digest is full: further events would not be read, and one may
+                // be a stop.
                 Some((_, since))
                     if digest.notices.len() < MAX_NOTICES_PER_MESSAGE
                         && Instant::now() < due(since, interval_start) =>
@@ -120,7 +122,7 @@ impl EndpointWorker {
                     let notices = digest.notices.values().cloned().collect();
                     let message = Message::about(notices, self.public_url.as_ref());
                     if let Err(delay) = self.send_message(&mut backoff, channel, &message).await {
-                        // What is decided meanwhile is left out of the next attempt.
+                        // Requests that are decided meanwhile are omitted from the next attempt.
                         self.sleep_unless_draining(delay).await;
                         continue;
                     }
@@ -145,8 +147,9 @@ impl EndpointWorker {
         Ok(())
     }
 
-    /// Makes one attempt to send a message. If the receiver refuses it, a requester's words may be
-    /// at fault. People then get the fixed words and the link, so that the next message can follow.
+    /// Makes one attempt to send a message. If the receiver rejects it, requester input may be the
+    /// cause. People then get only our fixed text and the link, so that later messages are not
+    /// blocked.
     async fn send_message(
         &self,
         backoff: &mut Backoff,
@@ -235,7 +238,7 @@ impl EndpointWorker {
             event.kind == EventKind::Replaced && digest.notices.contains_key(&approval.id());
         if !self.endpoint.subscribes_to(event, logged) && !is_outdated {
             if was_announced {
-                // If too many wait, the chat does not hear of this one.
+                // If the queue is full, the chat is not notified of this decision.
                 let _ = decided.try_send(Notice::of_decision(event, &policy));
             }
             return Ok(());
@@ -250,7 +253,7 @@ impl EndpointWorker {
     }
 }
 
-/// When to send the news that has gathered since a time.
+/// When to send the events that have accumulated since `since`.
 fn due(since: Instant, last_message: Option<Instant>) -> Instant {
     let gathered = since + BATCH_WINDOW;
     last_message.map_or(gathered, |last| gathered.max(last + MIN_MESSAGE_INTERVAL))

@@ -24,7 +24,7 @@ use super::{
 use crate::config::is_loopback;
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
-/// slow server would get the message again and again.
+/// slow server would get the message repeatedly.
 const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 
 const STYLE: Style = Style {
@@ -33,7 +33,7 @@ const STYLE: Style = Style {
     is_within_limit: |text| text.len() <= 20_000,
 };
 
-/// Addresses, and the server that takes their mail.
+/// The recipients and their SMTP server.
 pub(super) struct Mailer {
     server: AsyncSmtpTransport<Tokio1Executor>,
     from: Mailbox,
@@ -50,7 +50,7 @@ impl Mailer {
         to: Vec<Mailbox>,
         allow_plaintext: bool,
     ) -> Result<Self> {
-        // The errors do not repeat the URL, which has a password in it.
+        // The errors do not include the URL, which contains a password.
         let Ok(parsed) = Url::parse(url) else { bail!("does not contain a URL") };
         let has_tls = parsed.scheme() == "smtps" || parsed.query() == Some("tls=required");
         if !has_tls && !is_loopback(&parsed) && !allow_plaintext {
@@ -62,14 +62,14 @@ impl Mailer {
         let Ok(server) = AsyncSmtpTransport::<Tokio1Executor>::from_url(url) else {
             bail!("must contain a URL such as smtps://USER:PASSWORD@HOST");
         };
-        // Strict servers refuse the short name of a machine.
+        // Strict servers refuse an unqualified host name.
         let name = ClientId::Domain(from.email.domain().to_owned());
         let server = server.hello_name(name).timeout(Some(SEND_TIMEOUT)).build();
         Ok(Self { server, from, to, timeout: SMTP_TIMEOUT })
     }
 
-    /// Sends a message to all addresses. If the server refuses one for good, the others still get
-    /// it.
+    /// Sends a message to all addresses. If the server permanently rejects one, the others still
+    /// get it.
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
         let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
         let refused = match self.deliver(mail.envelope(), &mail).await {
@@ -84,7 +84,8 @@ impl Mailer {
                 Err(Some(error)) if error.is_permanent() => {
                     tracing::warn!(to = %to.email, %error, "the mail server rejected a recipient");
                 }
-                // All get it again: twice is better than never.
+                // The retry goes to all recipients, because a duplicate is better than a lost
+                // message.
                 Err(error) => return Err(failure(error)),
             }
         }
@@ -108,7 +109,7 @@ impl Mailer {
         message: &Message,
         now: Timestamp,
     ) -> Result<lettre::Message, lettre::error::Error> {
-        // Nobody's holiday notice should answer (RFC 3834).
+        // Suppresses out-of-office replies (RFC 3834).
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
         let automatic = HeaderValue::new(automatic, "auto-generated".to_owned());
         let mut mail = lettre::Message::builder()
@@ -119,7 +120,7 @@ impl Mailer {
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN);
         if message.is_severe {
-            // Some programs read the one (RFC 2156), and some the other.
+            // Some mail clients read the first header (RFC 2156), and some the second.
             for (name, value) in [("Importance", "high"), ("X-Priority", "1")] {
                 let name = HeaderName::new_from_ascii_str(name);
                 mail = mail.raw_header(HeaderValue::new(name, value.to_owned()));

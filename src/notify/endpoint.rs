@@ -44,11 +44,11 @@ pub struct Endpoint {
 pub(super) enum Receiver {
     /// Gets every event.
     Webhook(Webhook),
-    /// People. They get few messages.
+    /// People, who get digests.
     People(Channel),
 }
 
-/// A way to people.
+/// A notification channel for people.
 #[derive(Debug)]
 pub(super) enum Channel {
     Slack(ReceiverUrl),
@@ -70,8 +70,8 @@ impl Endpoint {
         })
     }
 
-    /// Whether the endpoint gets an event. An approval is escalated to one workspace, so only the
-    /// people of endpoints that name this very workspace hear of it, and those for all workspaces.
+    /// Whether the endpoint gets an event. An approval is escalated to one workspace, so people are
+    /// notified only through endpoints that name this exact workspace or all workspaces.
     pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
         if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
             return false;
@@ -122,7 +122,7 @@ impl Endpoint {
     pub async fn test(&self) -> Result<(), SendError> {
         match &self.receiver {
             Receiver::Webhook(webhook) => {
-                // Without a type, so that no program acts on it.
+                // It has no type, so that no receiver acts on it.
                 let note = "a test of this endpoint".to_owned();
                 let event = ApprovalEvent { note, ..Default::default() };
                 let json = proto::line(&event).map_err(SendError::retryable)?;
@@ -134,7 +134,7 @@ impl Endpoint {
 }
 
 impl Channel {
-    /// Whether people read it together, and want to know there that a request was decided.
+    /// Whether it is a shared chat, which should also be notified when a request is decided.
     pub(super) fn is_chat(&self) -> bool {
         matches!(self, Self::Slack(_) | Self::Teams(_))
     }

@@ -1,15 +1,15 @@
-//! Requesters' words in messages. They can name anything, but they cannot become a link, a mention
-//! or another line.
+//! Escapes requester input in messages. It can say anything, but it cannot become a link, a mention
+//! or a new line.
 
 use std::borrow::Cow;
 
 use approval_api::escape::{is_misleading, prose};
 
-/// What stands for the rest of a text that is too long.
+/// Marks a truncated string.
 const ELLIPSIS: char = '…';
 
-/// A text on one line, with all that is invisible spelt out. What mail readers and phones would
-/// turn into a link is broken, as in `evil[.]example`.
+/// Puts a string on one line and escapes invisible characters. Anything that mail clients and
+/// phones would turn into a link is defanged, as in `evil[.]example`.
 pub(super) fn escape(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<&str>>().join(" ");
     let mut escaped = String::with_capacity(line.len());
@@ -24,10 +24,10 @@ pub(super) fn escape(text: &str) -> String {
     words.collect::<Vec<Cow<'_, str>>>().join(" ")
 }
 
-/// Most lines of a text in a message. The page has all of them.
+/// The maximum number of lines of one value in a message. The page has all of them.
 const MAX_LINES: usize = 12;
 
-/// A text with its lines and indentation. Otherwise as [`escape`].
+/// Like [`escape`], but keeps line breaks and indentation.
 pub(super) fn escape_lines(text: &str) -> String {
     let text = prose(text.trim());
     let mut lines: Vec<String> = text
@@ -45,24 +45,23 @@ pub(super) fn escape_lines(text: &str) -> String {
 /// The full stops that domain names can have (UTS #46, section 4).
 const DOTS: [char; 4] = ['.', '\u{3002}', '\u{ff0e}', '\u{ff61}'];
 
-/// Whether a program could take a word for a link: a URL, a domain name, an address of a machine or
-/// of a mailbox.
+/// Whether a client could treat a word as a link: a URL, a domain name, an IP address or an e-mail
+/// address.
 fn is_link(word: &str) -> bool {
     let parts: Vec<&str> = word.split(DOTS).collect();
     let joined: Vec<&str> = parts
         .windows(2)
-        // Names can also end with a sign or an accent of their own, as in "i❤.example".
+        // Names can also end with a symbol or a combining accent, as in "i❤.example".
         .filter(|pair| pair[0].ends_with(|c: char| c.is_alphanumeric() || !c.is_ascii()))
         .filter(|pair| pair[1].starts_with(char::is_alphanumeric))
         .map(|pair| pair[1])
         .collect();
-    // The last part of a domain name has two letters at least. An address of a machine has four
-    // numbers.
+    // The last label of a domain name has at least two letters. An IP address has four numbers.
     let is_name = |part: &&str| part.chars().take_while(|c| c.is_alphabetic()).count() >= 2;
     word.contains("://") || joined.iter().any(is_name) || joined.len() >= 3
 }
 
-/// A text with some characters escaped, and cut if it then has more than `max_bytes` bytes.
+/// Escapes some characters of a string, and truncates the result to `max_bytes` bytes.
 pub(super) fn escape_and_truncate(
     text: &str,
     max_bytes: usize,

@@ -1,5 +1,5 @@
-//! What people are told: who wants what, where and why, how long is left, and where to decide. The
-//! page decides nothing by itself, and neither does a message.
+//! The content of notifications: who wants what, where and why, how much time is left, and where to
+//! decide. Neither a message nor opening its link decides anything.
 
 use approval_api::{
     digest::Context,
@@ -24,10 +24,10 @@ use crate::{
     store::passkeys::PasskeyRecord,
 };
 
-/// A request that escalates later than this was not decided by those who were asked first.
+/// A request that escalates later than this was not decided by its first approvers.
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
-/// Most titles that the notice of a group lists, of the unusual requests and of the others.
+/// How many titles a group's notice lists, for the unusual requests and for the others.
 const MAX_GROUP_TITLES: usize = 3;
 
 const WARNING_LABEL: &str = "Warning";
@@ -37,25 +37,26 @@ const WARNING_LABEL: &str = "Warning";
 pub struct Message {
     /// The first line.
     pub(super) subject: String,
-    /// The same without a requester's words.
+    /// The subject without requester input.
     fixed_subject: String,
-    /// Facts that are about no approval.
+    /// Details that do not belong to an approval.
     details: LabeledFields,
     /// One for each approval or group, the oldest first.
     pub(super) notices: Vec<Notice>,
-    /// The page with all of them. `None`: there is no inbox page.
+    /// The page with all of them. `None` if there is no inbox page.
     pub(super) link: Option<String>,
     /// Whether it is about a request of high severity, and should ring loudest.
     pub(super) is_severe: bool,
 }
 
-/// The news of one approval. The texts have passed [`escape`], but not the receiver's own escaping.
+/// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
+/// escaping.
 #[derive(Clone, Debug)]
 pub(super) struct Notice {
     /// Such as "Approval wanted: Delete workspace w1".
     heading: String,
     details: LabeledFields,
-    /// Whether a wrong decision would do much harm, and is still to be made.
+    /// Whether the request has high severity and is still undecided.
     pub(super) is_severe: bool,
     /// Without its context.
     approval: Approval,
@@ -69,18 +70,18 @@ pub(super) struct Notice {
 
 type LabeledFields = Vec<(&'static str, String)>;
 
-/// How a kind of receiver writes texts.
+/// How text is formatted for one kind of receiver.
 pub(super) struct Style {
-    /// Escapes a requester's words, and cuts them after so many bytes.
+    /// Escapes requester input, and truncates it to the given number of bytes.
     pub(super) escape: fn(&str, usize) -> String,
-    /// Writes a link. `None`: the text has no links.
+    /// Formats a link. Returns `None` if the message body has no links.
     pub(super) link: fn(&str) -> Option<String>,
-    /// Whether the receiver takes a text of this length.
+    /// Whether the receiver accepts a message of this length.
     pub(super) is_within_limit: fn(&str) -> bool,
 }
 
-/// Most bytes of one text in a message. If the message does not fit its receiver, its texts get
-/// shorter. The page has the whole texts.
+/// Byte limits for each value in a message. If the message is too long for its receiver, the next
+/// smaller limit applies. The page shows the complete values.
 const TRUNCATION_LIMITS: [usize; 4] = [400, 200, 100, 50];
 
 impl Style {
@@ -91,8 +92,8 @@ impl Style {
 }
 
 impl Notice {
-    /// The news of an event. `breadcrumbs` has the names of the workspace and its ancestors, from
-    /// the root.
+    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+    /// from the root.
     pub(super) fn new(
         event: &Event,
         breadcrumbs: &[String],
@@ -151,7 +152,7 @@ impl Notice {
         }
     }
 
-    /// The short news for those who were asked to decide: it is decided, or over.
+    /// A short notice for the approvers that a request was decided or closed.
     pub(super) fn of_decision(event: &Event, policy: &Policy) -> Self {
         let approval = convert::summary(&event.approval, policy);
         let by = event.actor.as_ref().map_or("", Principal::as_str);
@@ -235,14 +236,14 @@ fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec
             lines.push(format!("{label}: {}", (style.escape)(text, max_bytes)));
             continue;
         }
-        // Each line has a mark, so that none looks like ours.
+        // Each line gets a quote mark, so that none can be mistaken for ours.
         lines.push(format!("{label}:"));
         lines.extend(text.lines().map(|line| format!("> {}", (style.escape)(line, max_bytes))));
     }
     lines
 }
 
-/// What an event means for those who are told.
+/// The heading that describes an event to its recipients.
 fn heading(event: &Event) -> &'static str {
     let age = event.time.duration_since(event.approval.request.create_time);
     match event.kind {
@@ -289,7 +290,7 @@ impl Message {
         Self { subject, fixed_subject, details: Vec::new(), notices, link, is_severe: severe > 0 }
     }
 
-    /// The same without a requester's words, for a receiver that refuses them.
+    /// The same message without requester input, for a receiver that rejects it.
     pub(super) fn without_user_text(&self) -> Self {
         Self {
             subject: self.fixed_subject.clone(),
@@ -299,7 +300,7 @@ impl Message {
         }
     }
 
-    /// Shows that messages arrive.
+    /// A test message.
     pub(super) fn test(endpoint: &str) -> Self {
         let subject = format!("Test: approvals will be announced here ({endpoint})");
         let fixed_subject = subject.clone();
@@ -313,7 +314,7 @@ impl Message {
         }
     }
 
-    /// Somebody has used an invitation.
+    /// Announces that an invitation was used.
     pub(super) fn of_passkey(key: &PasskeyRecord) -> Self {
         let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
         let details = vec![
@@ -330,7 +331,7 @@ impl Message {
         }
     }
 
-    /// Somebody has stopped operations, or resumed them.
+    /// Announces a stop or a resume.
     pub(super) fn of_stop(
         event: &StopEvent,
         namespace: &Namespace,

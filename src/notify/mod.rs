@@ -1,8 +1,8 @@
 //! Notifications: reports events to people and webhooks.
 //!
-//! Each endpoint has a cursor in the database for each log. One server at a time has the lease of
-//! an endpoint and delivers to it: one message after the other, and the next only when the receiver
-//! has taken the last. So nothing is lost, and the order is kept. After a crash, another server
+//! Each endpoint has a cursor in the database for each log. One server at a time holds an
+//! endpoint's lease and delivers to it. It sends each message only after the receiver has accepted
+//! the previous one. So nothing is lost, and the order is kept. After a crash, another server
 //! repeats at most what was sent since the cursor was saved.
 //!
 //! | module | content |
@@ -10,9 +10,9 @@
 //! | [`endpoint`] | the events that an endpoint subscribes to, and its receiver |
 //! | [`worker`] | the lease of an endpoint, attempts and delays |
 //! | [`webhook_worker`] | sends every event to a webhook |
-//! | [`digest`] | few messages, for people |
+//! | [`digest`] | batches events into digests for people |
 //! | [`new_passkeys`] | announces each new passkey |
-//! | [`message`], [`escape`] | the texts for people |
+//! | [`message`], [`escape`] | message content and escaping |
 //! | [`webhook`], [`slack`], [`teams`], [`ntfy`], [`email`] | the kinds of receivers |
 //! | [`delivery`] | HTTP requests and retry backoff |
 
@@ -74,7 +74,7 @@ impl Notifier {
         Self(workers.collect())
     }
 
-    /// Delivers until the server is told to stop. Then it finishes the messages in progress.
+    /// Delivers until the server shuts down. Then it finishes the messages in progress.
     pub(crate) async fn run(self) {
         let Self(workers) = self;
         join_all(workers.iter().map(|one| restart_on_panic("notifying", || one.run()))).await;

@@ -1,4 +1,5 @@
-//! Announces each new passkey, so that people notice one that was made with a stolen invitation.
+//! Announces each new passkey, so that people notice one that was registered with a stolen
+//! invitation.
 //!
 //! A passkey belongs to no namespace and is in no log. Every endpoint gets it, whatever its
 //! filters.
@@ -51,7 +52,7 @@ impl EndpointWorker {
         match &self.endpoint.receiver {
             Receiver::People(channel) => channel.send(&Message::of_passkey(key)).await,
             Receiver::Webhook(webhook) => {
-                // Without a type, so that no program takes it for the event of an approval.
+                // It has no type, so that no receiver mistakes it for an approval event.
                 let event = ApprovalEvent {
                     actor: key.principal.to_string(),
                     note: format!("new passkey {}", key.id),

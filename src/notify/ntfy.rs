@@ -10,7 +10,7 @@ use super::{
     message::{Message, Style},
 };
 
-/// ntfy takes shorter messages than this. It turns longer ones into a file, or refuses them.
+/// Messages must be shorter than this. ntfy turns longer ones into an attachment, or rejects them.
 const MAX_MESSAGE_BYTES: usize = 4_096;
 
 /// The highest priority. Phones ring for longer.
@@ -31,8 +31,8 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    /// Takes the topic from the end of the URL. Messages go to the server itself: with a body in
-    /// JSON, no text gets into a header.
+    /// Takes the topic from the end of the URL. Messages are posted to the server's root URL as
+    /// JSON, so that no text ends up in a header.
     pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
@@ -52,7 +52,7 @@ impl Topic {
     fn body(&self, message: &Message, now: Timestamp) -> serde_json::Value {
         let (subject, text) = (STYLE.line(&message.subject), message.text(now, &STYLE));
         let mut body = match text.trim_end() {
-            // ntfy would add a text of its own.
+            // With an empty message, ntfy would insert a default text.
             "" => json!({"topic": self.name, "message": subject}),
             text => json!({"topic": self.name, "title": subject, "message": text}),
         };

@@ -9,18 +9,19 @@ use super::{
     message::{Message, Style},
 };
 
-/// Most characters in the text of a section.
+/// The maximum number of characters in the text of a section.
 const MAX_SECTION_CHARS: usize = 3_000;
 
-/// Words are shown as code, in which neither Slack nor Mattermost finds mentions, links or formats.
+/// Requester input is shown as code, in which neither Slack nor Mattermost parses mentions, links
+/// or formatting.
 const STYLE: Style = Style {
     escape: |text, max_bytes| format!("`{}`", escape_and_truncate(text, max_bytes, escape)),
     link: |url| Some(format!("<{url}|Open>")),
-    // With room for the subject.
+    // Leave room for the subject.
     is_within_limit: |text| text.len() <= MAX_SECTION_CHARS - 500,
 };
 
-/// The three characters that Slack reserves, and the one that ends the code.
+/// Escapes the three characters that Slack reserves, and the one that ends a code span.
 fn escape(c: char) -> Option<&'static str> {
     match c {
         '&' => Some("&amp;"),

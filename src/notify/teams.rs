@@ -15,8 +15,8 @@ use super::{
 /// Workflows have refused version 1.5.
 const CARD_VERSION: &str = "1.4";
 
-/// The most JSON for the text below the subject. With the subject and the button, a request stays
-/// below 20,000 bytes. Teams documents a limit of 28 KB, but users have measured 21 KB.
+/// The JSON size limit for the text below the subject. With the subject and the button, a request
+/// stays below 20,000 bytes. Teams documents a limit of 28 KB, but users have measured 21 KB.
 const MAX_TEXT_BYTES: usize = 13_000;
 
 /// A longer word would run off the card on a phone. An approval's id still fits.

@@ -25,7 +25,7 @@ const RESERVED_HEADERS: [&str; 8] = [
     "webhook-timestamp",
 ];
 
-/// A program that receives events.
+/// An HTTP endpoint that receives events.
 #[derive(Debug)]
 pub(super) struct Webhook {
     address: ReceiverUrl,
@@ -34,7 +34,7 @@ pub(super) struct Webhook {
 }
 
 impl Webhook {
-    /// Reads the keys, one on each line. During a rotation there are several, and all of them sign.
+    /// Reads the keys, one per line. During a rotation there are several, and all of them sign.
     pub(super) fn new(address: ReceiverUrl, keys: &str, headers: HeaderMap) -> Result<Self> {
         let lines = keys.lines().map(str::trim).filter(|line| !line.is_empty());
         let keys = lines.map(key).collect::<Result<Vec<hmac::Key>>>()?;
@@ -44,7 +44,7 @@ impl Webhook {
         Ok(Self { address, keys, headers })
     }
 
-    /// Sends an event. The receiver can tell by the id whether it has the event already.
+    /// Sends an event. The receiver can use the id to detect duplicates.
     pub(super) async fn send(&self, id: &str, json: &str) -> Result<(), SendError> {
         let time = Timestamp::now().as_second();
         let signatures = self.sign(id, time, json.as_bytes());
@@ -86,7 +86,7 @@ pub(super) fn parse_headers(text: &str) -> Result<HeaderMap> {
     Ok(headers)
 }
 
-/// Reads a key. The errors do not repeat it.
+/// Reads a key. The errors do not include it.
 fn key(line: &str) -> Result<hmac::Key> {
     let encoded =
         line.strip_prefix(KEY_PREFIX).context("must contain keys that begin with whsec_")?;
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn signature_matches_the_standard_webhooks_example() {
-        // The example of the specification's reference implementations.
+        // The example from the specification's reference implementations.
         let signed = webhook("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").expect("a key").sign(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",
             1_614_265_330,

@@ -1,4 +1,4 @@
-//! Sends every event to a program, one after the other.
+//! Sends every event to a webhook, in order.
 
 use std::time::Duration;
 
@@ -26,12 +26,12 @@ use crate::{
     },
 };
 
-/// How often the cursor is saved while events are sent. After a crash, so many are sent again, with
-/// the same ids.
+/// How often the cursor is saved while events are sent. After a crash, the events of one interval
+/// are sent again, with the same ids.
 const CURSOR_SAVE_INTERVAL: Duration = Duration::from_millis(250);
 
 impl EndpointWorker {
-    /// Sends the events of all logs. Returns when the lease is lost, or the server is told to stop.
+    /// Sends the events of all logs. Returns when the lease is lost, or the server shuts down.
     pub(super) async fn send_events(
         &self,
         lease: &EndpointLease,
@@ -79,7 +79,8 @@ impl EndpointWorker {
         Ok(self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await?)
     }
 
-    /// Sends an event until the receiver has taken it. False if the server is told to stop before.
+    /// Retries an event until the receiver accepts it. Returns false if the server shuts down
+    /// first.
     async fn send_event(
         &self,
         webhook: &Webhook,
@@ -87,7 +88,7 @@ impl EndpointWorker {
         logged: &LoggedEvent,
     ) -> Result<bool, Error> {
         self.metrics.waiting_since.set(logged.entry.time().as_second());
-        // A restored database gives a revision to another event, so the tag tells them apart.
+        // A restored database reuses revisions for other events, so the tag distinguishes them.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
         let policy = self.access.borrow().policy.clone();
         let json = body(namespace, logged, &policy, self.endpoint.has_all_workspaces())?;

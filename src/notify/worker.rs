@@ -1,5 +1,5 @@
-//! The work of one server for one endpoint: waits for its lease, reads new events, and sends until
-//! the receiver has taken them.
+//! One server's worker for one endpoint. It acquires the lease, reads new events, and retries until
+//! the receiver accepts them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,10 +27,10 @@ use crate::{
     telemetry::{log_retry, metrics::METRICS, outage::Outage},
 };
 
-/// Between two looks at the logs, or at the lease of another server.
+/// How often the logs, or another server's lease, are polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Most events in one read. Each can have the largest context.
+/// The maximum number of events in one read. Each can have the largest context.
 const PAGE_SIZE: i64 = 64;
 
 pub(super) struct EndpointWorker {
@@ -49,8 +49,8 @@ pub(super) struct EndpointWorker {
 pub(super) struct EndpointMetrics {
     delivered: IntCounter,
     failed: IntCounter,
-    /// When the oldest event happened that the endpoint has not got yet, as Unix time. 0 if there
-    /// is none, or if another server delivers to it.
+    /// The Unix time of the oldest undelivered event. 0 if there is none, or if another server
+    /// delivers to the endpoint.
     pub(super) waiting_since: IntGauge,
     lost_cursors: IntCounter,
 }
@@ -67,7 +67,7 @@ impl EndpointMetrics {
 }
 
 impl EndpointWorker {
-    /// Delivers whenever no other server does, until this one is told to stop.
+    /// Delivers whenever no other server does, until this one shuts down.
     pub(super) async fn run(&self) {
         while !self.draining.is_cancelled() {
             if let Err(error) = self.run_with_lease().await {
@@ -106,7 +106,7 @@ impl EndpointWorker {
         done
     }
 
-    /// Extends the lease. Returns when it is lost, or when this server can no longer know.
+    /// Extends the lease. Returns when it is lost, or when this server can no longer confirm it.
     async fn renew_lease(&self, lease: &EndpointLease) {
         let mut end = Instant::now() + LEASE;
         loop {
@@ -137,7 +137,7 @@ impl EndpointWorker {
             }
         };
         let undelivered = self.store.logs_with_undelivered_events(lease, &logs).await?;
-        // Until the cursor has reached the end.
+        // Keep them marked as changed until the cursor reaches the end.
         undelivered.iter().for_each(|(log, _)| self.changed.insert(log));
         Ok(undelivered)
     }
@@ -186,7 +186,7 @@ impl EndpointWorker {
         Err(delay)
     }
 
-    /// Waits, but not longer than this server runs.
+    /// Sleeps, but returns early when the server shuts down.
     pub(super) async fn sleep_unless_draining(&self, time: Duration) {
         self.draining.run_until_cancelled(sleep(time)).await;
     }

@@ -415,7 +415,7 @@ fn names(names: &[impl ToString]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }
 
-/// A name or a text. Empty if there is none.
+/// An optional value as a string. Empty if it is `None`.
 fn name(name: Option<&impl ToString>) -> String {
     name.map(ToString::to_string).unwrap_or_default()
 }

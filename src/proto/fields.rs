@@ -1,4 +1,4 @@
-//! Parses requests: every field is checked, and one error names all that are wrong.
+//! Parses requests: every field is checked, and one error lists all invalid ones.
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -12,14 +12,14 @@ use approval_core::{
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 use uuid::Uuid;
 
-/// Longest wait for a decision.
+/// The longest wait for a decision.
 pub(crate) const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// The most violations that an error names in one list. The error must fit into HTTP headers and
-/// leave room for violations in other fields.
+/// The maximum number of violations that an error names in one list. The error must fit into HTTP
+/// headers and leave room for violations in other fields.
 const MAX_VIOLATIONS_PER_LIST: usize = 20;
 
-/// Values in a list of enums at most.
+/// The maximum number of values in a list of enums.
 const MAX_ENUM_VALUES: usize = 100;
 
 /// Collects the violations in a request.
@@ -73,7 +73,7 @@ impl FieldParser {
         self.check("approval_id", Uuid::try_parse(text).map_err(|_| "must be a UUID".to_owned()))
     }
 
-    /// A text that must not be blank.
+    /// A string that must not be blank.
     pub fn required_text(&mut self, field: &str, text: &str, why: &str) -> Option<Text> {
         let text = self.check(field, Text::parse(text))?;
         if text.is_blank() {
@@ -218,7 +218,7 @@ impl FieldParser {
         self.check("wait", parsed)
     }
 
-    /// The last item of the page before; none for the first page.
+    /// The last item of the previous page. `None` for the first page.
     pub fn page_token<T>(
         &mut self,
         token: &str,

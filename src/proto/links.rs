@@ -6,7 +6,7 @@ use uuid::Uuid;
 /// The name of the field for the namespace.
 pub(crate) const NAMESPACE: &str = "namespace";
 
-/// The fields of a query that select the requests of one requester.
+/// The query fields that select one requester's requests.
 pub(crate) const REQUESTER: &str = "requester";
 pub(crate) const ON_BEHALF_OF: &str = "on_behalf_of";
 

@@ -31,7 +31,7 @@ pub(crate) mod links;
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));
 
 /// The API descriptors, in which contexts are bytes. As trees of values, they could take hundreds
-/// of times their memory, and requesters choose them.
+/// of times their memory, and requesters control their content.
 static OPAQUE_CONTEXT_POOL: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
     let mut set = FileDescriptorSet::decode(DESCRIPTORS).ok()?;
     let files = set.file.iter_mut().filter(|file| file.package() == "approvals.v1");
@@ -67,7 +67,7 @@ pub fn method(path: &str) -> Option<&'static MethodDescriptor> {
     METHODS.get(path)
 }
 
-/// Reads the request of a call from its JSON form. Returns it encoded. The error names the mistake.
+/// Converts a JSON request to encoded protobuf. The error describes the problem.
 pub fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
     let mut value = json::parse(json).map_err(|why| format!("is not valid JSON: {why}"))?;
     if let Some(name) = duplicate_field(&value, &request) {
@@ -134,7 +134,7 @@ mod services {
     tonic::include_proto!("approvals.v1");
 }
 
-/// The part of Envoy's API that the server answers:
+/// The part of Envoy's API that the server implements:
 /// `proto/envoy/service/auth/v3/external_auth.proto`.
 #[allow(clippy::all, clippy::unwrap_used)]
 pub mod envoy {

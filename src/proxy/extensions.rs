@@ -1,7 +1,7 @@
 //! The `context_extensions` of a check: what the proxy itself states about a request.
 //!
-//! No header of a client reaches them, so they are trusted as far as the proxy's credential is.
-//! `docs/proxy.md` describes the keys.
+//! Clients cannot set them through headers, so they are trusted as far as the proxy's credential
+//! is. `docs/proxy-reference.md` describes the keys.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -34,7 +34,7 @@ const WAIT: &str = "wait";
 /// The transport of a single MCP message, without HTTP around it.
 const MCP_STDIO: &str = "mcp-stdio";
 
-/// The longest warning. It shares the 2,000 characters of a reason with the requester's words.
+/// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
 pub(crate) const MAX_WARNING_CHARS: usize = 600;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,7 +60,8 @@ pub(crate) struct Extensions {
 }
 
 impl Extensions {
-    /// Fails on an unknown key, too: a misspelled `backend` or `consume` must not select a default.
+    /// Also fails on an unknown key, because a misspelled `backend` or `consume` must not fall back
+    /// to a default.
     pub(crate) fn parse(map: &HashMap<String, String>) -> Result<Self, Error> {
         let mut parsed = Self::default();
         let problems = map.iter().filter_map(|(key, value)| {
@@ -143,8 +144,8 @@ impl Extensions {
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
 
-    /// The backend that the proxy names, if it may. It must also have a way to name its users:
-    /// otherwise they could approve their own requests, and escape their stops.
+    /// The backend that the proxy names, if the proxy may use it. The proxy must also be able to
+    /// identify its users, or they could approve their own requests, and evade their stops.
     pub(super) fn backend<'a>(
         &self,
         caller: &'a Caller,
@@ -152,7 +153,7 @@ impl Extensions {
     ) -> Result<&'a Backend, Refusal> {
         let name = self.backend.as_deref();
         let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
-        // Otherwise its ungated requests would escape every stop.
+        // Otherwise its ungated requests would evade every stop.
         let is_requester = |namespace| caller.scope(namespace).is_some();
         let why = match name {
             None if !backend.namespaces().any(is_requester) => {

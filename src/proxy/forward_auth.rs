@@ -1,8 +1,8 @@
 //! `/check` and `/check/BACKEND`: nginx, Caddy and Traefik ask with a plain HTTP request that has
 //! the client's headers.
 //!
-//! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies take
-//! every 2xx for a yes, and nginx turns most other statuses into 500.
+//! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies treat
+//! every 2xx as allowed, and nginx turns most other statuses into 500.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -39,7 +39,7 @@ const BODY_HEADER: &str = "x-approval-body";
 #[derive(Clone)]
 struct NamedBackend(String);
 
-/// Serves `/check`, and leaves all other paths to `calls`. The layers of gRPC must not see a check:
+/// Serves `/check`, and leaves all other paths to `calls`. The gRPC layers must not see a check:
 /// its `grpc-timeout`, `Origin` and `Content-Type` are the client's.
 pub(crate) fn before<S>(
     mut calls: S,
@@ -73,7 +73,7 @@ async fn serve(
     service: Arc<AuthorizationService>,
     mut request: Request<Body>,
 ) -> Result<Response<Body>, Infallible> {
-    // Traefik shows a certificate, and passes on the client's credential.
+    // Traefik presents a certificate, and forwards the client's credential.
     if request.extensions().get::<Peer>().is_some_and(|peer| peer.certificate.is_some()) {
         request.headers_mut().remove(header::AUTHORIZATION);
     }
@@ -86,7 +86,7 @@ async fn serve(
     Ok(auth.serve_http(request, decide, failure).await)
 }
 
-/// The client's request. `request_id`: the header with the proxy's id for it.
+/// The client's request. `request_id` is the header with the proxy's id for it.
 fn read(
     mut headers: HeaderMap,
     body: Bytes,
@@ -156,7 +156,8 @@ fn write(response: CheckResponse) -> Response<Body> {
     response
 }
 
-/// The response where `Check` would end with an error. Metrics count it with that error's code.
+/// The response for cases in which `Check` would return an error. Metrics count it with that
+/// error's code.
 fn failure(error: Error) -> Response<Body> {
     let code = to_status(error.clone()).code();
     let mut response =

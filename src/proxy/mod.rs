@@ -1,7 +1,7 @@
-//! `envoy.service.auth.v3.Authorization`: decides about the requests of a proxy, by the routes and
-//! tools of the policy. [`forward_auth`] offers the same over plain HTTP.
+//! `envoy.service.auth.v3.Authorization`: checks the requests of a proxy, by the routes and tools
+//! of the policy. [`forward_auth`] offers the same over plain HTTP.
 //!
-//! A gated request takes the same way as `RequireApproval`. Every outcome other than an approval
+//! A gated request takes the same path as `RequireApproval`. Every outcome other than an approval
 //! refuses the request.
 
 use std::{
@@ -67,14 +67,14 @@ mod stops;
 mod user;
 mod wait;
 
-/// The header with which clients make repeated requests recognisable.
+/// The header with which clients mark retries of a request.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 
 #[derive(Clone, Debug)]
 pub struct Proxy {
     /// Where the name of the user comes from.
     pub on_behalf_of: UserSource,
-    /// The settings for the rules for requests.
+    /// The settings for matching requests against the policy.
     pub requests: Settings,
     /// The HTTP status of a pending request.
     pub pending_status: PendingStatus,
@@ -110,7 +110,7 @@ struct ProxyCheck {
     extensions: Extensions,
 }
 
-/// What to do after a request was matched with the policy.
+/// What to do after a request was matched against the policy.
 enum Step {
     Respond(CheckResponse),
     /// Let it pass although it is gated or refused, unless it is stopped.
@@ -129,7 +129,7 @@ enum Step {
     },
 }
 
-/// The route of a request says which namespace it is about.
+/// The route of a request determines its namespace.
 impl Namespaced for CheckRequest {
     fn namespace(&self) -> Option<&str> {
         None
@@ -224,7 +224,7 @@ impl AuthorizationService {
         Ok(response)
     }
 
-    /// The headers that alone distinguish a held request from an open approval.
+    /// The differing headers, if a held request differs from an open approval only in its headers.
     async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
         let names = Box::pin(other_headers(&self.approvals.store, namespace, held)).await;
         if !names.is_empty() {
@@ -262,7 +262,7 @@ impl AuthorizationService {
         if let Some(bytes) = extensions.max_body_bytes {
             settings.to_mut().longest_body = bytes;
         }
-        // The configured header is not this proxy's, so it would come from the client.
+        // The configured header is not set by this proxy, so it would come from the client.
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
@@ -272,7 +272,8 @@ impl AuthorizationService {
         let consumes = Consumes::new(named, extensions.consumes.may_consume());
         let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
         let removed = || response::removed(&request);
-        // An approval that the check names must not stay unused: it could permit the same later.
+        // An approval that the check names must not stay unused, because it could permit the same
+        // operation later.
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
@@ -309,9 +310,10 @@ impl AuthorizationService {
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
                 match self.gate_call(backend, *gated, &request, check, caller) {
                     Ok(mut call) => {
-                        // An approval stores one key. The client's also protects its own retries.
+                        // An approval stores only one key. Prefer the client's, because it also
+                        // protects the client's retries.
                         if let (None, Some(id)) = (&call.key, &extensions.request_id) {
-                            // No key of a client has a space.
+                            // A client's key never contains a space, so the two cannot collide.
                             call.key = Some(gate_key("", &format!("request {id}"))?);
                             has_proxy_key = true;
                         }
@@ -360,7 +362,7 @@ impl AuthorizationService {
         HttpRequest {
             method: &http.method,
             host: &http.host,
-            // The other field has no bytes above 127.
+            // The other field cannot hold bytes above 127.
             target: match http.header_map {
                 Some(_) => headers.iter().find(|(name, _)| *name == ":path").map(|(_, path)| *path),
                 None => None,
@@ -368,7 +370,7 @@ impl AuthorizationService {
             .unwrap_or(&http.path),
             headers,
             body: if http.body.is_empty() { &http.raw_body } else { http.body.as_bytes() },
-            // agentgateway says so in this way, and not with a header.
+            // agentgateway marks a partial body with size -1 instead of a header.
             sent: if http.size == -1 { BodySent::Part } else { sent },
             transport: Transport::Http,
         }
@@ -422,7 +424,7 @@ fn gate_key(owner: &str, key: &str) -> Result<IdempotencyKey, Error> {
 fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
     let mut headers: Vec<_> =
         http.headers.iter().map(|header| (text(&header.key), text(&header.value))).collect();
-    // With `encode_raw_headers`, a name can stand there several times.
+    // With `encode_raw_headers`, a name can occur several times.
     let raw = http.header_map.iter().flat_map(|map| &map.headers);
     for HeaderValue { key, value, raw_value } in raw {
         let value = if raw_value.is_empty() { Cow::from(value) } else { text(raw_value) };
@@ -435,7 +437,7 @@ fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
     headers
 }
 
-/// Text. Bytes that are not UTF-8 are replaced.
+/// Decodes UTF-8, replacing invalid bytes.
 fn text(bytes: &[u8]) -> Cow<'_, str> {
     // The strict check is much faster.
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::from)

@@ -1,4 +1,4 @@
-//! Requests that pass because their backend is only observed, and the outcomes under which gated
+//! Requests that pass because their backend is in observe mode, and the outcomes under which gated
 //! requests are counted.
 
 use std::time::Duration;
@@ -41,10 +41,10 @@ type Counted = (Outcome, Option<RefusalRule>);
 pub(super) struct Observed {
     /// The call that a gated request would have made, or why it would have made none.
     pub(super) call: Option<Result<ParsedRequire, Rejection>>,
-    /// The stops that concern its sender.
+    /// The stops that apply to its sender.
     pub(super) stops: Vec<Stop>,
-    /// `None`: it could act on any workspace, so each of the stops applies. Otherwise a sender
-    /// could evade a stop with a spelling that would be refused, such as `//`.
+    /// If `None`, the request could act on any workspace, so each of the stops applies. Otherwise a
+    /// sender could evade a stop with a spelling that would be refused, such as `//`.
     pub(super) workspace: Option<WorkspaceId>,
     pub(super) format: ResponseFormat,
     pub(super) removed: Vec<String>,

@@ -1,5 +1,5 @@
-//! Finds out whether a held request differs from an open approval in its headers only. Its sender
-//! could otherwise not tell why an approval does not match.
+//! Finds out whether a held request differs from an open approval in its headers only. Otherwise
+//! its sender could not tell why an approval does not match.
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -13,7 +13,7 @@ use crate::store::{
     approvals::listing::{Filter, Selection},
 };
 
-/// Most approvals to compare with.
+/// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;
 
 /// The headers in which the newest such approval differs.
@@ -29,7 +29,7 @@ pub(super) async fn other_headers(
         ..Filter::default()
     };
     let store = store.for_reader(&held.requested_by);
-    // Without an answer, the request is still held.
+    // If the read fails, the request is held without this hint.
     let Ok(page) = store.approvals(namespace, &filter, None, MAX_COMPARED_APPROVALS).await else {
         return Vec::new();
     };

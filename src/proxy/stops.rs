@@ -10,7 +10,7 @@ use super::{AuthorizationService, ProxyCheck, user::names};
 use crate::{auth::Caller, background::stops::StopSubject};
 
 impl AuthorizationService {
-    /// The stops that concern the sender of a request, in the namespaces of the backend in which
+    /// The stops that apply to the sender of a request, in the namespaces of the backend in which
     /// the proxy is a requester.
     pub(super) fn stops_of_sender(
         &self,
@@ -33,7 +33,7 @@ impl AuthorizationService {
         };
         let names = names.into_iter().filter(|name| !name.is_empty());
         let Ok(names) = names.map(OnBehalfOf::parse).collect::<Result<Vec<_>, _>>() else {
-            // Nobody can say who this is.
+            // The sender cannot be identified.
             return stops;
         };
         let concerns = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {

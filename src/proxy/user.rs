@@ -7,14 +7,14 @@ use prost_types::{Struct, value::Kind};
 
 use crate::{config::UserSource, proto::envoy::AttributeContext};
 
-/// The filter of Envoy that verifies JWTs.
+/// Envoy's JWT verification filter.
 const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";
 
-/// Why a check is refused that names no user, if the configuration does not say where to find one.
+/// The error for a check without a user, if the configuration does not say where to find one.
 pub(super) const NO_USER_SOURCE: &str =
     "the proxy names no user: set proxy.on_behalf_of in the authority's configuration";
 
-/// The user. `None`: the proxy has one agent behind it. A request without an expected name is
+/// The user. `None` if the proxy has one agent behind it. A request without an expected name is
 /// refused: otherwise users could use each other's approvals.
 pub(super) fn user(
     source: &UserSource,
@@ -63,7 +63,7 @@ pub(super) fn names(
     }
 }
 
-/// The different values of a claim in the payloads of all tokens that the proxy verified.
+/// The distinct values of a claim in the payloads of all tokens that the proxy verified.
 fn claims(claim: &str, attributes: &AttributeContext) -> Result<Vec<String>, String> {
     let metadata = attributes.metadata_context.as_ref();
     let payloads = metadata.and_then(|metadata| metadata.filter_metadata.get(JWT_FILTER));

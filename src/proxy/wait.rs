@@ -24,10 +24,10 @@ use crate::{
 /// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
 const CALLS_PER_WAITER: usize = 10;
 
-/// The places for waiting checks on this server.
+/// The slots for waiting checks on this server.
 pub(super) struct Waiters(Semaphore);
 
-/// One of these places.
+/// One of these slots.
 struct Waiter<'a> {
     _permit: SemaphorePermit<'a>,
 }
@@ -50,11 +50,11 @@ impl Waiters {
         Some(Waiter { _permit: permit })
     }
 
-    /// Asks the gate. If the request is pending and a place is free, waits for the decision about
+    /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
     /// that approval, and consumes it unless the proxy has cancelled the check.
     ///
-    /// Fails with [`Error::NotApproved`] if the approval ends in another way, for example because
-    /// an equal request has consumed it.
+    /// Fails with [`Error::NotApproved`] if the approval is closed in another way, for example
+    /// because an identical request has consumed it.
     pub(super) async fn ask(
         &self,
         approvals: &Arc<ApprovalService>,
@@ -78,14 +78,14 @@ impl Waiters {
         let id = pending.id.parse().map_err(Error::internal)?;
         let Some(_waiter) = self.enter() else { return Ok(answer) };
         drop(answer);
-        // Without the id, the second of two equal waiters would ask the approvers again.
+        // Without the id, the second of two identical waiters would ask the approvers again.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
         // `wait` already ends before the deadline.
         approvals.run_gate(None, slot, caller, call).await
     }
 }
 
-/// The rejection of a request whose approval ended while it waited.
+/// The rejection of a request whose approval was closed while it waited.
 pub(super) fn ended(state: State) -> Rejection {
     if state == State::Consumed {
         return Rejection::plain(

@@ -1,4 +1,4 @@
-//! The gRPC `ApprovalService`. It passes each call to the file of its handler.
+//! The gRPC `ApprovalService`. It delegates each call to its handler.
 
 use std::{pin::Pin, sync::Arc};
 

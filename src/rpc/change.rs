@@ -88,7 +88,7 @@ impl ApprovalService {
         Ok(proto::ReportResultResponse { approval: Some(approval) })
     }
 
-    /// Applies a command if the caller may give it. The rights are checked on the locked approval.
+    /// Applies a command if the caller may run it. The rights are checked on the locked approval.
     /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is
     /// called again with the caller as the new policy sees them.
     pub(super) async fn command(
@@ -107,7 +107,7 @@ impl ApprovalService {
                 }
                 let scope_check = scope_check(&caller, namespace, &command);
                 if scope_check.is_some() {
-                    // Otherwise callers without a right could lock approvals of others, and make
+                    // Otherwise unauthorised callers could lock other people's approvals and create
                     // logs.
                     self.visible(&caller, namespace, id).await?;
                 }
@@ -141,7 +141,7 @@ impl ApprovalService {
     }
 }
 
-/// Reads the fields of a request that takes a decision back. It must say why.
+/// Parses a request that reverses a decision. It must give a reason.
 fn parse_with_reason(
     namespace: &str,
     id: &str,
@@ -157,8 +157,8 @@ fn parse_with_reason(
     }
 }
 
-/// The check of a caller's rights to the approval that a command names. None: they hold for every
-/// approval, as with most approvers.
+/// The check of a caller's rights to the approval that a command names. `None` if they apply to
+/// every approval, as with most approvers.
 fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<ScopeCheck> {
     let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
     if caller.is_allowed_for_all(namespace) && !must_confirm {
@@ -174,7 +174,7 @@ fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Opt
         let permitted = match (part_by(READERS_AND_REQUESTER), part_by(caller.grants)) {
             (Some(_), Some(permitted)) => permitted,
             (Some(_), None) => return Err(refusal(caller.grants)),
-            // For a caller who may not see it, it does not exist.
+            // To a caller who may not see it, the approval appears not to exist.
             (None, _) => return Err(Error::ApprovalNotFound),
         };
         if must_confirm {

@@ -38,9 +38,9 @@ pub struct ApprovalService {
     pub executor: Executor,
     /// For subscriptions and waiting calls.
     pub feed: Feed,
-    /// The policy and credentials in force.
+    /// The current policy and credentials.
     pub access: tokio::sync::watch::Receiver<Arc<Access>>,
-    /// Longest time for a client to read a message of a stream.
+    /// The maximum time for a client to read a message of a stream.
     pub write_timeout: Duration,
     /// Cancelled when the server shuts down.
     pub draining: CancellationToken,

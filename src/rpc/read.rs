@@ -29,11 +29,11 @@ use crate::{
     transport::auth_layer::{self, AuthenticatedCall},
 };
 
-/// Most actions in a filter. Each is looked up in up to a thousand workspaces.
+/// The maximum number of actions in a filter. Each is looked up in up to a thousand workspaces.
 const MAX_FILTER_ACTIONS: usize = 50;
 
-/// Largest page of a list, in bytes. Requesters choose the size of an approval, and every unread
-/// page takes memory.
+/// The largest page of a list, in bytes. Requesters control the size of an approval, and every
+/// unread page takes memory.
 const MAX_PAGE_BYTES: usize = 1024 * 1024;
 
 /// `GetPolicy` needs no database, and so no deadline.
@@ -202,15 +202,15 @@ pub(crate) fn list_response(
     Ok((response, rest))
 }
 
-/// The search of a caller. Empty lists select all.
+/// A caller's search. Empty lists match everything.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ApprovalQuery {
     pub(crate) workspaces: Vec<WorkspaceId>,
-    /// Whether all below them count too.
+    /// Whether to include their descendants.
     pub(crate) include_descendants: bool,
     pub(crate) states: Vec<State>,
     pub(crate) actions: Vec<Action>,
-    /// A part of the name of somebody who requested or decided it.
+    /// A substring of the name of a requester or approver.
     pub(crate) person: Option<OnBehalfOf>,
     pub(crate) period: Period,
     pub(crate) budget_uses: BudgetUses,
@@ -234,7 +234,7 @@ pub(super) async fn select(
         some.iter().filter(|id| is_below(&paths, id, others)).cloned().collect()
     };
     let visible = below(requested, roots);
-    // Two subtrees are separate, or one contains the other.
+    // Two subtrees are disjoint, or one contains the other.
     Ok(match include_descendants {
         false => Selection::These(visible),
         true => Selection::Below([visible, below(roots, requested)].concat()),

@@ -14,18 +14,17 @@ use tokio::{
 use super::ApprovalService;
 use crate::auth::{Access, Caller, ReadScope};
 
-/// Between two checks.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ApprovalService {
-    /// The caller by the policy and credentials in force.
+    /// Re-authenticates the caller against the current policy and credentials.
     pub(crate) fn renewed(&self, caller: &Caller) -> Result<Caller, Error> {
         let access = self.access.borrow().clone();
         caller.renewed(&access, Timestamp::now())
     }
 
-    /// Does some work for a caller. If a reload comes in between, the work has had no effect, and
-    /// is done again under the new policy.
+    /// Runs work for a caller. If a reload interrupts it, the work has had no effect, and is
+    /// retried under the new policy.
     pub(crate) async fn with_current_rights<T, Work: Future<Output = Result<T, Error>>>(
         &self,
         mut caller: Caller,
@@ -62,8 +61,8 @@ impl RenewedCaller {
 
     /// Checks the rights again.
     ///
-    /// [`Error::Unauthenticated`] if the credential is not valid any more, [`Error::RoleMissing`]
-    /// if no role opens the call any more.
+    /// [`Error::Unauthenticated`] if the credential is no longer valid, [`Error::RoleMissing`] if
+    /// no role permits the call any more.
     pub(crate) fn read_scope(&mut self) -> Result<ReadScope, Error> {
         self.renew()?;
         self.caller.read_scope(&self.namespace).ok_or(Error::RoleMissing)
@@ -76,7 +75,7 @@ impl RenewedCaller {
         Ok(())
     }
 
-    /// The caller, by the policy and tokens that were checked last.
+    /// The caller under the policy and tokens of the last check.
     pub(crate) fn caller(&self) -> &Caller {
         &self.caller
     }
@@ -86,11 +85,11 @@ impl RenewedCaller {
         self.access.has_changed().unwrap_or(false) || Instant::now() >= self.due
     }
 
-    /// Waits until the rights should be checked again. Safe to cancel.
+    /// Waits until the rights should be checked again. Cancel safe.
     pub(crate) async fn recheck_due(&mut self) {
         let reloaded = async {
             if self.access.changed().await.is_err() {
-                // Policy and tokens are never read again.
+                // The policy and tokens will never be reloaded.
                 std::future::pending::<()>().await;
             }
         };

@@ -1,4 +1,5 @@
-//! `RequireApproval` and `RequestApproval`: the fields, the policy, and the gate.
+//! `RequireApproval` and `RequestApproval`: parses the request, applies the policy and calls the
+//! gate.
 
 use std::{sync::Arc, time::Duration};
 
@@ -48,7 +49,7 @@ pub(super) async fn require_approval(
     serve(service, request, |call| call).await
 }
 
-/// `RequestApproval`: the same, but it consumes nothing.
+/// `RequestApproval`: like `RequireApproval`, but it consumes nothing.
 pub(super) async fn request_approval(
     service: &Arc<ApprovalService>,
     request: Request<proto::RequestApprovalRequest>,
@@ -173,7 +174,8 @@ impl ApprovalService {
         with_deadline(deadline, wait, slot.clone(), Error::OutcomeUnknown, work).await
     }
 
-    /// The policy, then the gate. A pending call waits for a decision `until` then.
+    /// Applies the policy, then calls the gate. If `until` is set, a pending call waits for a
+    /// decision until then.
     async fn require(
         &self,
         caller: Caller,
@@ -214,7 +216,7 @@ impl ApprovalService {
         convert::permission(&permission, &caller.policy, self.inbox.as_ref())
     }
 
-    /// Asks the gate until somebody decides, each time under the policy in force.
+    /// Asks the gate until there is a decision, each time under the current policy.
     async fn wait(
         &self,
         caller: &Caller,
@@ -269,8 +271,8 @@ impl ApprovalService {
 /// Whether and how an operation is gated for a caller. Reads the workspace's path if the caller's
 /// role or the terms depend on it.
 ///
-/// If the call names an approval, that approval answers it, also if the policy requires none any
-/// more. Otherwise the approval would stay unused, and permit the same again later.
+/// If the call names an approval, that approval answers it, even if the policy no longer requires
+/// one. Otherwise the approval would stay unused, and permit the same operation again later.
 pub(crate) async fn requirement(
     caller: &Caller,
     store: &Store,

@@ -64,7 +64,7 @@ impl ApprovalService {
         let (reader, mut stops) = (caller.calling(Rpc::ListStops), Vec::new());
         let in_force = self.store.stops_in_force().await?;
         for stop in in_force.into_iter().filter(|stop| stop.namespace == *namespace) {
-            // A refused call shows its caller the same: who stopped it, and why.
+            // A refused call reveals the same information: who stopped it, and why.
             if self.refuses_requests(&stop, caller).await? {
                 stops.push(convert::stop(&stop));
             } else {

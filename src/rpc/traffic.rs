@@ -62,7 +62,7 @@ fn since(max_age: Option<prost_types::Duration>) -> Result<Timestamp, String> {
     Ok(since.max(Timestamp::UNIX_EPOCH))
 }
 
-/// `stored`: the counts of some backends, by their position in the policy.
+/// `stored` has the counts of some backends, by their position in the policy.
 fn reports(
     policy: &Policy,
     stored: Vec<(usize, Vec<(Group, Count)>)>,

@@ -29,11 +29,11 @@ pub struct WaitingCall<'a> {
 }
 
 impl WaitingCall<'_> {
-    /// Asks the gate, and asks again after each change while the approval is pending. Ends with a
-    /// decision, at `until`, or when `released` is ready.
+    /// Asks the gate, and asks again after each change while the approval is pending. Returns after
+    /// a decision, at `until`, or when `released` is ready.
     ///
-    /// `ask` returns `None` if the policy requires no approval. That is no answer for a call whose
-    /// request approvers have seen.
+    /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
+    /// request approvers have already seen.
     pub async fn ask<F: Future<Output = Result<Option<Permission>, Error>>>(
         self,
         feed: &Feed,
@@ -53,8 +53,8 @@ impl WaitingCall<'_> {
                 () = waiter.wake() => {}
                 () = sleep_until(self.until) => break,
             }
-            // Another call would request again what somebody has just withdrawn, unless it names
-            // the approval.
+            // Asking again would recreate the request that was just withdrawn, unless the call
+            // names the approval.
             if self.consumes.named().is_none() && waiter.was_withdrawn(joined.id()) {
                 break;
             }

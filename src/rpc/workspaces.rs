@@ -11,7 +11,7 @@ use crate::{
     transport::deadline::run_unary,
 };
 
-/// Longest display name, in characters.
+/// The longest display name, in characters.
 const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
 #[derive(Clone)]

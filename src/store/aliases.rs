@@ -1,5 +1,5 @@
-//! The aliases that principals have used. A token can leave out the name for which its issuer
-//! vouches. A stop of this name still reaches its principal.
+//! The aliases that principals have used. A token can omit the name that its issuer vouches for,
+//! but a stop of that name must still apply to its principal.
 
 use std::sync::PoisonError;
 
@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::{Store, StoreError, client::rows::Columns};
 
-/// Most callers that are remembered. After that, their aliases are stored again.
+/// The size of the cache. Beyond it, the aliases of callers are stored again.
 const MAX_CACHED_CALLERS: usize = 1 << 16;
 
 const INSERT: &str = "-- use_aliases()
@@ -20,7 +20,7 @@ const USERS: &str = "-- users_of_aliases()
 SELECT DISTINCT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY ($1::text[])";
 
 impl Store {
-    /// Stores the aliases of a caller in a task of its own, if this server has not yet done so.
+    /// Stores the aliases of a caller in a separate task, if this server has not yet done so.
     pub fn use_aliases(&self, caller: &Actor) -> Option<JoinHandle<()>> {
         caller.alias.as_ref()?;
         let mut stored = self.stored_aliases.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,9 +1,8 @@
-//! Endpoints of notifications: which server delivers to them, and how far they have got in each
-//! log.
+//! Notification endpoints: which server delivers to each, and its cursor in each log.
 //!
 //! A server takes a lease before it delivers, and extends it while it works. If the server dies,
-//! the lease ends and another server resumes after the last saved cursor. A row works behind every
-//! pooler, which a lock of a session does not.
+//! the lease expires and another server resumes after the last saved cursor. Unlike a session-level
+//! lock, a row works behind any pooler.
 
 use std::time::Duration;
 
@@ -18,10 +17,10 @@ use super::{
     log::{Position, changed::names_or_null},
 };
 
-/// How long an endpoint waits for a server that has died.
+/// How long delivery pauses after the server with the lease has died.
 pub const LEASE: Duration = Duration::from_secs(10);
 
-/// In the place of a namespace: the endpoint is for all of them.
+/// Used instead of a namespace if the endpoint subscribes to all of them.
 const ALL_NAMESPACES: &str = "*";
 
 const HAS_SERVER: &str = "-- endpoint_has_server(): so that those who wait only read
@@ -59,7 +58,7 @@ WHERE h.name = $1 AND h.holder = $2 AND coalesce(c.revision, 0) <> (
     WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1)
 ORDER BY l.namespace";
 
-/// The right of one server to deliver to an endpoint.
+/// One server's exclusive right to deliver to an endpoint.
 #[derive(Clone, Debug)]
 pub struct EndpointLease {
     endpoint: String,
@@ -67,7 +66,8 @@ pub struct EndpointLease {
 }
 
 impl Store {
-    /// Takes an endpoint, if no other server has it. `force` takes it away from one.
+    /// Acquires an endpoint's lease, unless another server holds it. `force` acquires it
+    /// regardless.
     pub async fn take_endpoint(
         &self,
         name: &str,
@@ -84,8 +84,8 @@ impl Store {
         Ok((taken > 0).then_some(lease))
     }
 
-    /// Keeps the endpoint for so much longer. False: another server has taken it. With
-    /// [`Duration::ZERO`], one can do so now.
+    /// Extends the lease by a duration. Returns false if another server has taken it.
+    /// [`Duration::ZERO`] releases the lease.
     pub async fn extend_lease(
         &self,
         lease: &EndpointLease,
@@ -98,7 +98,7 @@ impl Store {
 
     /// Gives an endpoint a cursor at the end of each log in which it has none. Once it has begun to
     /// follow all logs, a log without a cursor is a new one, which it reads from the beginning.
-    /// False: another server has taken the endpoint.
+    /// Returns false if another server has taken the endpoint.
     pub async fn begin_cursors(
         &self,
         lease: &EndpointLease,
@@ -123,8 +123,8 @@ impl Store {
         self.set_cursors(lease, &begin).await
     }
 
-    /// Saves how far an endpoint has got in some logs. False: another server has taken it, and
-    /// nothing was saved.
+    /// Saves an endpoint's cursors in some logs. Returns false, and saves nothing, if another
+    /// server has taken the lease.
     pub async fn move_cursors(
         &self,
         lease: &EndpointLease,
@@ -148,7 +148,7 @@ impl Store {
         Ok(self.write(MOVE, &parameters).await? > 0)
     }
 
-    /// The logs with events that an endpoint has not got yet, and its cursor in each. None if
+    /// The logs with events that an endpoint has not received yet, and its cursor in each. None if
     /// another server has taken the endpoint.
     pub async fn logs_with_undelivered_events(
         &self,
@@ -167,7 +167,7 @@ impl Store {
             .collect()
     }
 
-    /// Runs one statement in a transaction of its own, and returns how many rows it has changed.
+    /// Runs one statement in its own transaction, and returns how many rows it has changed.
     pub(super) async fn write(
         &self,
         statement: &str,

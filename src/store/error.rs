@@ -1,4 +1,4 @@
-//! Failures of the database.
+//! Database errors.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -7,15 +7,15 @@ use tokio_postgres::error::SqlState;
 
 use crate::telemetry::outage::Outage;
 
-/// The log of failures to reach the database.
+/// Logs failures to reach the database.
 pub static CONNECTION_OUTAGE: Outage =
     Outage::with_recovery_time(Cow::Borrowed("the database"), Duration::from_secs(2));
 
-/// The log of changes for which the database has no space.
+/// Logs writes that fail because the database is out of space.
 pub static WRITE_OUTAGE: Outage =
     Outage::with_recovery_time(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
 
-/// Begins the reason of a failure if the database refuses the user or the password.
+/// The message prefix if the database rejects the user or the password.
 const LOGIN_REFUSED: &str = "the login was refused";
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub enum StoreError {
     /// The database refused a statement, or holds an unexpected value. Nothing was changed. Trying
     /// again does not help.
     Internal(String),
-    /// The login lacks a right. Nothing was changed.
+    /// The login lacks a privilege. Nothing was changed.
     Denied(String),
     /// Another transaction held a lock for too long. Nothing was changed.
     Busy(String),
@@ -45,7 +45,7 @@ impl StoreError {
         Self::Unavailable(if is_refused { format!("{LOGIN_REFUSED}: {why}") } else { why })
     }
 
-    /// Logs a failure of work that will be done again.
+    /// Logs a failure of work that will be retried.
     pub fn log(&self, work: &str) {
         match self {
             Self::Unavailable(why) if why.contains(LOGIN_REFUSED) => CONNECTION_OUTAGE.refuses(why),
@@ -82,7 +82,7 @@ impl StoreError {
         }
     }
 
-    /// The database holds a value that this server does not write.
+    /// The error for a stored value that this server would never write.
     pub(super) fn corrupt(what: impl std::fmt::Display) -> Self {
         Self::Internal(format!("unexpected value in the database: {what}"))
     }

@@ -1,4 +1,4 @@
-//! The database. Only this module speaks SQL. Each submodule holds the statements of one table or
+//! The database. Only this module contains SQL. Each submodule holds the statements of one table or
 //! task.
 
 use std::{
@@ -36,17 +36,17 @@ pub use client::connection::{Connection, Lease};
 use client::url::Url;
 pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
 
-/// Keeps the database's client quiet at `debug`: it would log the parameters of statements.
+/// Silences the database driver at `debug` level, where it would log statement parameters.
 pub const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
 
-/// Connections for lookups before a decision. The feed's tails and the background jobs share as
-/// many.
+/// Connections for lookups before a decision. The feed's tails and the background jobs share the
+/// same number.
 const LOOKUP_CONNECTIONS: usize = 2;
 
 /// Connections that lists and streams leave free, so that many readers cannot delay a decision.
 const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
 
-/// Most connections for the lists and streams of one principal.
+/// The maximum number of connections for the lists and streams of one principal.
 const MAX_CONNECTIONS_PER_READER: usize = 2;
 
 /// The address of the database.
@@ -54,17 +54,16 @@ const MAX_CONNECTIONS_PER_READER: usize = 2;
 pub struct StoreConfig {
     /// A `postgres://` URL or a `key=value` list. Of several hosts, the store uses the primary.
     pub url: String,
-    /// The address for LISTEN, if `url` leads to a pooler.
+    /// The address for LISTEN, if `url` points to a pooler.
     pub notify_url: Option<String>,
-    /// A PEM file of authorities for the database's certificate. None: the authorities that the
-    /// system trusts.
+    /// A PEM file of CAs for the database's certificate. Defaults to the system's trusted CAs.
     pub ca: Option<PathBuf>,
-    /// Most connections.
+    /// The maximum number of connections.
     pub pool_size: usize,
 }
 
 impl std::fmt::Debug for StoreConfig {
-    /// Leaves out the URLs, which can hold a password.
+    /// Omits the URLs, which can contain a password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("StoreConfig").field("pool_size", &self.pool_size).finish_non_exhaustive()
     }
@@ -81,7 +80,7 @@ pub struct Store {
     for_background: Arc<Semaphore>,
     /// The connection permits of one principal. `None` for other work.
     share: Option<Arc<Semaphore>>,
-    /// The connection permits by principal, while it reads.
+    /// The connection permits of each principal that is currently reading.
     shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
     /// The one connection permit that all calls of `GetStats` share.
     stats_share: Arc<Semaphore>,
@@ -93,7 +92,7 @@ pub struct Store {
     writes_new_history: bool,
     /// Whether new events get leaves.
     writes_leaves: bool,
-    /// Why nothing may be written any more.
+    /// If set, why all further writes are refused.
     halted: Arc<OnceLock<String>>,
 }
 
@@ -104,7 +103,7 @@ async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit
 }
 
 impl Store {
-    /// Makes a pool. It connects when the first connection is needed.
+    /// Creates a pool that connects lazily.
     pub fn new(config: &StoreConfig) -> Result<Self, Error> {
         let connector = |key, url| Connector::new(key, &Url::parse(key, url, config.ca.clone())?);
         let listener = match &config.notify_url {
@@ -149,7 +148,7 @@ impl Store {
         self.pool.close();
     }
 
-    /// The same database, where new events get leaves.
+    /// A handle that writes Merkle leaves for new events.
     pub fn with_leaves(self) -> Self {
         Self { writes_leaves: true, ..self }
     }
@@ -159,9 +158,9 @@ impl Store {
         self.writes_leaves
     }
 
-    /// Refuses to write from now on, on all copies of this store.
+    /// Refuses to write from now on, on all clones of this store.
     pub fn halt(&self, why: String) {
-        // The first reason stays.
+        // Keep the first reason.
         let _ = self.halted.set(why);
     }
 
@@ -169,14 +168,14 @@ impl Store {
         self.checkout([None, None]).await
     }
 
-    /// The same database for the feed's tails and the background jobs, which must not wait behind
-    /// many readers.
+    /// A handle for the feed's tails and the background jobs, which must not wait behind many
+    /// readers.
     pub fn for_background(&self) -> Self {
         Self { readers: self.for_background.clone(), ..self.clone() }
     }
 
-    /// The same database for the lists and streams of one principal. They use few connections at
-    /// once, so that they do not delay others.
+    /// A handle for the lists and streams of one principal. They use few connections at once, so
+    /// that they do not delay others.
     pub fn for_reader(&self, principal: &Principal) -> Self {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
         shares.retain(|_, share| share.strong_count() > 0);
@@ -188,8 +187,8 @@ impl Store {
         Self { share: Some(share), ..self.clone() }
     }
 
-    /// The same database, for readers who are not known yet. All of them together use as few
-    /// connections as one principal.
+    /// A handle for readers that are not identified yet. Together they get as many connections as
+    /// one principal.
     pub fn with_own_share(&self) -> Self {
         Self { share: Some(Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER))), ..self.clone() }
     }

@@ -20,16 +20,16 @@ pub const INVITATION_TTL: Duration = Duration::from_hours(24);
 /// An invitation, and the passkey that was registered with it.
 #[derive(Clone, Debug)]
 pub struct PasskeyRecord {
-    /// Names the invitation, and later the passkey. It is not a secret.
+    /// Identifies the invitation, and later the passkey. It is not a secret.
     pub id: Uuid,
     pub principal: Principal,
-    /// WebAuthn's id of the person.
+    /// The person's WebAuthn user handle.
     pub user_handle: Uuid,
     pub invitation_hash: Vec<u8>,
     pub invite_time: Timestamp,
     /// When the invitation expires.
     pub expire_time: Timestamp,
-    /// WebAuthn's id of the passkey. `None` until the invitation is used, like the next two.
+    /// The WebAuthn credential id. `None` until the invitation is used, like the next two fields.
     pub credential_id: Option<Vec<u8>>,
     /// The public key and its flags.
     pub credential: Option<Value>,
@@ -143,7 +143,7 @@ impl Store {
         Ok(self.read_passkeys(BY_ID, &id).await?.pop())
     }
 
-    /// The passkey that an authenticator names, also a removed one.
+    /// The passkey that an authenticator names, even if it was removed.
     pub async fn passkey_by_credential(
         &self,
         credential_id: &[u8],
@@ -213,7 +213,7 @@ impl Store {
         self.write(REMOVE, &[&ids]).await.map(drop)
     }
 
-    /// Ends all sessions, open invitations and challenges, after a restore or a theft of the
+    /// Invalidates all sessions, open invitations and challenges, after a restore or a theft of the
     /// service's password. For the schema's owner.
     pub async fn end_restored_logins(&self) -> Result<(), StoreError> {
         self.write(END_RESTORED_LOGINS, &[]).await.map(drop)
@@ -227,7 +227,7 @@ impl Store {
         Ok((columns.next()?, columns.next()?))
     }
 
-    /// Uses up a challenge and advances the passkey's counter, both or neither.
+    /// Uses up a challenge and advances the passkey's counter, atomically.
     pub async fn use_passkey(&self, used: &PasskeyUse) -> Result<UseOutcome, StoreError> {
         let PasskeyUse { passkey, sign_count, challenge_hash, challenge_expire_time } = used;
         let (hash, sign_count) = (challenge_hash.as_slice(), i64::from(*sign_count));

@@ -33,8 +33,8 @@ FROM unnest($3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[], $8::tex
 ON CONFLICT (namespace, backend, key) DO UPDATE SET names = excluded.names, request_count = g.request_count + excluded.request_count,
     first_time = least(g.first_time, excluded.first_time), last_time = greatest(g.last_time, excluded.last_time)";
 
-/// Groups of gated routes stay, and otherwise the newest. So invented paths cannot make a route
-/// look unreached, and give way to real requests once their sender stops.
+/// Groups of gated routes stay, and otherwise the newest. That way made-up paths cannot make a
+/// route look unused, and are replaced by real requests once their sender stops.
 const EVICT: &str = "-- evict_request_groups()
 DELETE FROM approval_authority.request_groups AS g
 WHERE g.namespace = $1 AND g.backend = $2 AND g.key = ANY (ARRAY(
@@ -76,7 +76,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// The groups of a backend that have had a request since a time, in no order.
+    /// The groups of a backend that have had a request since a time, in no particular order.
     pub async fn request_groups(
         &self,
         namespace: &Namespace,

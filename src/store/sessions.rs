@@ -12,10 +12,9 @@ use super::{
     client::rows::{Columns, interval_milliseconds},
 };
 
-/// Longest time between two requests of a session.
+/// The maximum time between two requests of a session.
 pub const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 
-/// Longest life of a session.
 pub const LIFETIME: Duration = Duration::from_hours(8);
 
 /// The hash of a session's key. The key itself is only in the browser.
@@ -25,19 +24,19 @@ pub type KeyHash = [u8; 32];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     pub principal: Principal,
-    /// Its groups at the login.
+    /// The person's groups at login.
     pub groups: Vec<Principal>,
     /// The name that the issuer vouches for.
     pub alias: Option<Alias>,
-    /// Whether the login was good enough to approve.
+    /// Whether the login was sufficient to approve.
     pub may_approve: bool,
     /// When the person logged in.
     pub login_time: Option<Timestamp>,
     /// The page for whose decision the person logged in again.
     pub login_for: Option<String>,
-    /// The passkey of the login. The session ends when it is removed.
+    /// The passkey of the login. The session becomes invalid when it is removed.
     pub passkey: Option<Uuid>,
-    /// When the session ends.
+    /// When the session expires.
     pub expire_time: Timestamp,
 }
 
@@ -67,8 +66,8 @@ DELETE FROM approval_authority.sessions AS s USING (SELECT approval_authority.cl
 WHERE s.use_time <= c.now - $1 * interval '1 millisecond' OR s.create_time <= c.now - $2 * interval '1 millisecond'";
 
 impl Store {
-    /// The session of a key, if it has not expired, and the database's time. `is_use`: it is idle
-    /// from now on, and no longer from its last use.
+    /// The session of a key, if it has not expired, and the database's time. `is_use` resets the
+    /// idle timer.
     pub async fn session(
         &self,
         key: &KeyHash,
@@ -101,7 +100,7 @@ impl Store {
         Ok(Some((session, now)))
     }
 
-    /// Begins a session, and deletes those that have expired.
+    /// Creates a session, and deletes those that have expired.
     pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
         let tx = self.begin_as_reader().await?;
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
@@ -124,9 +123,9 @@ impl Store {
         tx.commit().await
     }
 
-    /// Ends a session, if there is one.
+    /// Deletes a session, if there is one.
     pub async fn end_session(&self, key: &KeyHash) -> Result<(), StoreError> {
-        // Anybody can send any key, and a lookup costs less than a commit.
+        // Anyone can send any key, and a lookup costs less than a commit.
         if self.session(key, false).await?.is_none() {
             return Ok(());
         }

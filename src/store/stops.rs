@@ -1,4 +1,4 @@
-//! Stops. Each change has an event in the log of its organisation.
+//! Stops. Each change has an event in the log of its namespace.
 
 use std::collections::BTreeMap;
 
@@ -33,13 +33,13 @@ macro_rules! stop {
     };
 }
 
-/// After a failover, the clock of the new primary can be behind that of the old one. Ids are in the
-/// order of time.
+/// After a failover, the clock of the new primary can be behind that of the old one. Ids sort by
+/// time.
 const NEWEST: &str = "-- newest_approval(): when it was requested
 SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
 
-/// The stops that are about the workspaces of some calls. The tree is only read while a workspace
-/// is stopped.
+/// The stops that apply to the workspaces of some calls. The tree is only read while a workspace is
+/// stopped.
 macro_rules! of_workspaces {
     ($name:literal, $which:literal) => {
         concat!(
@@ -63,7 +63,7 @@ WHERE ",
     };
 }
 
-/// A stop is over once it was lifted, and all older approvals have ended.
+/// A stop is over once it was resumed and all older approvals are closed.
 const OF_CALLS: &str = of_workspaces!("-- stops_of_calls(): those with an effect", "NOT s.is_over");
 
 const SINCE: &str =
@@ -89,7 +89,7 @@ const INSERT: &str = "-- insert_stop()
 INSERT INTO approval_authority.stops (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 
-/// Among the newest events. Servers begin to end approvals as soon as a stop holds.
+/// Searches the newest events, because servers start closing approvals as soon as a stop is active.
 const ENDED: &str = "-- ended_since(): the approvals that a stop has ended
 SELECT e.approval_id FROM (
     SELECT e.approval_id, e.type, e.actor, e.note, e.event_time FROM approval_authority.events AS e
@@ -113,8 +113,8 @@ const SWEPT: &str = "-- stop_is_swept(): all older approvals have ended
 UPDATE approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2";
 
 impl Store {
-    /// The stops that are not over, oldest first. With each, whether all older approvals have
-    /// ended.
+    /// The stops that are not over, oldest first. Each comes with a flag for whether all older
+    /// approvals are closed.
     pub async fn stops(&self) -> Result<Vec<(Stop, bool)>, StoreError> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(ALL, &[]).await?;
@@ -126,15 +126,15 @@ impl Store {
             .collect()
     }
 
-    /// The stops that nobody has lifted, oldest first.
+    /// The stops that have not been resumed, oldest first.
     pub async fn stops_in_force(&self) -> Result<Vec<Stop>, StoreError> {
         let stops = self.stops().await?.into_iter().map(|(stop, _)| stop);
         Ok(stops.filter(|stop| !stop.is_lifted).collect())
     }
 
-    /// Stops operations. The stop gets the time of the database, and holds from the commit on.
-    /// `aliases` are the keys of its name. Somebody who repeats a stop gets the first one: its
-    /// response may have been lost.
+    /// Stops operations. The stop gets the time of the database, and is active from the commit
+    /// onwards. `aliases` are the keys of its name. Repeating a stop returns the existing one,
+    /// because the first response may have been lost.
     pub async fn stop(&self, stop: Stop, aliases: &[String]) -> Result<Stop, Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let (tx, time) = (&log.tx, log.now);
@@ -161,7 +161,7 @@ impl Store {
         Ok(Stop { stop_time: time, ..stop })
     }
 
-    /// Lifts a stop. [`Error::StopNotFound`] if it is not in force any more.
+    /// Resumes a stop. Fails with [`Error::StopNotFound`] if it is no longer active.
     pub async fn resume(&self, stop: &Stop, actor: &Principal, reason: Text) -> Result<(), Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let (tx, time) = (&log.tx, log.now);
@@ -174,14 +174,14 @@ impl Store {
         Ok(log.commit(Entry::Stop(event)).await?)
     }
 
-    /// Records that all approvals that are older than a stop have ended.
+    /// Records that all approvals that are older than a stop are closed.
     pub async fn mark_stop_swept(&self, stop: &Stop) -> Result<(), StoreError> {
         let lease = self.connection().await?;
         lease.rows(SWEPT, &[&stop.namespace.as_str(), &stop.id]).await?;
         Ok(())
     }
 
-    /// The approvals that have ended since a stop, by the same approver and for the same reason.
+    /// The approvals that were closed since a stop, by the same approver and for the same reason.
     pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, StoreError> {
         let Stop { namespace, stopped_by, reason, stop_time, .. } = stop;
         let parameters: [&(dyn ToSql + Sync); 4] =
@@ -193,7 +193,7 @@ impl Store {
         Ok(approvals::find(&lease, &keys).await?.into_values().collect())
     }
 
-    /// Whether somebody has asked for one of the newest approvals.
+    /// Whether a matching requester occurs among the newest approvals.
     pub async fn has_asked(
         &self,
         namespace: &Namespace,
@@ -247,7 +247,7 @@ impl Store {
         Ok(false)
     }
 
-    /// [`Error::LogLocked`] if somebody else holds the lock for long.
+    /// [`Error::LogLocked`] if another transaction holds the lock for too long.
     async fn lock_for_stop<'a>(&'a self, namespace: &'a Namespace) -> Result<LockedLog<'a>, Error> {
         self.lock_log(namespace).await.map_err(|failure| match failure {
             StoreError::Busy(why) => {
@@ -259,7 +259,7 @@ impl Store {
     }
 }
 
-/// The stops that bear on some calls, each after the ordinal of its call.
+/// The stops that apply to some calls, each preceded by the ordinal of its call.
 pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
     let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
     let workspaces: Vec<&str> =
@@ -291,8 +291,8 @@ async fn of_workspace(
     rows.iter().map(|row| stop(&mut Columns::after(row, 1))).collect()
 }
 
-/// Adds the stops that began after the requests of attempts that are repeated. They have ended
-/// these attempts, although the stops may be over.
+/// For retried attempts, adds the stops that began after the original request. They invalidated
+/// these attempts, even if the stops are over by now.
 pub(super) async fn add_stops_of_retries(
     on: &Lease,
     calls: &[&Require],
@@ -315,7 +315,7 @@ pub(super) async fn add_stops_of_retries(
     Ok(())
 }
 
-/// The stops of the subtrees that a workspace is in. Whoever takes it out of one lifts the stop.
+/// The stops of the subtrees that a workspace is in. Moving it out of one would bypass the stop.
 pub(super) async fn of_subtrees(
     tx: &Transaction,
     namespace: &Namespace,

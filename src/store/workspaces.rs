@@ -21,22 +21,22 @@ use super::{
 pub struct Workspace {
     pub namespace: Namespace,
     pub id: WorkspaceId,
-    /// Its parent; none for a root.
+    /// Its parent. `None` for a root.
     pub parent_id: Option<WorkspaceId>,
-    /// For people; at most 200 characters.
+    /// At most 200 characters.
     pub display_name: String,
 }
 
-/// Workspaces, each with its ancestors: itself first, then the nearest.
+/// Workspaces, each with its ancestors: itself first, then its parent and so on.
 pub type Paths = HashMap<WorkspaceId, Arc<[WorkspaceId]>>;
 
-/// Whether a workspace is one of some, or below one.
+/// Whether a workspace is one of `roots` or a descendant of one.
 pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool {
     paths.get(id).is_some_and(|path| path.iter().any(|above| roots.contains(above)))
 }
 
 /// A workspace and its ancestors, nearest first, for each of some workspaces. UNION, not UNION ALL,
-/// so that it ends whatever the tree holds.
+/// so that it terminates even if the tree has a cycle.
 const PATHS: &str = "-- paths(): each workspace with its ancestors
 WITH RECURSIVE path (start, id, distance) AS (
     SELECT n.id, n.id COLLATE \"C\", 0 FROM unnest($2::text[]) AS n (id)
@@ -58,7 +58,7 @@ WITH RECURSIVE below (id) AS (
     ) AS w)
 SELECT b.id FROM below AS b LIMIT $3";
 
-/// Without a distance, and so to the root however far it is.
+/// Has no depth limit, so it always reaches the root.
 const ANCESTORS: &str = "-- ancestors(): of a workspace, itself included
 WITH RECURSIVE up (id) AS (
     SELECT $2::text COLLATE \"C\"
@@ -109,7 +109,7 @@ WHERE w.id > $2
 ORDER BY w.namespace, w.id LIMIT $3";
 
 impl Store {
-    /// The names of some workspaces for people, in the same order. A workspace without one has its
+    /// The display names of some workspaces, in the same order. A workspace without one gets its
     /// id.
     pub async fn display_names(
         &self,
@@ -130,7 +130,7 @@ impl Store {
     /// Creates a workspace, or changes its parent and display name. The caller needs rights to it,
     /// its ancestors and its new parent, because a move gives the parent's approvers a say in it.
     ///
-    /// It holds the log's lock of the namespace. So two simultaneous moves cannot form a cycle, no
+    /// It holds the lock of the namespace's log. So two simultaneous moves cannot form a cycle, no
     /// request escalates to a former parent, and no decision uses a right that the move has
     /// removed.
     pub async fn put_workspace(
@@ -208,7 +208,7 @@ impl Store {
         Ok(paths.remove(workspace).unwrap_or_default())
     }
 
-    /// The same, if the workspace is in the tree.
+    /// Like `path`, but `None` if the workspace is not in the tree.
     pub async fn known_path(
         &self,
         namespace: &Namespace,
@@ -217,7 +217,8 @@ impl Store {
         let lease = self.lookup_connection().await?;
         let path =
             paths(&lease, namespace, std::slice::from_ref(workspace)).await?.remove(workspace);
-        // Afterwards: if it was deleted meanwhile, the path may lack what was above it.
+        // Check this after reading the path: if the workspace was deleted meanwhile, the path may
+        // lack its ancestors.
         let found = lease.rows(PARENT, &[&namespace.as_str(), &workspace.as_str()]).await?;
         Ok(path.filter(|_| !found.is_empty()))
     }
@@ -260,7 +261,7 @@ impl LockedLog<'_> {
                 return Ok(Err(Error::ParentNotFound));
             }
         }
-        // Somebody can request in a workspace before it is created. It is a root until then.
+        // A workspace can have requests before it is created. It is a root until then.
         let moved_from = self.parent_of(id).await?.flatten();
         let is_moved = moved_from != *parent_id;
         let stops = stops::of_subtrees(&self.tx, self.namespace, id).await?;
@@ -324,7 +325,7 @@ impl LockedLog<'_> {
         rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
     }
 
-    /// The parent of a workspace. None: it is not in the tree.
+    /// The parent of a workspace. `None` if it is not in the tree.
     async fn parent_of(&self, id: &WorkspaceId) -> Result<Option<Option<WorkspaceId>>, StoreError> {
         let rows = self.tx.rows(PARENT, &[&self.namespace.as_str(), &id.as_str()]).await?;
         rows.first().map(|row| Columns::of(row).optional_name(WorkspaceId::parse)).transpose()
@@ -346,7 +347,7 @@ pub(super) async fn paths(
     Ok(paths.into_iter().map(|(start, path)| (start, path.into())).collect())
 }
 
-/// Some workspaces and all below them; `limit` at most.
+/// Some workspaces and their descendants, up to `limit`.
 pub(super) async fn subtrees(
     on: &Lease,
     namespace: &Namespace,

@@ -1,9 +1,9 @@
-//! The metrics, but for the state of the database's pool, which the store reads when the page is
+//! The metrics, except for the state of the connection pool, which the store reads when the page is
 //! requested. `docs/metrics.md` explains them.
 //!
-//! All are registered together. So each counter is on the page before it first counts: an alert on
-//! its growth needs the 0. No label holds a name that callers choose, such as a principal or a
-//! workspace: the number of series would have no limit.
+//! All are registered together, so each counter is exported before its first increment: an alert on
+//! its rate needs the initial 0. No label holds a name that callers choose, such as a principal or
+//! a workspace: cardinality would be unbounded.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ use prometheus::{
     register_int_counter, register_int_counter_vec, register_int_gauge, register_int_gauge_vec,
 };
 
-/// From a response out of memory to the longest wait for a decision.
+/// From a response served from memory to the longest wait for a decision.
 const CALL_SECONDS_BUCKETS: [f64; 15] =
     [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
@@ -35,7 +35,7 @@ pub struct Metrics {
     pub ready: IntGauge,
     /// By kind of credential.
     pub expires: IntGaugeVec,
-    /// By the name of the part in the log.
+    /// By the component's name in the log.
     pub failing: IntGaugeVec,
     pub lost_histories: IntCounter,
     pub calls_handled: IntCounterVec,
@@ -70,7 +70,8 @@ pub struct Metrics {
     pub notify_attempts: IntCounterVec,
     pub notify_waiting_since: IntGaugeVec,
     pub notify_lost_cursors: IntCounterVec,
-    /// Has no labels. It is on the page once it has been set, so only where checkpoints are signed.
+    /// Has no labels. It is exported only once it has been set, so only on servers where
+    /// checkpoints are signed.
     pub unsigned: GaugeVec,
 }
 

@@ -1,4 +1,4 @@
-//! Metrics, traces, and the log of outages.
+//! Metrics, traces, and outage logging.
 
 use approval_core::error::Error;
 

@@ -1,8 +1,7 @@
-//! The log of outages: of the database, an issuer, a receiver of notifications, or the collector of
-//! traces.
+//! Logs outages of the database, an issuer, a notification receiver or the trace collector.
 //!
-//! While one of them fails, each attempt would add a line. So there is one line at the beginning,
-//! one a minute, and one at the end.
+//! Logging every failed attempt would flood the log, so an outage gets one line when it starts, one
+//! per minute, and one when it ends.
 
 use std::{
     borrow::Cow,
@@ -22,14 +21,15 @@ use super::metrics::METRICS;
 /// The time between two log lines about one outage.
 const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Something outside this process that can fail.
+/// An external dependency that can fail.
 #[derive(Debug)]
 pub struct Outage {
     /// Its name in the log, such as "the database".
     name: Cow<'static, str>,
-    /// It works again after this time without a failure. While it fails, some attempts may succeed.
+    /// It counts as recovered after this long without a failure, because some attempts may succeed
+    /// during an outage.
     recovery_time: Duration,
-    /// Whether there is a failure. Successes are frequent, and must not wait for each other.
+    /// Whether it is failing. Successes are frequent, and must not contend for a lock.
     fails: AtomicBool,
     failure: Mutex<Option<OngoingFailure>>,
 }
@@ -48,17 +48,17 @@ impl Outage {
         Self::with_recovery_time(name, Duration::ZERO)
     }
 
-    /// For something that is used by many at once.
+    /// For a dependency with many concurrent users.
     pub const fn with_recovery_time(name: Cow<'static, str>, recovery_time: Duration) -> Self {
         Self { name, recovery_time, fails: AtomicBool::new(false), failure: Mutex::new(None) }
     }
 
-    /// It fails, and may soon work again.
+    /// Records a failure that may be transient.
     pub fn fails(&self, why: impl Display) {
         self.log(false, &why);
     }
 
-    /// It refuses us. Somebody has to change something.
+    /// Records a refusal that an operator has to fix.
     pub fn refuses(&self, why: impl Display) {
         self.log(true, &why);
     }
@@ -70,7 +70,7 @@ impl Outage {
         }
     }
 
-    /// It works.
+    /// Records a success.
     pub fn works(&self) {
         if !self.fails.load(Ordering::Acquire) {
             return;
@@ -95,7 +95,7 @@ impl Outage {
         }
     }
 
-    /// Notes a failure. Returns the age of the outage if a line is due.
+    /// Records a failure. Returns the age of the outage if a log line is due.
     fn line_due(&self, is_error: bool, now: Instant) -> Option<Duration> {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         self.fails.store(true, Ordering::Release);
@@ -124,7 +124,7 @@ impl Drop for Outage {
     }
 }
 
-/// The metric that is above 0 while a part fails. An alert watches it.
+/// The metric that is above 0 while a component is failing. An alert watches it.
 pub fn failing(part: &str) -> IntGauge {
     METRICS.failing.with_label_values(&[part])
 }

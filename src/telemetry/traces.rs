@@ -1,5 +1,5 @@
-//! Spans for OpenTelemetry: one for each call, below the caller's span, and one for each batch of
-//! the executor.
+//! Spans for OpenTelemetry: one for each call, as a child of the caller's span, and one for each
+//! batch of the executor.
 //!
 //! Spans are independent of the log, so the log level hides none of them. Without an exporter, a
 //! call only checks that there is none. Spans hold no names, texts or credentials of callers.
@@ -25,7 +25,7 @@ const SERVER_ERROR_CODES: [i32; 6] = [2, 4, 12, 13, 14, 15];
 /// `CANCELLED`, for a call whose caller disconnected.
 const CANCELLED: i32 = 1;
 
-/// Starts to make spans.
+/// Starts recording spans.
 pub fn begin(tracer: SdkTracer) {
     // A process has one server, so nothing sets this twice.
     let _ = TRACER.set(tracer);
@@ -78,7 +78,7 @@ pub struct CallSpan {
 }
 
 impl CallSpan {
-    /// Starts a span, below the one that the headers name.
+    /// Starts a span, as a child of the one that the headers name.
     pub fn begin(service: &str, method: &str, headers: &HeaderMap) -> Self {
         let context = TRACER.get().map(|tracer| {
             let caller = TraceContextPropagator::new()
@@ -140,8 +140,8 @@ impl Extractor for Headers<'_> {
 /// The log has the details of the error.
 const ERROR_STATUS: Status = Status::Error { description: Cow::Borrowed("") };
 
-/// Runs a batch in a span of its own if one of its calls has a span. The batch's span is below the
-/// first of them, and linked with all. Each call's span gets an event when the batch starts, which
+/// Runs a batch in its own span if one of its calls has a span. The batch's span is a child of the
+/// first of them, and linked to all. Each call's span gets an event when the batch starts, which
 /// shows how long the call was queued.
 pub fn batch<'a, T, E>(
     name: &'static str,

@@ -15,7 +15,7 @@ use tokio::{net::TcpListener, sync::watch};
 use super::http_server::{self, HttpLimits};
 use crate::telemetry::metrics::METRICS;
 
-/// Each request takes milliseconds, and has a connection of its own.
+/// Each request takes milliseconds, and has its own connection.
 const LIMITS: HttpLimits = HttpLimits {
     connections: 64,
     max_connection_age: Duration::from_secs(10),
@@ -32,7 +32,7 @@ pub enum Phase {
     Starting,
     /// It has found its schema in the database once. It stays ready if the database fails later:
     /// every other server has lost the database too, and a load balancer without any ready server
-    /// would keep callers away when it is back.
+    /// would keep callers away after it recovers.
     Serving,
     /// It refuses new calls and finishes the others.
     Draining,
@@ -52,14 +52,14 @@ impl Readiness {
         *self.0.borrow()
     }
 
-    /// Returns once the start is over.
+    /// Returns once startup is complete.
     pub async fn started(&self) {
         // It cannot fail while this sender exists.
         let _ = self.0.subscribe().wait_for(|phase| *phase != Phase::Starting).await;
     }
 }
 
-/// Answers requests until it is dropped.
+/// Serves requests until it is dropped.
 pub async fn serve(listener: TcpListener, readiness: Readiness) {
     let app = Router::new()
         .route("/metrics", get(metrics))

@@ -1,6 +1,6 @@
 //! Authenticates calls before their requests are read. It also checks that some role allows the
-//! call, and the limits. Health and reflection need no credential. Each call checks itself where in
-//! the tree the role must hold.
+//! call, and the limits. Health and reflection need no credential. Each handler checks for itself
+//! that the role covers the workspace.
 
 use std::{
     mem,
@@ -45,7 +45,7 @@ use crate::{
 /// The policy and credentials, and the limits.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthLayer {
-    /// Read again for each call.
+    /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
 }
@@ -63,7 +63,7 @@ impl AuthLayer {
         AuthService { layer: Arc::new(self.clone()), service }
     }
 
-    /// Authenticates and serves a non-gRPC request. `refuse` makes the response for an error.
+    /// Authenticates and serves a non-gRPC request. `refuse` builds the response for an error.
     pub(crate) async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
         &self,
         request: http::Request<Body>,
@@ -90,8 +90,8 @@ impl AuthLayer {
         bodies::hold_slot(response, slot)
     }
 
-    /// Puts the caller under the policy and tokens in force. The request may have taken seconds to
-    /// arrive.
+    /// Re-authenticates the caller against the current policy and tokens, because the request may
+    /// have taken seconds to arrive.
     fn renew(&self, caller: &mut Caller) -> Result<(), Error> {
         let now = Timestamp::now();
         if !caller.is_current(&self.access.borrow(), now) {
@@ -130,7 +130,8 @@ impl AuthLayer {
     }
 }
 
-/// Logs a call without a valid credential, but at most one in a second: anybody can send them.
+/// Logs a call without a valid credential, but at most one per second, because anyone can send
+/// them.
 fn log_refused(head: &http::request::Parts, error: &Error) {
     static LAST_LOGGED_SECOND: AtomicI64 = AtomicI64::new(0);
     let now = Timestamp::now().as_second();
@@ -237,9 +238,8 @@ where
     }
 }
 
-/// Gives transport errors the API's codes. The transport refuses malformed requests itself,
-/// with codes that have another meaning in the API. Our own errors have details and pass
-/// unchanged.
+/// Maps transport errors to the API's codes. The transport refuses malformed requests itself, with
+/// codes that have a different meaning in the API. Our own errors have details and pass unchanged.
 fn map_transport_error(response: http::Response<Body>) -> http::Response<Body> {
     match Status::from_header_map(response.headers()) {
         Some(status) if status.details().is_empty() => match status.code() {

@@ -18,13 +18,13 @@ use tonic::{
 
 use super::limits::{CallSlot, ReservedMemory};
 
-/// Largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
+/// The largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
 pub(crate) const MAX_REQUEST_BYTES: usize = 512 * 1024;
 
-/// The prefix of a message in gRPC.
+/// The length of a gRPC message prefix.
 pub(super) const PREFIX_BYTES: usize = 5;
 
-/// Longest time for a request to arrive after its credential was checked.
+/// The maximum time for a request to arrive after its credential was checked.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes that count as memory of a call until they are dropped.
@@ -75,7 +75,7 @@ async fn collect(mut body: Body, slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
 
 /// Reads a refused request over plain HTTP to its end. An HTTP/1.1 connection that closes with
 /// unread bytes is reset, and then the client may never see the response (RFC 9112, section 9.6).
-/// Over HTTP/2 the stream would be reset after the response, which curl 7 takes for a failure.
+/// Over HTTP/2 the stream would be reset after the response, which curl 7 treats as a failure.
 pub(super) async fn discard(request: http::Request<Body>) {
     let mut body = request.into_body();
     let rest = async {

@@ -14,7 +14,7 @@ use std::{
 
 use tokio_util::sync::CancellationToken;
 
-/// Most calls without a credential on one connection. Some of them are streams.
+/// The maximum number of calls without a credential on one connection. Some of them are streams.
 pub(crate) const MAX_UNAUTHENTICATED_CALLS: usize = 16;
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Connections {
         })))
     }
 
-    /// Closes the first idle connection, because the process has run out of files.
+    /// Closes the first idle connection, because the process has run out of file descriptors.
     pub(crate) fn make_room(&self) {
         self.open().evict_idle();
     }
@@ -97,7 +97,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        // Its last calls may still be ending. They do not make it idle again.
+        // Its last calls may still be finishing. They must not mark it as idle again.
         self.0.closing.cancel();
         let usage = self.0.usage();
         let mut open = self.0.connections.open();
@@ -106,7 +106,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// A connection, for its calls.
+/// A handle to a connection, held by its calls.
 #[derive(Debug)]
 pub(crate) struct ConnectionHandle {
     connections: Arc<Connections>,
@@ -130,7 +130,7 @@ impl ConnectionHandle {
         &self.closing
     }
 
-    /// Closes the connection and ends its calls.
+    /// Closes the connection and cancels its calls.
     pub(crate) fn close(&self) {
         self.closing.cancel();
     }

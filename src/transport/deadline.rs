@@ -22,13 +22,13 @@ use super::{
 };
 use crate::{auth::Caller, proto::grpc_status::to_status, telemetry::traces::Trace};
 
-/// Longest wait for the database if the client sets no deadline.
+/// The longest wait for the database if the client sets no deadline.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The share of the client's deadline that remains for the response after a wait for a decision.
+/// The fraction of the client's deadline that remains for the response after a wait for a decision.
 const RESPONSE_SHARE: f64 = 0.2;
 
-/// The share of the client's deadline that the response needs to arrive.
+/// The fraction of the client's deadline that the response needs to arrive.
 const NETWORK_SHARE: f64 = 0.1;
 
 /// Runs a call within the client's deadline, less the time for the response to arrive. It reserves
@@ -87,19 +87,19 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
     }
 }
 
-/// The message of a panic. The process's hook has printed its position.
+/// The message of a panic. The panic hook has already printed its location.
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or(panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 /// Work that runs in the caller's task, and moves to its own task when the caller is dropped.
-/// `None` after its end.
+/// `None` once it has finished.
 struct DetachOnDrop<Resp: Send + 'static>(Option<Work<Resp>>);
 
 struct Work<Resp> {
     work: BoxFuture<'static, Result<Resp, Error>>,
-    /// Kept until the work has ended. Otherwise clients could start any number of statements by
+    /// Kept until the work has finished. Otherwise clients could start any number of statements by
     /// cancelling their calls at once.
     slot: Arc<CallSlot>,
     trace: Trace,
@@ -121,7 +121,7 @@ impl<Resp: Send + 'static> Future for DetachOnDrop<Resp> {
 
 impl<Resp: Send + 'static> Drop for DetachOnDrop<Resp> {
     fn drop(&mut self) {
-        // Without a runtime the process is ending.
+        // Without a runtime the process is exiting.
         if let Some(Work { work, slot, trace }) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
@@ -168,7 +168,7 @@ mod tests {
         }
     }
 
-    /// Work that ends on demand, and the number of calls that keep a slot for it.
+    /// Work that finishes on demand, and the call slot that it holds.
     struct SlowWork {
         end: oneshot::Sender<()>,
         ended: oneshot::Receiver<()>,

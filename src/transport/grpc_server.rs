@@ -1,4 +1,4 @@
-//! HTTP on each connection, with its limits.
+//! Serves HTTP on each connection, with its limits.
 
 use std::{
     convert::Infallible,
@@ -35,23 +35,24 @@ use super::{
     listener::{ClientConnection, Listener},
 };
 
-/// Largest headers, in bytes. Most of it is for a JWT.
+/// The largest headers, in bytes. Most of it is for a JWT.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 
-/// HTTP/1.1: longest time for the headers of a request, counted from the response before.
+/// The HTTP/1.1 timeout for a request's headers, measured from the previous response.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// Most streams on one connection. Clients wait with further calls.
+/// The maximum number of streams on one connection. Clients queue further calls.
 const MAX_STREAMS: u32 = 1024;
 
-/// HTTP/2's window of a stream, in bytes. This is the default of RFC 9113, section 6.9.2.
+/// The HTTP/2 flow control window of a stream, in bytes. This is the default of RFC 9113,
+/// section 6.9.2.
 const STREAM_WINDOW_BYTES: u32 = 65_535;
 
-/// HTTP/2's window of a connection. The transport reserves half of it for the cost of small frames,
-/// at 256 bytes each. The rest has room for a small request on every stream.
+/// The HTTP/2 flow control window of a connection. The transport reserves half of it for the cost
+/// of small frames, at 256 bytes each. The rest has room for a small request on every stream.
 const CONNECTION_WINDOW_BYTES: u32 = 512 * MAX_STREAMS;
 
-/// Streams that a client may open and reset before the server has seen them. After more, the
+/// Streams that a client may open and reset before the server has seen them. Beyond that, the
 /// connection is closed (CVE-2023-44487).
 const MAX_CLIENT_RESETS: usize = 20;
 
@@ -148,7 +149,7 @@ async fn serve_one<S>(
     }
 }
 
-/// Runs a connection to its end. Once `draining` is cancelled, it takes no new calls.
+/// Runs a connection until it closes. Once `draining` is cancelled, it accepts no new calls.
 async fn run<C: GracefulConnection>(
     connection: C,
     draining: CancellationToken,
@@ -163,8 +164,8 @@ async fn run<C: GracefulConnection>(
             is_stopping = true;
             serving.as_mut().graceful_shutdown();
         }
-        // The responses of calls that have just begun are written in the next round. Tokio's budget
-        // for reads ends the loop.
+        // The responses of calls that have just begun are written in the next round. Tokio's
+        // cooperative budget for reads ends the loop.
         loop {
             let ended = serving.as_mut().poll(cx);
             let arrived = started_calls.swap(0, Ordering::Relaxed);
@@ -177,9 +178,10 @@ async fn run<C: GracefulConnection>(
     .await
 }
 
-/// Begins each call in the task of its connection, and gives it a task of its own once it waits.
+/// Starts each call in the task of its connection, and spawns a separate task for it once it has to
+/// wait.
 ///
-/// Calls that need no database end at once, without another thread that competes for the
+/// Calls that need no database complete immediately, without another thread that competes for the
 /// connection's lock. And a client without a credential cannot send calls faster than they are
 /// refused, because its connection reads nothing meanwhile.
 #[derive(Clone)]
@@ -192,7 +194,7 @@ where
 {
     fn execute(&self, call: F) {
         let mut call = Box::pin(call);
-        // A panic ends this call, but no others on the connection.
+        // A panic aborts this call, but no others on the connection.
         let finished = AssertUnwindSafe(call.as_mut()).catch_unwind().now_or_never();
         if finished.is_none() {
             tokio::spawn(call);
@@ -206,7 +208,7 @@ mod tests {
 
     #[tokio::test]
     async fn call_starts_inline_and_its_panic_is_isolated() {
-        // Without the message, which would fill the log.
+        // Panics without a message, which would clutter the log.
         CallExecutor.execute(async { std::panic::resume_unwind(Box::new(())) });
         let (sender, mut steps) = tokio::sync::mpsc::unbounded_channel();
         CallExecutor.execute(async move {

@@ -24,19 +24,19 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// Most connections. A new one closes the oldest, and those that have sent no request first.
+    /// The maximum number of connections. At the limit, a new one evicts the oldest, preferring
+    /// those that have sent no request.
     pub connections: usize,
-    /// Longest life of a connection.
     pub max_connection_age: Duration,
-    /// Longest time for a request's header to arrive, counted from the end of the response before.
+    /// The timeout for a request's headers, measured from the end of the previous response.
     pub header_timeout: Duration,
-    /// Largest header, in bytes.
+    /// The largest header, in bytes.
     pub header_bytes: usize,
     /// Whether a connection carries several requests.
     pub keep_alive: bool,
 }
 
-/// Answers requests until it is dropped.
+/// Serves requests until it is dropped.
 pub async fn serve(listener: TcpListener, app: Router, limits: HttpLimits) {
     let (mut connections, mut oldest_first) = (JoinSet::new(), VecDeque::new());
     loop {
@@ -63,7 +63,7 @@ pub async fn serve(listener: TcpListener, app: Router, limits: HttpLimits) {
     }
 }
 
-/// A connection, and whether a request has come on it.
+/// A connection, and whether a request has arrived on it.
 type OpenConnection = (AbortHandle, Arc<AtomicBool>);
 
 async fn serve_connection(
@@ -82,6 +82,6 @@ async fn serve_connection(
         .max_buf_size(limits.header_bytes)
         .keep_alive(limits.keep_alive)
         .serve_connection(TokioIo::new(socket), service);
-    // A client that disconnects or sends nothing is no error of the server.
+    // A client that disconnects or sends nothing is not a server error.
     let _ = timeout(limits.max_connection_age, connection).await;
 }

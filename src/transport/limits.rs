@@ -23,9 +23,8 @@ use crate::telemetry::metrics::METRICS;
 /// Memory that each call of a principal may use before it is counted.
 const UNCOUNTED_BYTES_PER_CALL: usize = 16 * 1024;
 
-/// Memory for a call that has arrived. HTTP/2 reads all that have arrived before the first of them
-/// begins, and keeps the memory for so many until the connection ends: 850 bytes each were
-/// measured.
+/// The memory of a queued call. HTTP/2 reads all calls that have arrived before the first one
+/// starts, and keeps that much memory until the connection closes. We measured 850 bytes per call.
 const BYTES_PER_QUEUED_CALL: usize = 1024;
 
 /// Calls that can arrive together before their memory counts.
@@ -34,19 +33,19 @@ const UNCOUNTED_BURST_CALLS: usize = 64;
 /// The limits of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most connections.
+    /// The maximum number of connections.
     pub connections: usize,
-    /// Most calls, including subscriptions and calls that wait for a decision. At most as many as
-    /// connections, so that no principal can keep all connections busy.
+    /// The maximum number of calls, including subscriptions and calls that wait for a decision. It
+    /// never exceeds the connection limit, so that no principal can keep all connections busy.
     pub calls: usize,
-    /// Most calls of one principal.
+    /// The maximum number of calls of one principal.
     pub calls_per_principal: usize,
-    /// Most memory for requests, unread responses and subscriptions, in bytes. 16 KiB for each call
-    /// are not counted.
+    /// The maximum memory for requests, unread responses and subscriptions, in bytes. 16 KiB for
+    /// each call are not counted.
     pub memory: usize,
-    /// Longest time for a client to read a response, or a message of a stream.
+    /// The maximum time for a client to read a response, or a message of a stream.
     pub write_timeout: Duration,
-    /// The time without data before a client is pinged. It has two thirds of this time to respond.
+    /// The idle time before a client is pinged. It has two thirds of this time to respond.
     pub ping_interval: Duration,
 }
 
@@ -88,8 +87,8 @@ impl CallLimits {
             METRICS.refused_by_principal_limit.inc();
             return Err(Error::TooManyCalls);
         }
-        // However many calls a principal makes, as many slots stay free for others. So calls that
-        // wait for a decision cannot keep out the person who decides.
+        // However many calls a principal makes, at least as many slots stay free for others. So
+        // calls that wait for a decision cannot lock out the approver.
         if own >= calls.saturating_sub(in_progress.all) {
             METRICS.refused_by_server_limit.inc();
             return Err(Error::Overloaded);
@@ -149,7 +148,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The slot of a call. It becomes free when both the work and the response have ended.
+/// The slot of a call. It becomes free when both the work and the response have finished.
 #[derive(Debug)]
 pub(crate) struct CallSlot {
     call_limits: CallLimits,
@@ -241,7 +240,7 @@ impl Drop for CallSlot {
 }
 
 /// The largest number of calls that have arrived together on a connection. Their memory counts as
-/// that of clients without a credential, since nobody has checked one yet.
+/// that of clients without a credential, because no credential has been checked yet.
 #[derive(Debug)]
 pub(crate) struct Burst {
     memory: Arc<Mutex<MemoryBudget>>,

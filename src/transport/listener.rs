@@ -29,29 +29,29 @@ use super::{
 };
 use crate::auth::mtls::Certificate;
 
-/// Longest time for the TLS handshake and the first bytes of HTTP. After it, a silent connection is
-/// closed.
+/// The maximum time for the TLS handshake and the first bytes of HTTP. After that, an idle
+/// connection is closed.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first bytes of an HTTP/2 client (RFC 9113, section 3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The delay after an error of `accept`, for example because the process has too many open files.
+/// The delay after an `accept` error, for example because the process has too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The current TLS configuration. Changes apply to new connections.
 pub type Tls = watch::Receiver<Arc<ServerConfig>>;
 
-/// Accepts connections. When this is dropped, the socket is closed and handshakes end. Established
-/// connections continue.
+/// Accepts connections. When this is dropped, the socket is closed and handshakes are aborted.
+/// Established connections continue.
 pub(crate) struct Listener {
     socket: TcpListener,
     tls: Option<Tls>,
     connections: Arc<Connections>,
-    /// Longest time for a client to accept no data. It may still answer TCP's probes, which would
-    /// keep the connection open for ever.
+    /// How long a client may refuse to accept data. It may still answer TCP's probes, which would
+    /// keep the connection open forever.
     write_timeout: Duration,
-    /// The handshakes, each in its own task, so that slow ones delay nobody. The limit on
+    /// The handshakes, each in its own task, so that slow ones do not block others. The limit on
     /// connections covers them.
     handshakes: JoinSet<Option<ClientConnection>>,
 }
@@ -105,7 +105,7 @@ impl Listener {
                 timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls, write_timeout, slot));
             match closing.run_until_cancelled(established).await {
                 Some(Ok(Ok(connection))) => Some(connection),
-                // Failed handshakes are common and not an error of the server.
+                // Failed handshakes are common and not a server error.
                 Some(Ok(Err(why))) => {
                     tracing::debug!(%why, "a connection handshake failed");
                     None
@@ -138,7 +138,7 @@ async fn handshake(
             (Either::Right(Box::new(stream)), certificate)
         }
     };
-    // Others than clients of HTTP/2 begin with a request, which can be shorter than the preface.
+    // Clients that don't speak HTTP/2 start with a request, which can be shorter than the preface.
     let mut first_bytes = Vec::with_capacity(PREFACE.len());
     while first_bytes.len() < PREFACE.len() && PREFACE.starts_with(&first_bytes) {
         if (&mut stream)
@@ -182,7 +182,7 @@ pub(crate) struct ClientConnection {
     /// Ready when the connection must close.
     closing: Pin<Box<WaitForCancellationFutureOwned>>,
     write_timeout: Duration,
-    /// The time until which the client must accept data, while it accepts none.
+    /// The deadline for a stalled client to accept data again.
     stalled: Option<Pin<Box<Sleep>>>,
     /// Whether other responses had a chance to join the next write.
     coalesced: bool,
@@ -214,7 +214,7 @@ impl ClientConnection {
         }
     }
 
-    /// Lets other responses join a write, so that each does not need a packet of its own.
+    /// Lets other responses join a write, so that each does not need its own packet.
     ///
     /// Calls that arrive together begin one after the other, and HTTP/2 tries to write after each.
     /// A batch also completes many calls together. For these, the task yields once.

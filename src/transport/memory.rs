@@ -1,8 +1,8 @@
 //! Memory that clients occupy with requests, unread responses and subscriptions.
 //!
-//! When it is used up, the principal that holds most of it loses: the server refuses its
-//! requests, and closes its connections if others need the memory. So it disconnects clients that
-//! do not read, and everybody else can continue to work.
+//! When it is used up, the server penalises the principal that holds the most. It refuses its
+//! requests, and closes its connections if others need the memory. That way it disconnects clients
+//! that do not read, and everyone else can keep working.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -147,7 +147,7 @@ mod tests {
         assert!(memory.has_room(&bob, 20));
         assert!(is_closed(&large) && !is_closed(&small) && !is_closed(&bobs));
         assert_eq!(memory.held, 40);
-        // The connection's calls end later.
+        // The connection's calls finish later.
         memory.remove(&alice, large.connection(), 50);
         assert_eq!(memory.held, 40);
     }

@@ -22,7 +22,7 @@ use crate::telemetry::{metrics::METRICS, traces};
 /// The header or trailer with the status of a call.
 const STATUS_HEADER: &str = "grpc-status";
 
-/// The status codes by number, as metrics of gRPC servers commonly name them.
+/// The status codes by number, with the labels that gRPC server metrics commonly use.
 const CODE_LABELS: [&str; 17] = [
     "OK",
     "Canceled",
@@ -65,7 +65,7 @@ impl MethodMetrics {
 
 struct MethodRegistry {
     by_path: HashMap<String, Arc<MethodMetrics>>,
-    /// Calls of unknown methods are counted together, whatever callers write.
+    /// Calls of unknown methods are counted together, regardless of the path.
     unknown: Arc<MethodMetrics>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) struct MetricsService<S> {
 }
 
 impl<S> MetricsService<S> {
-    /// The descriptors tell the methods by which calls are counted.
+    /// The descriptors define the methods that label the metrics.
     pub(crate) fn new(service: S, descriptors: &[&[u8]]) -> Self {
         Self { service, methods: Arc::new(MethodRegistry::new(descriptors)) }
     }
@@ -133,7 +133,7 @@ where
         let response = self.service.call(request);
         Box::pin(async move {
             let response = call.span.trace().clone().carry(response).await?;
-            // Plain HTTP has the code in no header.
+            // A plain HTTP response has no header with the code.
             let plain = response.extensions().get::<Code>().copied();
             if let Some(code) = plain.or_else(|| code(response.headers())) {
                 call.ends_with(code);
@@ -147,11 +147,11 @@ fn code(headers: &http::HeaderMap) -> Option<Code> {
     headers.get(STATUS_HEADER).map(|code| Code::from_bytes(code.as_bytes()))
 }
 
-/// A call until the end of its response.
+/// A call, measured until its response is complete.
 struct MeasuredCall {
     method: Arc<MethodMetrics>,
     started: Instant,
-    /// `Cancelled` until the response has a status: the caller may disconnect before.
+    /// `Cancelled` until the response has a status, because the caller may disconnect first.
     code: Code,
     span: traces::CallSpan,
 }
@@ -170,7 +170,7 @@ impl Drop for MeasuredCall {
     }
 }
 
-/// A response on its way. If it is dropped before its end, the client has disconnected.
+/// A response body being sent. If it is dropped before its end, the client has disconnected.
 struct MeasuredBody {
     body: Body,
     call: MeasuredCall,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use approval_core::error::Error;
 use tonic::metadata::MetadataMap;
 
-/// The shortest deadline in which a call can end.
+/// The shortest deadline in which a call can complete.
 const MIN_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The client's deadline from the `grpc-timeout` header: at most eight digits and a unit
@@ -30,7 +30,7 @@ fn in_headers(headers: &http::HeaderMap) -> Option<Duration> {
     }
 }
 
-/// Refuses a call that could not end in time, before it begins.
+/// Refuses a call that could not complete in time, before it begins.
 pub(crate) fn check(headers: &http::HeaderMap) -> Result<(), Error> {
     match in_headers(headers) {
         Some(deadline) if deadline < MIN_TIMEOUT => {

@@ -11,7 +11,7 @@ use rustls::{
 
 use crate::pem::{certificates, roots};
 
-/// The protocols in a TLS handshake, the best first.
+/// The protocols to offer in a TLS handshake, in order of preference.
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// The cryptography provider. It is always passed explicitly, so that no dependency can change it.
@@ -19,8 +19,8 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-/// The server's TLS configuration, from PEM: its certificate with the chain, its key, and the
-/// authorities for client certificates. Client certificates are optional, but always verified.
+/// The server's TLS configuration, from PEM: its certificate with the chain, its key, and the CAs
+/// for client certificates. Client certificates are optional, but always verified.
 pub fn server(
     chain: &[u8],
     key: &[u8],

@@ -1,5 +1,5 @@
-//! Health and reflection, which need no credential. Each connection has few such calls, and all
-//! connections together share a part of the memory.
+//! Health and reflection, which need no credential. Each connection may have only a few such calls,
+//! and all connections together share a part of the memory.
 
 use std::{
     convert::Infallible,
@@ -17,10 +17,10 @@ use tonic::{
 use super::{connections::MAX_UNAUTHENTICATED_CALLS, limits::CallLimits, listener::Peer};
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
-/// Largest request, in bytes. It holds one name.
+/// The largest request, in bytes. It holds one name.
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 * 1024;
 
-/// A service without authentication, with few calls at once.
+/// A service without authentication, with a low concurrency limit.
 #[derive(Clone, Debug)]
 pub(crate) struct UnauthenticatedService<S> {
     service: S,

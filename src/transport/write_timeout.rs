@@ -1,5 +1,5 @@
 //! Closes connections whose client does not read a response in time. Otherwise the transport would
-//! keep the response.
+//! buffer the response indefinitely.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use super::connections::ConnectionHandle;
 /// The unread responses of a server. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct UnreadTracker {
-    /// Longest time for a client to read a response.
+    /// The maximum time for a client to read a response.
     timeout: Duration,
     responses: Arc<Mutex<Responses>>,
 }
@@ -47,7 +47,7 @@ impl UnreadTracker {
         UnreadResponse { unread: self.clone(), id }
     }
 
-    /// Closes connections until it is dropped.
+    /// Closes overdue connections until it is dropped.
     pub(crate) async fn close_overdue(self) {
         loop {
             // Later responses are due later.

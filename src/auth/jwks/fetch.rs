@@ -1,5 +1,5 @@
-//! Fetches the keys of issuers from URLs: at start, before they expire, after a SIGHUP, and when a
-//! token names an unknown key. If a fetch fails, the known keys stay.
+//! Fetches issuer keys from URLs: at startup, before they expire, after a SIGHUP, and when a token
+//! names an unknown key. If a fetch fails, the cached keys stay in use.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -13,10 +13,10 @@ use tokio::{
 use super::KeySet;
 use crate::{auth::http_client, telemetry::outage::Outage};
 
-/// Largest accepted set of keys.
 const MAX_JWKS_BYTES: usize = 256 * 1024;
 
-/// Most calls that can wait for a fetch. Further calls with unknown keys are refused at once.
+/// The maximum number of calls that can wait for a fetch. Further calls with unknown keys are
+/// refused at once.
 const MAX_WAITING_CALLS: usize = 1000;
 
 /// How often keys are fetched.
@@ -26,11 +26,11 @@ pub struct RefreshPolicy {
     pub default_ttl: Duration,
     /// Shortest lifetime, whatever the issuer sets.
     pub min_ttl: Duration,
-    /// Longest lifetime.
+    /// The longest lifetime.
     pub max_ttl: Duration,
     /// Delay after a failed fetch.
     pub retry_delay: Duration,
-    /// Minimum interval between two fetches for unknown keys. Anybody can invent the id of a key.
+    /// Minimum interval between two fetches for unknown keys. Anyone can make up a key id.
     pub unknown_key_interval: Duration,
 }
 
@@ -54,11 +54,11 @@ pub struct RemoteKeys {
     refresh: mpsc::Sender<Done>,
 }
 
-/// Dropped at the end of a fetch.
+/// Dropped when the fetch completes.
 type Done = oneshot::Sender<()>;
 
 impl RemoteKeys {
-    /// Starts to fetch the keys of an issuer. There are none until the first fetch succeeds.
+    /// Starts fetching the keys of an issuer. There are none until the first fetch succeeds.
     pub fn start(issuer: &str, url: Url, policy: RefreshPolicy) -> Result<Self> {
         let client = http_client::new(&url)
             .with_context(|| format!("auth.jwt.{issuer}: cannot set up TLS"))?;
@@ -81,16 +81,17 @@ impl RemoteKeys {
     pub async fn refresh_for_unknown_key(&self) {
         let (done, answer) = oneshot::channel();
         if self.unknown_keys.try_send(done).is_ok() {
-            // The sender is dropped at the end of the fetch.
+            // The sender is dropped when the fetch completes.
             let _ = answer.await;
         }
     }
 
-    /// Fetches the keys now and waits for the end of the fetch. If it fails, the known keys stay.
+    /// Fetches the keys now and waits for the result. If the fetch fails, the cached keys stay in
+    /// use.
     pub async fn refresh(&self) {
         let (done, ended) = oneshot::channel();
         if self.refresh.send(done).await.is_ok() {
-            // The sender is dropped at the end of the fetch.
+            // The sender is dropped when the fetch completes.
             let _ = ended.await;
         }
     }
@@ -128,8 +129,8 @@ impl Refresher {
             while waiting.is_none() {
                 tokio::select! {
                     () = sleep_until(due) => break,
-                    // These wait for a fetch that begins after them: an earlier one may not show a
-                    // withdrawal.
+                    // A refresh needs a fetch that starts after it, because an earlier one may
+                    // still contain a revoked key.
                     done = refreshes.recv() => match done {
                         Some(done) => waiting = Some(done),
                         None => return,
@@ -158,7 +159,7 @@ impl Refresher {
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
                 }
                 publish.send_replace(Arc::new(keys));
-                // Before they expire, so that there is time for retries.
+                // Refresh before the keys expire, to leave time for retries.
                 lifetime
                     .unwrap_or(self.policy.default_ttl)
                     .clamp(self.policy.min_ttl, self.policy.max_ttl)

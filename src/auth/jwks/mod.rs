@@ -29,7 +29,7 @@ pub struct VerifyingKey {
     thumbprint: Thumbprint,
 }
 
-/// Identifies a key whatever its issuer calls it (RFC 7638).
+/// Identifies a key regardless of the id that its issuer gives it (RFC 7638).
 pub type Thumbprint = Arc<str>;
 
 impl VerifyingKey {
@@ -81,7 +81,7 @@ impl VerifyingKey {
         }
     }
 
-    /// Whether this key signed the text. The signature is in base64url.
+    /// Whether this key signed `text`. The signature is in base64url.
     pub fn verifies(&self, text: &str, signature: &str) -> bool {
         crypto::verify(signature, text.as_bytes(), &self.key, self.algorithm).unwrap_or(false)
     }
@@ -93,7 +93,7 @@ impl fmt::Debug for VerifyingKey {
     }
 }
 
-/// The length of a number in base64url. 0 if it is not a number.
+/// The bit length of a base64url-encoded integer, or 0 if it is invalid.
 fn bits(number: &str) -> usize {
     let bytes = URL_SAFE_NO_PAD.decode(number).unwrap_or_default();
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
@@ -132,7 +132,7 @@ impl KeySet {
         self.0.iter().any(|key| key.thumbprint == *thumbprint)
     }
 
-    /// The keys with an id. Several keys can share one.
+    /// The keys with this id. Several keys can share one.
     pub fn named(&self, id: &str) -> Vec<&VerifyingKey> {
         self.0.iter().filter(|key| key.id.as_deref() == Some(id)).collect()
     }
@@ -161,7 +161,7 @@ impl Keys {
         }
     }
 
-    /// Fetches the keys from a URL again, unless that happened a moment ago.
+    /// Refetches remote keys, unless they were fetched very recently.
     pub async fn refresh_for_unknown_key(&self) {
         match self {
             Self::Static(_) => {}

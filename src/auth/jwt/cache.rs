@@ -1,4 +1,4 @@
-//! Tokens that were verified before. Checking a signature costs more than the rest of a call.
+//! A cache of verified tokens. Checking a signature costs more than the rest of a call.
 
 use std::{
     collections::HashMap,
@@ -8,10 +8,10 @@ use std::{
 
 use super::Verified;
 
-/// The cache's memory, roughly. When it is full, it starts empty again.
+/// The approximate memory limit. The cache is cleared when it is full.
 const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
 
-/// Memory of an entry, and of each name in it besides its characters.
+/// The memory overhead of an entry, and of each name in it.
 const ENTRY_BYTES: usize = 384;
 const NAME_BYTES: usize = 48;
 

@@ -15,7 +15,7 @@ use super::*;
 
 const NOW: i64 = 1_780_000_000;
 
-/// The last second that a time can be.
+/// The largest representable timestamp.
 const MAX_TIMESTAMP_SECONDS: f64 = 253_402_207_200.0;
 
 static ED25519_KEY: LazyLock<Ed25519KeyPair> =
@@ -53,7 +53,7 @@ fn issuers(keys: &[u8]) -> Result<Issuers, String> {
     Ok([corp].into_iter().collect())
 }
 
-/// Whom a token speaks for; nothing has to be fetched for it.
+/// The identity of a token's holder. No keys need to be fetched.
 fn authenticated(issuers: &Issuers, token: &str) -> Option<Identity> {
     let now = Timestamp::from_second(NOW).unwrap();
     let verified = issuers.authenticate(token, now).now_or_never().expect("nothing is waited for");
@@ -66,7 +66,7 @@ fn signed_by(key: &Ed25519KeyPair, header: &str, claims: &str) -> String {
     format!("{text}.{signature}")
 }
 
-/// Good ones, of either key and for two people.
+/// Valid tokens, for both keys and for two people.
 fn valid() -> Vec<String> {
     let claims = |sub: &str| {
         json!({"iss": "https://corp", "aud": "us", "exp": NOW + 60, "sub": sub, "groups": ["g"]})
@@ -81,7 +81,7 @@ fn valid() -> Vec<String> {
     ]
 }
 
-/// A part of a token: a good one's, bytes that are encoded as they should be, or a text.
+/// A token segment: one from a valid token, correctly encoded bytes, or an arbitrary string.
 #[derive(Clone, Debug)]
 enum TokenPart {
     Of(usize),
@@ -94,7 +94,7 @@ fn parts() -> impl Strategy<Value = TokenPart> {
         12 => (0..3usize).prop_map(TokenPart::Of),
         1 => vec(any::<u8>(), 0..100).prop_map(TokenPart::Bytes),
         1 => json().prop_map(|json| TokenPart::Bytes(json.to_string().into_bytes())),
-        // Deeper than is read.
+        // Nested deeper than the parser allows.
         1 => (0..400usize).prop_map(|levels| TokenPart::Bytes(b"{\"a\":[".repeat(levels))),
         1 => texts().prop_map(TokenPart::Text),
     ]
@@ -121,7 +121,7 @@ fn modified_token_is_refused() {
     });
 }
 
-/// Unusual values for a claim or a member of the header.
+/// Unusual values for a claim or a header field.
 fn odd() -> impl Strategy<Value = Value> {
     let numbers = [
         json!(0),
@@ -152,7 +152,7 @@ fn odd() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Members as they are written: in order, some changed, left out or twice.
+/// The fields in written order, with some changed, omitted or duplicated.
 fn members(valid: Vec<(&'static str, Value)>) -> impl Strategy<Value = Vec<(&'static str, Value)>> {
     let given = valid.into_iter().map(|(name, value)| {
         let valid = Just(vec![(name, value)]);
@@ -172,13 +172,13 @@ fn object(members: &[(&str, Value)]) -> String {
     format!("{{{}}}", members.join(","))
 }
 
-/// The one member of that name.
+/// The field with this name, if it occurs exactly once.
 fn one<'m>(members: &'m [(&str, Value)], name: &str) -> Option<&'m Value> {
     members.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
 }
 
-/// The rules of RFC 7519 and `docs/configuration.md` for a token with a valid signature, written a
-/// second time.
+/// An independent implementation of the rules of RFC 7519 and `docs/configuration.md` for a token
+/// with a valid signature.
 fn should_be_admitted(header: &[(&str, Value)], claims: &[(&str, Value)]) -> bool {
     let once = |members: &[(&str, Value)]| {
         members

@@ -10,7 +10,7 @@ use super::TokenError;
 pub(super) struct JsonObject(Map<String, Value>);
 
 impl JsonObject {
-    /// Reads an object. The error does not repeat the text.
+    /// Parses an object. The error does not include the input.
     pub(super) fn parse(json: &[u8]) -> Result<Self, String> {
         match json::parse(json) {
             Ok(Value::Object(members)) => Ok(Self(members)),
@@ -29,7 +29,7 @@ impl JsonObject {
         value.as_str().map(Some).ok_or_else(|| wrong_type(name, "text"))
     }
 
-    /// A list of texts. Some issuers write a list of one as a plain text.
+    /// A list of strings. Some issuers write a single-element list as a plain string.
     pub(super) fn texts(&self, name: &str) -> Result<Option<Vec<&str>>, TokenError> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
         let texts = match value {
@@ -40,7 +40,7 @@ impl JsonObject {
         texts.map(Some).ok_or_else(|| wrong_type(name, "a list of strings"))
     }
 
-    /// A time in seconds since 1970, moved by a duration.
+    /// A Unix time in seconds, shifted by a duration.
     pub(super) fn time(
         &self,
         name: &str,
@@ -77,8 +77,8 @@ impl JsonObject {
     }
 
     fn missing_groups(&self, claim: &str) -> String {
-        // Entra ID does so for more than 200 groups. Other claims can be elsewhere, too (OpenID
-        // Connect Core 1.0, section 5.6.2).
+        // Entra ID omits the claim if there are more than 200 groups. Other claims can also be
+        // distributed (OpenID Connect Core 1.0, section 5.6.2).
         let is_elsewhere = |names: &Value| names.get(claim).is_some();
         if self.0.get("_claim_names").is_some_and(is_elsewhere) || self.0.contains_key("hasgroups")
         {
@@ -101,7 +101,7 @@ impl JsonObject {
         )
     }
 
-    /// When the person logged in, if the token says so. Some issuers write the number as text.
+    /// When the person logged in, if the token says so. Some issuers write the number as a string.
     pub(super) fn login_time(&self) -> Option<Timestamp> {
         let value = self.0.get("auth_time")?;
         let seconds = value.as_f64().or_else(|| value.as_str()?.parse().ok());

@@ -30,16 +30,16 @@ const MAX_TOKEN_BYTES: usize = 16 * 1024;
 /// Tolerated difference between an issuer's clock and ours, for `exp` and `nbf`.
 pub(super) const LEEWAY: SignedDuration = SignedDuration::from_secs(30);
 
-/// Longer names from unverified tokens are cut off in the log.
+/// Longer names from unverified tokens are truncated in the log.
 const MAX_LOGGED_CHARS: usize = 100;
 
-/// Why a token is refused. Only the log says so, not the response.
+/// Why a token is refused. The reason is logged, but not returned to the caller.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It was not decoded.
+    /// The token is too long to be decoded.
     #[error("it is too long ({0} bytes)")]
     TooLong(usize),
-    /// Wrong parts, base64url or JSON, or a field of a wrong type.
+    /// Invalid segments, base64url or JSON, or a field of the wrong type.
     #[error("it is malformed: {0}")]
     Malformed(String),
     /// The header requires an extension. We support none.
@@ -57,7 +57,7 @@ pub enum TokenError {
     /// The token names no key, and the issuer has several.
     #[error("it does not identify one of the issuer's keys")]
     NoKeyNamed,
-    /// No key can have the header's algorithm.
+    /// The header's algorithm is not supported.
     #[error("its algorithm {0:?} is not RS256, ES256 or EdDSA")]
     UnknownAlgorithm(String),
     /// The header's algorithm differs from the key's.
@@ -75,7 +75,7 @@ pub enum TokenError {
     /// `exp` has passed.
     #[error("it has expired")]
     Expired,
-    /// A thief of a key could make it valid for ever.
+    /// `exp` is too far ahead. An attacker with the key could issue a token that never expires.
     #[error("it is valid for longer than the issuer's max_lifetime")]
     LongLived,
     /// `nbf` is in the future.
@@ -84,12 +84,12 @@ pub enum TokenError {
     /// An ID token belongs to another login.
     #[error("its nonce does not match this login")]
     Nonce,
-    /// This claim is not a valid name of a principal.
+    /// This claim is not a valid principal name.
     #[error("its {0} {1}")]
     Subject(String, String),
 }
 
-/// The algorithms that keys can have.
+/// The supported key algorithms.
 const ALGORITHMS: [&str; 3] = ["RS256", "ES256", "EdDSA"];
 
 /// Whether a bearer token looks like a JWT: it has three parts.
@@ -97,7 +97,7 @@ pub fn looks_like_jwt(bearer: &str) -> bool {
     bearer.bytes().filter(|byte| *byte == b'.').count() == 2
 }
 
-/// A decoded token. Nothing in it is verified yet. It is a secret, so it cannot be printed.
+/// A decoded, unverified token. It is a secret, so it has no `Debug`.
 pub struct Unverified<'t> {
     /// Header and claims, encoded, as the issuer signed them.
     signed: &'t str,
@@ -107,7 +107,7 @@ pub struct Unverified<'t> {
 }
 
 impl<'t> Unverified<'t> {
-    /// Decodes a token. Checks only its form.
+    /// Decodes a token. Checks only its format.
     pub fn parse(token: &'t str) -> Result<Self, TokenError> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(TokenError::TooLong(token.len()));
@@ -135,13 +135,13 @@ fn decode(part: &str, what: &str) -> Result<JsonObject, TokenError> {
 
 #[derive(Clone, Debug)]
 pub struct Issuer {
-    /// Prefixes the principals and groups of this issuer.
+    /// Prefixes this issuer's principals and groups.
     pub name: String,
     /// Its `iss`.
     pub issuer: String,
     /// The accepted audiences: `aud` is or contains one of them.
     pub audiences: Vec<String>,
-    /// The claim that stands in for a missing `aud`.
+    /// The claim to use if `aud` is missing.
     pub audience_claim: Option<String>,
     /// The claim that names the principal.
     pub subject_claim: String,
@@ -149,22 +149,21 @@ pub struct Issuer {
     pub groups_claim: Option<String>,
     /// The claim that names the person. Only tokens with it can approve.
     pub alias_claim: Option<String>,
-    /// Longest time from now to `exp`.
+    /// The maximum time from now to `exp`.
     pub max_lifetime: SignedDuration,
     pub keys: Keys,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verified {
-    /// Its holder.
     pub identity: Identity,
     /// The key that signed it.
     pub key: Thumbprint,
 }
 
 impl Issuer {
-    /// Verifies a token of this issuer. An unknown key may be new, so the keys are fetched again
-    /// first, if that did not happen a moment ago.
+    /// Verifies a token of this issuer. An unknown key may be new, so the keys are refetched first,
+    /// unless they were fetched very recently.
     pub async fn identify(
         &self,
         token: &Unverified<'_>,
@@ -180,9 +179,9 @@ impl Issuer {
         Ok(Verified { identity: self.read(&token.claims, now)?, key })
     }
 
-    /// Checks the claims of a token with a good signature.
+    /// Checks the claims of a token with a valid signature.
     fn read(&self, claims: &JsonObject, now: Timestamp) -> Result<Identity, TokenError> {
-        // The caller found this issuer by `iss`. Do not rely on it.
+        // The caller selected this issuer by `iss`, but check again to be safe.
         if claims.text("iss")? != Some(&self.issuer) {
             return Err(TokenError::UnknownIssuer(truncate_for_log(
                 claims.text("iss")?.unwrap_or_default(),
@@ -212,7 +211,7 @@ impl Issuer {
             Ok(groups) => (groups, None),
             Err(why) => (Vec::new(), Some(why)),
         };
-        // Services do not log in, and may have another claim of this name.
+        // Services do not log in, and may use this claim name for something else.
         let login_time = claims.login_time();
         let expires = Some(expires);
         Ok(Identity { principal, groups, expires, alias, may_approve, login_time, no_groups })
@@ -223,14 +222,14 @@ impl Issuer {
         let aliases = self.alias_claim.as_ref().and_then(|claim| claims.texts(claim).ok()?);
         let aliases = aliases.unwrap_or_default();
         let alias = join_aliases(&aliases);
-        // Another token of this person may have only some of several names.
+        // With several names, another token of this person may contain only some of them.
         let is_known = aliases.len() == 1 && alias.is_some();
         (alias, self.alias_claim.is_none() || is_known)
     }
 
-    /// Adds what the ID token lacks and the provider says about the same person elsewhere.
+    /// Fills in claims that the ID token lacks from the provider's userinfo response.
     fn complete(&self, identity: &mut Identity, userinfo: &JsonObject) -> Result<(), TokenError> {
-        // It could be about somebody else (OpenID Connect Core 1.0, section 5.3.2).
+        // The response could describe a different user (OpenID Connect Core 1.0, section 5.3.2).
         let is_theirs = userinfo.text("sub")? == Some(identity.principal.subject());
         if !is_theirs || self.subject_claim != "sub" {
             return Err(TokenError::Subject(
@@ -249,7 +248,8 @@ impl Issuer {
         Ok(())
     }
 
-    /// The groups, or why there are none. Groups only give rights, so a token without them is good.
+    /// The groups, or why there are none. Groups only grant rights, so a token without them is
+    /// still valid.
     fn groups(&self, claims: &JsonObject) -> Result<Vec<Principal>, String> {
         let Some(claim) = &self.groups_claim else { return Ok(Vec::new()) };
         let groups = claims.groups(claim)?;
@@ -301,7 +301,7 @@ fn verify(token: &Unverified, keys: &KeySet) -> Result<Thumbprint, TokenError> {
     signer.map(|key| key.thumbprint().clone()).ok_or(TokenError::Signature)
 }
 
-/// The beginning of a text from an unknown caller, for the log.
+/// Truncates an untrusted string for the log.
 fn truncate_for_log(text: &str) -> String {
     text.chars().take(MAX_LOGGED_CHARS).collect()
 }
@@ -311,7 +311,7 @@ fn truncate_for_log(text: &str) -> String {
 pub struct ExpectedLogin<'a> {
     /// The `iss` of the issuer.
     pub issuer: &'a str,
-    /// Our client id there.
+    /// Our client id at the issuer.
     pub client_id: &'a str,
     /// The nonce with which the login began.
     pub nonce: &'a str,
@@ -337,7 +337,6 @@ impl ExpectedLogin<'_> {
     }
 }
 
-/// All configured issuers.
 #[derive(Clone, Debug, Default)]
 pub struct Issuers {
     by_issuer: HashMap<String, Arc<Issuer>>,
@@ -346,10 +345,10 @@ pub struct Issuers {
     verified: Arc<TokenCache>,
 }
 
-/// Refusals logged per second. Attackers must not fill the log.
+/// Refusals logged per second. The limit keeps attackers from flooding the log.
 const MAX_REFUSAL_LOGS_PER_SECOND: u32 = 10;
 
-/// Limits the refusals in the log.
+/// Rate-limits log lines about refused tokens.
 #[derive(Debug, Default)]
 struct RefusalLogLimiter(Mutex<LogWindow>);
 
@@ -361,8 +360,8 @@ struct LogWindow {
 }
 
 impl RefusalLogLimiter {
-    /// `None` if this refusal must not be logged. Otherwise the number of refusals that were left
-    /// out since the last logged one.
+    /// `None` if this refusal must not be logged. Otherwise the number of refusals that were
+    /// suppressed since the last logged one.
     fn try_log(&self, now: Instant) -> Option<u64> {
         let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if window.since.is_none_or(|since| now >= since + Duration::from_secs(1)) {
@@ -398,8 +397,8 @@ impl Issuers {
         self.by_issuer.values().any(|issuer| issuer.name == name)
     }
 
-    /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), besides the
-    /// checks of [`authenticate`](Self::authenticate).
+    /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), in addition to
+    /// the checks of [`authenticate`](Self::authenticate).
     pub async fn verify_login(
         &self,
         token: &str,

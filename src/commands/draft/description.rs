@@ -13,11 +13,11 @@ use crate::auth::http_client;
 
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The most values of a YAML document, with its aliases expanded. The parser's default is too low
-/// for large APIs.
+/// The maximum number of nodes in a YAML document, with its aliases expanded. The parser's default
+/// is too low for large APIs.
 const MAX_YAML_NODES: usize = 4_000_000;
 
-/// Errors never repeat a URL, which can hold a credential.
+/// Errors never include the URL, which can hold a credential.
 pub(super) async fn load(location: &str) -> Result<Value> {
     let bytes = if location.starts_with("http://") || location.starts_with("https://") {
         download(Url::parse(location).context("invalid URL")?).await?

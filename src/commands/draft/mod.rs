@@ -12,10 +12,10 @@ use approval_core::policy::draft::{self, Draft};
 mod description;
 mod tool_list;
 
-/// The most bytes of a description, or of an MCP server's output. GitHub's description has 13 MB.
+/// The size limit for an API description or an MCP server's output. GitHub's description is 13 MB.
 const MAX_INPUT_BYTES: usize = 64 << 20;
 
-/// The draft's comments have all warnings.
+/// The comments in the draft list all warnings.
 const MAX_PRINTED_WARNINGS: usize = 10;
 
 #[derive(clap::Args)]

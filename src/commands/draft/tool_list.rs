@@ -14,10 +14,10 @@ use tokio::{
 use super::MAX_INPUT_BYTES;
 use crate::commands::mcp;
 
-/// For the whole conversation. `npx` and `uvx` may have to download the server first.
+/// Covers the whole exchange. `npx` and `uvx` may have to download the server first.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long the server gets to exit after its input has ended.
+/// How long the server gets to exit after its stdin is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The last version of MCP that starts with `initialize`.

@@ -28,13 +28,13 @@ use crate::{
 pub(super) mod names;
 pub(super) mod templates;
 
-/// The only file that others may read: Caddy often runs as a user of its own.
+/// The only file that others may read: Caddy often runs as a separate user.
 const CADDYFILE: &str = "Caddyfile";
 
 /// The directory for an agent's token on a laptop.
 const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
 
-/// The commands that the hook holds, until its user knows better.
+/// The commands that the hook holds by default. Users are expected to adapt the filter.
 pub(super) const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|--force)|terraform\b.*\b(apply|destroy)|kubectl\b.*\bdelete)";
 
 /// Arguments of `init`.
@@ -105,8 +105,8 @@ fn host(url: &PublicUrl) -> &str {
     url.url().host_str().unwrap_or_default()
 }
 
-/// The first free port on loopback, from the usual one upwards. With a port that is in use, Caddy
-/// would publish somebody else's service.
+/// The first free port on loopback, from the usual one upwards. If the port were in use, Caddy
+/// would expose an unrelated service.
 fn free_address(usual_port: u16, public_url: &PublicUrl) -> Result<SocketAddr> {
     let ports =
         (usual_port..usual_port + 100).filter(|port| Some(*port) != public_url.url().port());

@@ -1,4 +1,4 @@
-//! Checks what `init` is given. Everything here ends up in files and in commands to paste.
+//! Validates the arguments of `init`. They end up in files and in commands to paste.
 
 use std::{fmt, path::Path};
 
@@ -8,7 +8,7 @@ use crate::config::{PublicUrl, is_secure_url};
 
 const MAX_NAME_CHARS: usize = 32;
 
-/// The subjects of the tokens that belong to nobody in particular.
+/// The subjects of the tokens that are not tied to a person.
 pub(super) const BACKEND: &str = "backend";
 pub(super) const VIEWER: &str = "viewer";
 

@@ -166,8 +166,8 @@ workspaces = ["{name}"]
     policy
 }
 
-/// A file for each token, and last the file with their hashes. `others` are more subjects, with
-/// their groups.
+/// A file for each token, followed by the file with their hashes. `others` are additional subjects,
+/// with their groups.
 pub(in crate::commands) fn tokens(
     approvers: &[Approver],
     others: &[(&str, &[&str])],
@@ -203,7 +203,7 @@ pub(in crate::commands) fn keys(authority: &str) -> Result<[NewFile; 2]> {
 ///
 /// It leaves out `/check`, because Caddy would replace the `X-Forwarded-*` headers that describe
 /// the request. It sets no `flush_interval -1`: Caddy 2.6 would then keep a waiting call open after
-/// its client has gone, and the call would consume an approval for nobody.
+/// its client has disconnected, and the call would waste an approval.
 pub(super) fn caddyfile(public_url: &PublicUrl, listen: SocketAddr, inbox: SocketAddr) -> String {
     let (options, bind) = match public_url.url().scheme() {
         "http" => ("\n\tservers {\n\t\tprotocols h1 h2 h2c\n\t}", "\n\tbind 127.0.0.1"),

@@ -7,10 +7,10 @@ use tonic::codegen::Bytes;
 
 use super::check::MAX_BODY_BYTES;
 
-/// The longest line of the client, with its line feed.
+/// The maximum length of a line from the client, including its line feed.
 pub(super) const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
 
-/// The total of the lines that need a check. Each is copied for its check.
+/// The total size of the lines that need a check. Each is copied for its check.
 const MAX_CHECKED_BYTES: usize = 2 * 1024 * 1024;
 
 /// The minimum charge for such a line, which covers its task and stream. This allows 128 calls.
@@ -25,7 +25,7 @@ pub(super) struct Backlog {
     unchecked: Arc<Semaphore>,
 }
 
-/// The room for one line.
+/// The memory reserved for one line.
 pub(super) struct Reservation(OwnedSemaphorePermit);
 
 struct ReservedLine {
@@ -60,7 +60,7 @@ fn reserve(limit: &Arc<Semaphore>, bytes: usize) -> Option<Reservation> {
 }
 
 impl Reservation {
-    /// The room is free again when the last clone of the result is dropped.
+    /// The reservation is released when the last clone of the result is dropped.
     pub(super) fn fill(self, line: Vec<u8>) -> Bytes {
         Bytes::from_owner(ReservedLine { line: line.into(), _permit: self.0 })
     }

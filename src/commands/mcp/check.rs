@@ -29,7 +29,7 @@ pub(super) const MAX_BODY_BYTES: usize = 500 * 1024;
 
 pub(super) struct Checker {
     authority: Authority,
-    /// What every check states.
+    /// The context extensions that every check sends.
     extensions: Extensions,
 }
 
@@ -41,12 +41,13 @@ pub(super) enum Checked {
         approval: Uuid,
         message: String,
     },
-    /// A check that may consume would pass: by this approval, or else by a case or a budget.
+    /// A check that may consume would pass: through this approval, or else through a case or a
+    /// budget.
     Ready {
         approval: Option<Uuid>,
         message: String,
     },
-    /// Also if there was no valid answer.
+    /// Also used if there was no valid response.
     Refused {
         message: String,
     },
@@ -74,7 +75,7 @@ impl Checker {
         Self { authority, extensions }
     }
 
-    /// Asks about a line. Transient failures are retried for `wait` and a few seconds more.
+    /// Checks a line. Transient failures are retried for `wait` and a few seconds more.
     pub(super) async fn check(
         &self,
         line: &Bytes,

@@ -69,7 +69,7 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
     let envelope = Envelope::read(&line);
     match StdioMessage::classify(&line) {
         Err(why) => envelope.refuse(session, to_server, &format!("the line {why}")),
-        // Its response would be taken for the result of the open call.
+        // Its response would be mistaken for the result of the open call.
         Ok(_) if !envelope.is_response && session.is_open(&envelope.id) => {
             let why = "the id is already used by an open tool call";
             Envelope::default().refuse(session, to_server, why);
@@ -108,7 +108,8 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
     }
 }
 
-/// The fields for responding to a line. They never let it pass, so parsing is lenient.
+/// The fields needed to respond to a line. They never cause it to be forwarded, so parsing is
+/// lenient.
 #[derive(Default)]
 struct Envelope {
     /// Null if the line has none.

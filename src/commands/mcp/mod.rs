@@ -43,7 +43,8 @@ mod schemas;
 mod server_output;
 mod session;
 
-/// The variables with our credential. With it, the server could request and consume approvals.
+/// The variables with our credential. The server must not inherit them, or it could request and
+/// consume approvals.
 const CREDENTIAL_VARIABLES: [&str; 2] =
     ["APPROVAL_AUTHORITY_TOKEN", "APPROVAL_AUTHORITY_TOKEN_FILE"];
 
@@ -80,8 +81,8 @@ pub(super) struct McpArgs {
 }
 
 pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {
-    // `Session` relies on the single thread: no cancellation can come between its last look at a
-    // call and the forwarding.
+    // `Session` relies on the single thread: no cancellation can occur between its last check of a
+    // call and forwarding it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let exit = runtime.block_on(run(arguments));
     // A thread may still be reading stdin.
@@ -108,7 +109,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     let observer = session.clone();
     thread::Builder::new().spawn(move || {
         let output = BufReader::new(File::from(output));
-        // After an error the client is gone, and so there is nobody to tell.
+        // An error means that the client is gone, so there is nobody to report it to.
         let _ = server_output::copy(output, || io::stdout().lock(), |seen| observer.observe(seen));
         observer.close();
         drop(copying);
@@ -118,7 +119,7 @@ async fn run(arguments: McpArgs) -> Result<ExitCode> {
     session.close();
     let _ = timeout(DRAIN_TIMEOUT, copied).await;
     let _ = timeout(FINISH_TIMEOUT, session.finish()).await;
-    // As shells report a signal.
+    // Shells report a signal as 128 plus its number.
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
@@ -148,7 +149,7 @@ async fn write_lines(mut lines: mpsc::UnboundedReceiver<Bytes>, mut input: Child
     }
 }
 
-/// Waits for the server's exit, and passes on the signals with which clients stop it.
+/// Waits for the server's exit, and forwards the signals with which clients stop it.
 async fn supervise(server: &mut Child, session: &Session) -> io::Result<ExitStatus> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -1,4 +1,4 @@
-//! Finds arguments that a tool's schema does not name.
+//! Finds arguments that a tool's schema does not declare.
 //!
 //! Most servers ignore them. An approver who reads `dry_run: true` expects a preview, but the
 //! filesystem server knows only `dryRun`, and edits the file.
@@ -9,7 +9,7 @@ use approval_api::{escape::quoted, json, names::Text};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 
-/// The most names in a warning. It counts the others.
+/// The maximum number of names in a warning. The rest are only counted.
 const MAX_LISTED_NAMES: usize = 8;
 
 /// The longest name in a warning.
@@ -23,7 +23,8 @@ pub(super) struct Tool {
     input_schema: Option<Box<RawValue>>,
 }
 
-/// The input schemas of the tools that the server has listed, as text, which takes least memory.
+/// The input schemas of the tools that the server has listed, as raw JSON, which uses the least
+/// memory.
 #[derive(Default)]
 pub(super) struct Schemas(HashMap<String, Box<RawValue>>);
 
@@ -57,7 +58,7 @@ impl Schemas {
 
 struct Search<'a> {
     root: &'a Value,
-    /// The first paths that no schema names, such as `edits[0].old_text`.
+    /// The first paths that no schema declares, such as `edits[0].old_text`.
     unknown: Vec<String>,
     /// The number of all such paths.
     count: usize,

@@ -1,4 +1,4 @@
-//! Copies the server's output to the client, and reads its responses on the way.
+//! Copies the server's output to the client, and parses its responses as they pass.
 //!
 //! A result can hold a large file, so no line is ever held in memory.
 
@@ -13,7 +13,7 @@ use super::schemas::Tool;
 /// The errors of JSON-RPC 2.0 (section 5.1) with which a server refuses a request before it runs.
 const REFUSAL_CODES: [i64; 3] = [-32600, -32601, -32602];
 
-/// What matters of a response of the server.
+/// The relevant parts of a server response.
 pub(super) struct Response {
     pub(super) id: Value,
     /// The result of the operation, if the request was a tool call.
@@ -68,7 +68,7 @@ impl Message {
     }
 }
 
-/// Copies lines until the server closes its output. `lock` reserves the client's side for a line.
+/// Copies lines until the server closes its output. `lock` locks the client's stream for one line.
 ///
 /// `observe` is called before the line feed is written, so the client cannot react to a response
 /// that we have not seen yet.
@@ -94,7 +94,7 @@ pub(super) fn copy<W: Write>(
     Ok(())
 }
 
-/// Reads up to the next line feed, and writes all that it reads.
+/// Reads up to the next line feed, and writes out everything that it reads.
 struct CopiedLine<R, W> {
     from: R,
     to: W,

@@ -1,4 +1,4 @@
-//! The life of a tool call: checked, held, given its turn, forwarded and reported.
+//! The lifecycle of a tool call: check, hold, wait for its turn, forward and report.
 
 use std::{
     collections::HashMap,
@@ -27,7 +27,7 @@ use super::{
 use crate::commands::check_call::ConsumedApproval;
 use crate::proxy::response::tool_error;
 
-/// The longest wait of one check. A longer wait takes several.
+/// The longest wait of one check. A longer wait takes several checks.
 const MAX_CHECK_WAIT: Duration = Duration::from_secs(30);
 
 /// The shortest time between two waiting checks. A server that shuts down answers them at once.
@@ -52,7 +52,7 @@ pub(super) struct Session {
     /// Held from the consumption of an approval to the call's response. The client sent these calls
     /// at different times, and servers lose writes if they arrive together.
     turn: sync::Mutex<()>,
-    /// Cancelled when either side goes away. It ends all waits.
+    /// Cancelled when either side goes away. It aborts all waits.
     closed: CancellationToken,
     /// Cancelled when no more responses can arrive.
     server_gone: CancellationToken,
@@ -78,7 +78,7 @@ struct Call {
     id: Value,
     line: Bytes,
     warning: Option<Text>,
-    /// The end of its wait for a decision.
+    /// When it stops waiting for a decision.
     deadline: Instant,
     cancelled: CancellationToken,
 }
@@ -122,7 +122,7 @@ impl Session {
         }
     }
 
-    /// Ends all waits. No approval is consumed after this.
+    /// Aborts all waits. No approval is consumed after this.
     pub(super) fn close(&self) {
         self.closed.cancel();
     }
@@ -139,7 +139,7 @@ impl Session {
         self.state().schemas.warning(tool, arguments?)
     }
 
-    /// Takes note of a response of the server, before the client has all of it.
+    /// Records a server response before the client has received all of it.
     pub(super) fn observe(&self, Response { id, result, tools }: Response) {
         let (mut state, key) = (self.state(), key(&id));
         state.schemas.extend(tools);
@@ -172,7 +172,7 @@ impl Session {
         }
     }
 
-    /// Serves a tool call in a task of its own.
+    /// Handles a tool call in a separate task.
     pub(super) fn start_call(
         self: &Arc<Self>,
         id: Value,
@@ -271,7 +271,7 @@ impl Session {
         checked
     }
 
-    /// `None` as soon as the client cancels the call or the session closes.
+    /// Runs `work`. Returns `None` as soon as the client cancels the call or the session closes.
     async fn unless_abandoned<T>(&self, call: &Call, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

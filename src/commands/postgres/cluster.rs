@@ -16,12 +16,12 @@ use tokio_util::sync::CancellationToken;
 use super::{directory::Directory, installation::Installation};
 use crate::config::{PRIVATE_OWNER, socket_url};
 
-/// Longest time to start, including recovery after a kill.
+/// The startup timeout, including recovery after a kill.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The lines at the end of the server's log that an error shows.
+/// How many lines from the end of the server's log an error shows.
 const LOG_TAIL_LINES: usize = 20;
 
 /// Creates the data directory under another name and renames it, so that an interrupted run leaves
@@ -34,13 +34,13 @@ rm -rf "$dir/data.new"
 
 const STOP_SCRIPT: &str = r#"exec "$bin/pg_ctl" -D "$dir/data" stop -m fast --no-wait"#;
 
-/// Runs the server until stdin ends, which happens when our process ends for any reason. Closes
+/// Runs the server until stdin closes, which happens when our process exits for any reason. Closes
 /// stdout when the server has exited. At the end it removes the directory, unless the first
 /// argument is `keep`.
 ///
-/// The other arguments are the server's: on the command line, the settings that keep it off the
-/// network cannot be lost. The signal is repeated because a server that has just been started
-/// ignores it. `kill 0` ends the subshell that sends it, so the script needs its own process group.
+/// The other arguments go to the server, so that the settings that keep it off the network cannot
+/// be lost. The signal is repeated because a server that has just been started ignores it. `kill 0`
+/// also terminates the subshell that sends it, so the script needs its own process group.
 const SUPERVISOR_SCRIPT: &str = r#"
 exec 3<&0 2>/dev/null
 afterwards=$1
@@ -67,7 +67,7 @@ pub enum Keep {
     Nothing,
 }
 
-/// A running server. It stops when this is dropped or when this process ends, even by SIGKILL.
+/// A running server. It stops when this is dropped or when this process exits, even by SIGKILL.
 #[derive(Debug)]
 pub struct Cluster {
     dir: PathBuf,
@@ -142,7 +142,7 @@ impl Cluster {
         self.create_unless(exists_query, database, &format!("CREATE DATABASE {database}")).await
     }
 
-    /// Drops a database and ends its sessions.
+    /// Drops a database and terminates its sessions.
     pub async fn drop_database(&self, database: &str) -> Result<()> {
         let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
         let driver = tokio::spawn(driver);
@@ -163,13 +163,13 @@ impl Cluster {
         Ok(is_missing)
     }
 
-    /// Waits until the server has exited by itself. The error has the end of its log.
+    /// Waits until the server has exited by itself. The error includes the end of its log.
     pub(super) async fn exited(&self) -> Error {
         self.exited.cancelled().await;
         anyhow!("the PostgreSQL server in {} has exited\n{}", self.dir.display(), self.log_tail())
     }
 
-    /// Stops the server and waits for its end.
+    /// Stops the server and waits for it to exit.
     pub fn stop(mut self) {
         self.end();
     }
@@ -218,12 +218,12 @@ fn initialise(installation: &Installation, directory: &Directory) -> Result<()> 
 /// the directory.
 ///
 /// All processes of a server inherit the lock, so it is free exactly when the last one has exited.
-/// `postmaster.pid` cannot tell: after a reboot, its number may belong to any process.
+/// `postmaster.pid` is not reliable, because after a reboot its PID may belong to any process.
 async fn stop_leftover(installation: &Installation, directory: &Directory) -> Result<()> {
     if try_lock(&directory.handle)? {
         return Ok(());
     }
-    // This fails if the server is already gone. The lock decides.
+    // This fails if the server is already gone. Only the lock matters.
     directory.script(installation, STOP_SCRIPT)?.output().context("cannot run pg_ctl")?;
     let deadline = Instant::now() + START_TIMEOUT;
     while !try_lock(&directory.handle)? {

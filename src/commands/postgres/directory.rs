@@ -19,7 +19,7 @@ use nix::{
 use super::installation::Installation;
 use crate::config;
 
-/// Longest path of a server's directory. The path of its socket must fit into the 108 bytes of
+/// The longest path of a server's directory. The path of its socket must fit into the 108 bytes of
 /// `sockaddr_un`.
 const MAX_DIR_PATH_BYTES: usize = 78;
 
@@ -36,14 +36,14 @@ bin=$1 dir=$2
 shift 2
 "#;
 
-/// The directory by way of its descriptor. This path needs no access to the directories above it,
-/// such as root's home.
+/// The directory addressed through its file descriptor. This path needs no access to the
+/// directories above it, such as root's home.
 const DESCRIPTOR_PATH: &str = "/proc/self/fd/9";
 
 /// The directory of a server. Only the server's user can enter it.
 ///
-/// If that is another user than ours, only processes of that user write to the files in it: as root
-/// we would follow any symbolic link there.
+/// If that user is not ours, only its processes write to the files in the directory, because as
+/// root we would follow any symbolic link there.
 pub(super) struct Directory {
     /// Every script inherits it, and so does every process of PostgreSQL.
     pub(super) handle: File,
@@ -63,7 +63,8 @@ impl Directory {
             .mode(0o700)
             .create(path)
             .with_context(|| format!("cannot create {}", path.display()))?;
-        // With a link, the owner of the installation could make root give away any directory.
+        // With a symbolic link, the owner of the installation could make root change the owner of
+        // any directory.
         let flags = if owner.is_some() { O_NOFOLLOW } else { 0 };
         let handle = OpenOptions::new().read(true).custom_flags(flags).open(path);
         let handle = handle.with_context(|| {
@@ -91,7 +92,7 @@ impl Directory {
         command.arg(installation.bin()).arg(&self.reachable_path).stderr(self.handle.try_clone()?);
         // The user may not be able to enter our working directory.
         command.current_dir("/");
-        // With PGPORT, the server would have another socket. With NOTIFY_SOCKET, it would tell
+        // With PGPORT, the server would use a different socket. With NOTIFY_SOCKET, it would tell
         // systemd that the service is ready.
         for name in config::libpq_variables().chain(["NOTIFY_SOCKET".into()]) {
             command.env_remove(name);
@@ -118,8 +119,8 @@ pub(in crate::commands) fn check_path(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Refuses a directory with other people's files, which would be closed and given to the server's
-/// user.
+/// Refuses a directory that contains unrelated files, because it would be made private and
+/// transferred to the server's user.
 fn check_content(path: &Path) -> Result<()> {
     let is_empty = fs::read_dir(path)?.flatten().all(|entry| entry.file_name() == "lost+found");
     let own_files = ["setup.lock", "data.new", "data/PG_VERSION"];

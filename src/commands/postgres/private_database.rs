@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// On the command line, so that no edit of `postgresql.conf` can weaken them. The store refuses
-/// asynchronous commits by itself.
+/// Passed on the command line, so that no edit of `postgresql.conf` can weaken them. The store
+/// itself refuses asynchronous commits.
 const DURABILITY: &[&str] = &["fsync=on", "full_page_writes=on"];
 
 /// Exists from before a dump is loaded until its new history has begun. In between, the database
@@ -101,14 +101,13 @@ impl PrivateDatabase {
         self.cluster.exited().await
     }
 
-    /// Loads a dump from `pg_dump --format=custom` into the empty database, completely or not at
-    /// all.
+    /// Loads a dump from `pg_dump --format=custom` into the empty database, atomically.
     pub(in crate::commands) async fn restore(&self, dump: File) -> Result<()> {
         if self.has_migration(|state| state != MigrationState::Missing).await? {
             bail!("the database is not empty; rename its directory (database.data_dir) first");
         }
         let mut command = Command::new(self.installation.bin().join("pg_restore"));
-        // The dump may come from other logins. `migrate` grants the rights again.
+        // The dump may come from other logins. `migrate` grants the privileges again.
         command.args(["--single-transaction", "--no-owner", "--no-acl", "--dbname"]);
         command.arg(self.cluster.url(PRIVATE_DATABASE)).stdin(dump);
         for name in config::libpq_variables() {

@@ -1,4 +1,4 @@
-//! A request's body: the beginning, which the authority sees, and the rest, which is streamed.
+//! A request body: the buffered prefix, which the authority sees, and the rest, which is streamed.
 
 use std::{
     mem,
@@ -16,7 +16,7 @@ use tonic::codegen::Bytes;
 
 use super::rejection::Rejection;
 
-/// The most bytes of a body that a check contains.
+/// The maximum number of bytes of a body that a check contains.
 const MAX_CHECKED_BYTES: usize = 256 * 1024;
 
 /// How long a client may take to send them.

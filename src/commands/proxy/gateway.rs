@@ -1,4 +1,4 @@
-//! The way of one request: the check, the backend, and the report of its result.
+//! Handles one request: checks it, forwards it to the backend, and reports the result.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -31,12 +31,12 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(55);
 /// person, and is cancelled.
 const DRAIN_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Some requests can succeed in the middle of an outage, and must not end it in the log.
+/// Some requests can succeed during an outage, and must not cause a recovery to be logged.
 const RECOVERY_TIME: Duration = Duration::from_secs(5);
 
 pub(super) struct Gateway {
     authority: Authority,
-    /// What every check states, apart from the user.
+    /// The context extensions that every check sends, apart from the user.
     extensions: Extensions,
     user: User,
     upstream: Upstream,
@@ -164,7 +164,8 @@ impl Gateway {
             }
             Err(error) => error,
         };
-        // hyper blames its user for an error of the body that we send: the client has gone.
+        // hyper reports an error in the body that we send as a user error. It means that the client
+        // has disconnected.
         let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<hyper::Error>());
         if !causes.any(hyper::Error::is_user) {
             self.backend_outage.fails(format_args!("{error:#}"));
@@ -172,8 +173,8 @@ impl Gateway {
         Err(Rejection::backend_failed())
     }
 
-    /// Runs in a task of its own. The approval is spent, so the request continues and its result is
-    /// reported even if the client disconnects.
+    /// Runs in a separate task. The approval is consumed, so the request continues and its result
+    /// is reported even if the client disconnects.
     async fn forward_approved(
         self: Arc<Self>,
         request: Prepared,

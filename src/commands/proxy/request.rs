@@ -1,4 +1,4 @@
-//! Brings a request into the form in which the backend gets it. This happens before the check, so
+//! Normalises a request into the form that the backend receives. This happens before the check, so
 //! the authority and the backend see the same request.
 
 use approval_api::names::OnBehalfOf;
@@ -18,8 +18,8 @@ use super::{
 };
 use crate::proto::envoy::{self, OkHttpResponse};
 
-/// Headers that concern only one connection (RFC 9110, sections 7.6.1 and 11.7). `Trailer` is
-/// among them because trailers are dropped.
+/// Hop-by-hop headers (RFC 9110, sections 7.6.1 and 11.7). `Trailer` is among them because trailers
+/// are dropped.
 const HOP_BY_HOP: [&str; 9] = [
     "connection",
     "keep-alive",
@@ -34,7 +34,7 @@ const HOP_BY_HOP: [&str; 9] = [
 
 /// Who sends the requests.
 pub(super) enum User {
-    /// Always the same. The backend gets the name in the header, if there is one.
+    /// A fixed user. The backend gets the name in the header, if there is one.
     Fixed(OnBehalfOf, Option<HeaderName>),
     /// A sign-in proxy sets this header.
     Header(HeaderName),
@@ -48,7 +48,7 @@ impl User {
         }
     }
 
-    /// The user of a request. Afterwards, the user's header has this name and no other.
+    /// Identifies the user of a request. Afterwards, the user header contains only this name.
     fn identify(&self, headers: &mut HeaderMap) -> Result<OnBehalfOf, String> {
         if let Some(own) = self.header()
             && let Some(alias) = headers.keys().find(|key| is_cgi_alias(key.as_str(), own.as_str()))
@@ -80,7 +80,7 @@ pub(super) struct Prepared {
     pub(super) method: Method,
     /// The path and the query, byte for byte as the client sent them.
     pub(super) target: PathAndQuery,
-    /// They have one `Host`, and a length or an encoding that matches `body`.
+    /// Contains one `Host`, and a length or transfer encoding that matches `body`.
     pub(super) headers: HeaderMap,
     pub(super) body: RequestBody,
     pub(super) user: OnBehalfOf,
@@ -142,7 +142,7 @@ impl Prepared {
             path: self.target.as_str().to_owned(),
             header_map: Some(envoy::HeaderMap { headers: headers.collect() }),
             raw_body: self.body.checked(),
-            // -1 marks a partial body. Unlike Envoy's header, it is out of the client's reach.
+            // -1 marks a partial body. Unlike Envoy's header, the client cannot forge it.
             size: self
                 .body
                 .complete_length()
@@ -171,7 +171,8 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue
 
 /// Removes the standard hop-by-hop headers, and those that `Connection` names.
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    // Chunks override a length, which would be wrong without them (RFC 9112, section 6.3).
+    // Chunked encoding overrides a length, which would be wrong once the encoding is removed (RFC
+    // 9112, section 6.3).
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }

@@ -1,4 +1,4 @@
-//! The connections of clients: HTTP/1.1, with or without TLS.
+//! Client connections: HTTP/1.1, with or without TLS.
 
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
@@ -22,10 +22,10 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// an idle connection first.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// With the beginning of the body, the headers must fit into a check.
+/// The headers and the buffered body must fit into one check.
 const MAX_HEADER_BYTES: usize = 64 * 1024;
 
-/// The delay after an error of `accept`, for example because the process has too many open files.
+/// The delay after an `accept` error, for example because the process has too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Accepts connections until it is dropped. Those that it has accepted stay open.
@@ -45,7 +45,7 @@ pub(super) async fn accept(
                 continue;
             }
         };
-        // It fails only if the client has gone.
+        // It fails only if the client has disconnected.
         let _ = socket.set_nodelay(true);
         let (acceptor, shared) = (tls.as_ref().map(acceptor), gateway.clone());
         gateway.tasks.spawn(async move {
@@ -59,7 +59,7 @@ pub(super) async fn accept(
     }
 }
 
-/// The current certificate, without the offer of HTTP/2.
+/// An acceptor with the current certificate. It does not offer HTTP/2.
 fn acceptor(tls: &Tls) -> TlsAcceptor {
     let mut config = ServerConfig::clone(&tls.borrow());
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -67,7 +67,7 @@ fn acceptor(tls: &Tls) -> TlsAcceptor {
 }
 
 /// When the client disconnects, hyper drops the request's future. That cancels a waiting check, so
-/// no approval is consumed for a client that has gone.
+/// no approval is consumed for a client that has disconnected.
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, gateway: Arc<Gateway>) {
     let draining = gateway.draining.clone();
     let service = service_fn(move |request| {

@@ -24,7 +24,7 @@ use crate::pem;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shorter than the 5 s after which Node.js, uvicorn and Apache close an idle connection. A request
-/// that crosses their close fails, and is not repeated.
+/// that races with their close fails, and is not retried.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// TCP probes find a backend that has vanished, because a response has no timeout.
@@ -62,7 +62,7 @@ pub(super) enum Connection {
     New,
 }
 
-/// hyper's client moves a request to another connection only if it has not written any of it, so
+/// hyper's client retries a request on another connection only if it has not written any of it, so
 /// the backend never gets one twice.
 pub(super) struct Upstream {
     origin: Origin,

@@ -25,7 +25,8 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The server's TLS configuration. New connections use new files as soon as all files are valid and
-/// match. Until then, nothing changes. An expired certificate does not replace one that ends later.
+/// match. Until then, nothing changes. An expired certificate does not replace one that expires
+/// later.
 ///
 /// `setting` names the files in errors and in the log.
 pub(in crate::commands) async fn watched(
@@ -88,8 +89,8 @@ impl PemFiles {
         }
     }
 
-    /// The TLS configuration, and the end of its certificate. `before` is the end of the
-    /// certificate in use.
+    /// Returns the TLS configuration and the expiry of its certificate. `before` is the expiry of
+    /// the certificate in use.
     fn parse(&self, before: Timestamp) -> Result<(rustls::ServerConfig, Timestamp), String> {
         let client_ca = self.client_ca.as_ref().map(Result::as_ref).transpose();
         let cert = self.cert.as_ref()?;

@@ -1,5 +1,5 @@
-//! Certificates and tokens that expire. The log names each of them two weeks before, once a day.
-//! Metrics have the first that ends.
+//! Warns about expiring certificates and tokens. Each is logged once a day, starting two weeks
+//! before it expires. A metric reports the earliest expiry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,13 +8,13 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{auth::Access, telemetry::metrics::METRICS};
 
-/// How long before its end a credential is in the log.
+/// How long before its expiry a credential is logged.
 const WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(14 * 24);
 
-/// Between two lines about one credential.
+/// The interval between two warnings about one credential.
 pub(super) const REMINDER_INTERVAL: Duration = Duration::from_hours(24);
 
-/// Follows the tokens in force.
+/// Tracks the expiry of the current tokens.
 pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
     loop {
         let now_in_force = access.borrow_and_update().clone();
@@ -26,7 +26,8 @@ pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
     }
 }
 
-/// Sets the metric of one kind of credential to the first end, and logs those that end soon.
+/// Sets the metric for one kind of credential to the earliest expiry, and logs those that expire
+/// soon.
 pub(super) fn report<'a>(credential: &str, ends: impl Iterator<Item = (&'a str, Timestamp)>) {
     let now = Timestamp::now();
     let first = ends.map(|(name, end)| {
@@ -39,7 +40,7 @@ pub(super) fn report<'a>(credential: &str, ends: impl Iterator<Item = (&'a str, 
     });
     match first.min() {
         Some(end) => METRICS.expires.with_label_values(&[credential]).set(end.as_second()),
-        // It fails if there was none before.
+        // This fails if the metric was never set.
         None => drop(METRICS.expires.remove_label_values(&[credential])),
     }
 }

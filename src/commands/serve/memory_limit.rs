@@ -17,13 +17,13 @@ pub(super) fn allowed() -> usize {
     own.into_iter().chain(allowed_below(Path::new("/"))).min().unwrap_or(usize::MAX)
 }
 
-/// `None` if the system does not say, for example outside Linux.
+/// `None` if the system does not report one, for example outside Linux.
 fn allowed_below(root: &Path) -> Option<usize> {
     let read = |file: PathBuf| fs::read_to_string(file).ok();
     let groups = read(root.join("proc/self/cgroup")).unwrap_or_default();
     let limits = groups.lines().flat_map(|group| cgroup_dirs(group, &root.join("sys/fs/cgroup")));
     let limits = limits.flat_map(|dir| CGROUP_LIMIT_FILES.map(|file| read(dir.join(file))));
-    // A group without a limit says "max", or a number that no machine has.
+    // An unlimited group has the value "max", or a huge number.
     let limits = limits.filter_map(|limit| limit?.trim().parse().ok());
     limits.chain(machine(&read(root.join("proc/meminfo"))?)).min()
 }
@@ -45,7 +45,7 @@ fn cgroup_dirs(group: &str, mounted: &Path) -> Vec<PathBuf> {
     groups.map(|group| mounted.join(group)).collect()
 }
 
-/// The machine's memory, by `/proc/meminfo`.
+/// The machine's memory, from `/proc/meminfo`.
 fn machine(information: &str) -> Option<usize> {
     let total = information.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: usize = total.trim().strip_suffix(" kB")?.parse().ok()?;
@@ -89,7 +89,7 @@ mod tests {
             ("sys/fs/cgroup/memory/docker/memory.limit_in_bytes", "9223372036854771712");
         let own = ("sys/fs/cgroup/memory/docker/0123/memory.limit_in_bytes", "268435456\n");
         assert_eq!(allowed(&[machine, groups, unlimited, own]), Some(256 * MIB));
-        // In a container the group's own files are where the first group is mounted.
+        // In a container, the group's own files are at the root of the cgroup mount.
         let mounted = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
         assert_eq!(allowed(&[machine, groups, mounted]), Some(128 * MIB));
     }

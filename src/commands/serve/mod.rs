@@ -50,29 +50,28 @@ mod trace_export;
 
 use trace_export::TraceExporter;
 
-/// The pause between two attempts to reach the database.
+/// The delay between two attempts to reach the database.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Files for other purposes than connections: logs, configuration files, requests for keys.
+/// File descriptors reserved for logs, configuration files and key fetches.
 const RESERVED_FILE_DESCRIPTORS: usize = 32;
 
-/// The share of the process's memory for connections, and for requests, unread responses and
-/// subscriptions: one part in this many for each. The rest is for the calls, the database and the
-/// allocator.
+/// Connections get 1/N of the process's memory. Requests, unread responses and subscriptions
+/// together get another 1/N. The rest is for the calls, the database and the allocator.
 const MEMORY_SHARE_DIVISOR: usize = 5;
 
-/// Most memory for requests, unread responses and subscriptions.
+/// The maximum memory for requests, unread responses and subscriptions.
 const MAX_MEMORY_SHARE_BYTES: usize = 1024 * 1024 * 1024;
 
 /// Memory of a connection and its buffers. With TLS, 52 KiB were measured.
 const CONNECTION_BYTES: usize = 64 * 1024;
 
-/// Longest time for a client to read a message. After it, a subscription ends and can resume with
-/// its cursor. For a response, the connection is closed.
+/// The maximum time for a client to read a message. After it, a subscription is closed and can
+/// resume with its cursor. For a response, the connection is closed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time without data before a connection is pinged. Otherwise the stream of a client whose
-/// machine has failed would stay for ever.
+/// machine has failed would stay open forever.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(config: PathBuf) -> Result<()> {
@@ -126,7 +125,7 @@ pub(super) async fn serve(
 ) -> Result<()> {
     let mut stop = pin!(stop);
     let readiness = Readiness::default();
-    // The listener starts before the database is there, and ends after the last call.
+    // The listener starts before the database is reachable, and stops after the last call.
     let _admin_listener = start_admin_listener(config, readiness.clone()).await?;
     let mut server = tokio::select! {
         server = prepare(config, readiness.clone()) => server?,
@@ -154,7 +153,8 @@ pub(super) async fn serve(
     };
     let store = server.store.clone();
     server.run(listener, stop).await;
-    // Otherwise the idle connections would report the end of a private PostgreSQL as an outage.
+    // Otherwise the idle connections would report the shutdown of a private PostgreSQL as an
+    // outage.
     store.close();
     if let Some(traces) = traces {
         traces.shutdown(deadline.saturating_duration_since(Instant::now())).await;
@@ -235,7 +235,7 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
     Ok(inbox::Settings { listener, public_url: inbox.public_url.clone(), login })
 }
 
-/// The configured limits, or less if the process has too few files or too little memory.
+/// The configured limits, or less if the process has too few file descriptors or too little memory.
 fn limits(config: &Config) -> Result<Limits> {
     let LimitsConfig { connections, calls, calls_per_principal } = config.limits;
     let share = memory_limit::allowed() / MEMORY_SHARE_DIVISOR;
@@ -259,8 +259,8 @@ fn limits(config: &Config) -> Result<Limits> {
     Ok(limits)
 }
 
-/// The number of files for connections of callers, beside `others`. The process first raises its
-/// limit as far as it can.
+/// The number of file descriptors available for client connections, after reserving `others`. The
+/// process first raises its limit as far as it can.
 pub(super) fn open_files(others: usize) -> Result<usize> {
     let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)
@@ -283,7 +283,7 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>> {
 
 type CheckResult = std::result::Result<(), StoreError>;
 
-/// Checks the schema. The inner error may pass, for example if the database is down.
+/// Checks the schema. The inner error may be transient, for example if the database is down.
 async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
     let status = match store.schema_status().await {
         Ok(SchemaStatus::TooOld(needed)) if migrate => match store.migrate().await {
@@ -323,10 +323,10 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
     }
 }
 
-/// Refuses a pooler that loses what the service needs.
+/// Refuses a pooler that drops session state that the service needs.
 ///
-/// Warns if a thief of the database password could change events. We don't refuse:
-/// `migrate_on_start` needs such a login.
+/// Warns if an attacker with the database password could change events. This is not an error,
+/// because `migrate_on_start` needs such a login.
 async fn check_login(store: &Store) -> Result<CheckResult> {
     match store.session_mode().await {
         Ok(SessionMode::Dedicated | SessionMode::Pooled) => {}

@@ -1,4 +1,4 @@
-//! Tells the service manager about the server's state, if `NOTIFY_SOCKET` is set.
+//! Notifies the service manager of the server's state, if `NOTIFY_SOCKET` is set.
 
 use sd_notify::NotifyState;
 

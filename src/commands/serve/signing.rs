@@ -1,4 +1,4 @@
-//! Starts to sign checkpoints of the logs, if the configuration says so.
+//! Starts signing log checkpoints, if `[evidence]` is configured.
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_core::policy::Selector;

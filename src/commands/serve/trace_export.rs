@@ -16,7 +16,7 @@ use tonic::transport::ClientTlsConfig;
 
 use crate::telemetry::{outage::Outage, traces};
 
-/// The longest time that a collector can delay the end of a shutdown.
+/// The longest time that a collector can delay a shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct TraceExporter(SdkTracerProvider);
@@ -59,7 +59,7 @@ impl TraceExporter {
     }
 }
 
-/// Logs outages of the collector, and not each lost span.
+/// Logs outages of the collector instead of each lost span.
 #[derive(Debug)]
 struct LoggingExporter {
     exporter: SpanExporter,

@@ -15,8 +15,7 @@ fn join_errors(errors: Vec<impl ToString>) -> String {
     errors.iter().map(|error| error.to_string() + "\n").collect()
 }
 
-/// The keys that an error offers instead of an unknown one; none if the error is about something
-/// else.
+/// The keys that an "unknown key" error suggests. Empty for any other error.
 fn offered(error: &str) -> Vec<&str> {
     let Some((_, keys)) =
         error.split_once("unknown field").and_then(|(_, e)| e.split_once("expected"))
@@ -70,7 +69,7 @@ fn every_key_is_documented() {
     }
 }
 
-/// The warnings of `policy check`, if the text is a policy.
+/// The warnings of `policy check`, if `text` is a policy.
 fn warnings(text: &str) -> Vec<FileError> {
     let policy = policy::file::parse(text).ok();
     policy.map(|policy| policy::file::warnings(text, &policy, |_| false)).unwrap_or_default()

@@ -9,7 +9,7 @@ fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("a.toml");
     std::fs::write(&file, text).expect("written");
-    // The examples name it.
+    // The examples refer to this file.
     std::fs::write(dir.path().join("database_url"), "postgres://h/d\n").expect("written");
     let overrides = overrides.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
     Config::read(&file, overrides.collect())
@@ -170,8 +170,7 @@ fn no_password_is_printed() {
     assert!(!format!("{config:?}").contains("secret"));
 }
 
-/// A password that was put under the wrong key, or a URL with a slip in it, is not told to whoever
-/// reads the log.
+/// A password under the wrong key, or in a malformed URL, must not leak into the log.
 #[test]
 fn override_and_syntax_errors_do_not_include_values() {
     for key in [

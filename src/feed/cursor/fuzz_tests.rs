@@ -28,7 +28,7 @@ fn cursors() -> impl Strategy<Value = Cursor> {
     )
 }
 
-/// Logs as there can be: the floor is not above the head.
+/// Valid logs: the floor is never above the head.
 fn logs() -> impl Strategy<Value = Log> {
     (epochs(), 0..20i64, 0..20i64, 0..3i64, 0..3i64).prop_map(
         |(epoch, floor, more, floor_tag, head_tag)| Log {
@@ -61,7 +61,7 @@ fn mutated_cursor_is_unchanged_or_invalid() {
     });
 }
 
-/// The checksum is not secret. Anybody can compute a valid one.
+/// The checksum is not secret. Anyone can compute a valid one.
 #[test]
 fn forged_cursor_is_canonical_and_stays_within_the_log() {
     let made_up = prop_oneof![

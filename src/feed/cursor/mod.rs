@@ -13,7 +13,7 @@ use crate::store::{
 
 const FORMAT_VERSION: u8 = 1;
 
-/// The length of the checksum. It tells a damaged cursor from one of another history.
+/// The length of the checksum. It distinguishes a corrupted cursor from one of another history.
 const CHECKSUM_BYTES: usize = 4;
 
 /// A position that a subscriber has reached.
@@ -22,14 +22,14 @@ pub struct Cursor {
     pub namespace: Namespace,
     /// The history of the log.
     pub epoch: Uuid,
-    /// The last revision that the subscriber has.
+    /// The last revision that the subscriber has received.
     pub revision: i64,
     /// The tag of that event; 0 before the first.
     pub tag: i64,
 }
 
 impl Cursor {
-    /// The end of a log.
+    /// The cursor at the end of a log.
     pub fn at_end(namespace: &Namespace, log: &Log) -> Self {
         let Position { revision, tag } = log.end();
         Self { namespace: namespace.clone(), epoch: log.epoch, revision, tag }
@@ -63,7 +63,7 @@ impl Cursor {
         Ok(Self { epoch: log.epoch, ..self })
     }
 
-    /// The position without a check.
+    /// The position, without validation.
     pub fn position(&self) -> Position {
         Position { revision: self.revision, tag: self.tag }
     }

@@ -1,8 +1,8 @@
 //! Signing in and out.
 //!
 //! The browser keeps the state of a login in a cookie, so any server can finish what another began.
-//! `approval-authority login` begins one for a terminal: it keeps the verifier to itself, so the
-//! code that the browser hands over is worth nothing to anybody else.
+//! `approval-authority login` starts a login for a terminal. It never shares the verifier, so the
+//! code that the browser hands over is useless to anyone else.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -34,21 +34,20 @@ use crate::{
     store::sessions::{KeyHash, LIFETIME, Session},
 };
 
-/// Begins the names of the cookies of logins that have begun. Each has its own, so that people can
-/// open several links before they log in.
+/// The name prefix of the cookies for pending logins. Each login has its own cookie, so that people
+/// can open several links before they log in.
 const LOGIN_COOKIE_PREFIX: &str = "login-";
 
-/// Most bytes of these cookies in a request. Servers and proxies limit its header.
+/// The maximum total size of these cookies. Servers and proxies limit the size of request headers.
 const MAX_LOGIN_COOKIE_BYTES: usize = 6_000;
 
 /// Tolerated difference between the provider's clock and ours.
 const CLOCK_LEEWAY: SignedDuration = SignedDuration::from_secs(30);
 
-/// Longest time for a login, in seconds.
 const LOGIN_TIMEOUT_SECS: u64 = 600;
 
-/// Longest way back after a login, in bytes. It stands in the login's cookie, where each byte can
-/// take three of the 4,096 (RFC 6265 section 6.1).
+/// The maximum length of the path to return to after a login. It is stored in the login's cookie,
+/// where each byte can take three of the 4,096 allowed (RFC 6265 section 6.1).
 const MAX_RETURN_PATH_BYTES: usize = 1_300;
 
 /// How people sign in.
@@ -57,7 +56,7 @@ pub enum LoginMethod {
     OidcProvider(Box<OidcProvider>),
     /// With a passkey that an invitation has registered.
     Passkeys(Box<Passkeys>),
-    /// By a link that `dev` prints.
+    /// With a link that `dev` prints.
     OneTimeLink(OneTimeLink),
 }
 
@@ -70,7 +69,7 @@ pub struct OneTimeLink {
 }
 
 impl OneTimeLink {
-    /// Makes a link for the holder of a token, and returns its path.
+    /// Creates a link for the holder of a token, and returns its path.
     pub fn new(token: String, ttl: Duration) -> (Self, String) {
         let key = new_key();
         let path = format!("/open?key={key}");
@@ -80,7 +79,7 @@ impl OneTimeLink {
         )
     }
 
-    /// Whether the key is right. It is right once.
+    /// Whether the key is correct. A key works only once.
     fn take(&self, key: &str) -> bool {
         let mut known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
         let is_right = *known == Some(key_hash(key)) && Instant::now() < self.deadline;
@@ -91,13 +90,13 @@ impl OneTimeLink {
     }
 }
 
-/// A login that has begun, in the browser's cookie.
+/// A login in progress, stored in the browser's cookie.
 struct PendingLogin<'a> {
     state: &'a str,
     /// The verifier, or the port of a terminal that has it, and the challenge.
     verifier: &'a str,
     time: Timestamp,
-    /// The page to show then.
+    /// The page to show after the login.
     next: &'a str,
 }
 
@@ -110,7 +109,7 @@ impl<'a> PendingLogin<'a> {
     }
 }
 
-/// Starts the verifier's part of the cookie if a terminal has the verifier.
+/// The prefix of the verifier field in the cookie if a terminal holds the verifier.
 const TERMINAL_PREFIX: &str = "port-";
 
 #[derive(Template)]
@@ -182,7 +181,7 @@ impl Inbox {
         Ok(redirect_with_cookies(url.as_str(), &cookies))
     }
 
-    /// Deletes the cookies of the oldest logins, so that the others have at most so many bytes.
+    /// Deletes the cookies of the oldest logins, until the rest fit into `bytes`.
     fn evict_old_logins(&self, headers: &HeaderMap, mut bytes: usize) -> Vec<String> {
         let mut logins = self.cookies(headers, LOGIN_COOKIE_PREFIX);
         logins.sort_by_key(|(_, login)| {
@@ -233,7 +232,7 @@ struct TerminalPage {
     letters: String,
 }
 
-/// The provider leads people back here.
+/// The provider redirects people here after they log in.
 pub(in crate::inbox) async fn callback(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
@@ -281,7 +280,7 @@ pub(in crate::inbox) async fn callback(
     let access = inbox.service.access.borrow().clone();
     let logged_in =
         provider.redeem(code, pending.verifier, &access).await.map_err(login_problem)?;
-    // The provider may have led back somebody who logged in there long ago.
+    // The provider may have redirected a user whose login there is old.
     let is_fresh =
         logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
     let mut response =
@@ -312,7 +311,7 @@ pub(in crate::inbox) async fn issue_terminal_token(
     }
 }
 
-/// Signs in by the link that `dev` has printed.
+/// Signs in with the link that `dev` has printed.
 pub(in crate::inbox) async fn open_link(
     State(inbox): State<Arc<Inbox>>,
     headers: HeaderMap,
@@ -350,8 +349,8 @@ pub(in crate::inbox) async fn logout(
 }
 
 impl Inbox {
-    /// Begins a session with a new key, and shows a page. `is_fresh`: the person has logged in for
-    /// this page.
+    /// Starts a session with a new key, and redirects to a page. `is_fresh` means that the person
+    /// has just logged in for this page.
     pub(in crate::inbox) async fn sign_in(
         &self,
         identity: Identity,
@@ -365,7 +364,7 @@ impl Inbox {
         let caller = access.signed_in(identity.clone(), Timestamp::now());
         let Identity { principal, groups, alias, may_approve, login_time, no_groups, .. } =
             identity;
-        // The page of an approval may be for them all the same.
+        // Even without a role, they may be allowed to see an approval's page.
         let lacks_role = caller.is_ok_and(|caller| !caller.has_any_role());
         if lacks_role && !next.starts_with("/approvals/") {
             tracing::info!(%principal, groups = groups.len(), no_groups, "no role on the inbox page");
@@ -401,8 +400,7 @@ impl Inbox {
     }
 }
 
-/// A path of this page that the login can remember. Others could lead people from the login to
-/// another site.
+/// A local path that is safe to return to after the login. Anything else could be an open redirect.
 pub(in crate::inbox) fn local_path(next: &str) -> &str {
     let is_local = next.len() <= MAX_RETURN_PATH_BYTES
         && next.starts_with('/')
@@ -412,7 +410,7 @@ pub(in crate::inbox) fn local_path(next: &str) -> &str {
 }
 
 fn login_problem(failure: LoginError) -> Problem {
-    // At `debug`, because anybody can cause it.
+    // At `debug`, because anyone can cause it.
     tracing::debug!(%failure, "a login failed");
     Problem::new(StatusCode::BAD_GATEWAY, "Sign-in failed", format!("{failure}."))
 }

@@ -32,20 +32,19 @@ use crate::{
     telemetry::outage::Outage,
 };
 
-/// How long the provider's addresses are kept.
+/// How long the provider's metadata is cached.
 const DISCOVERY_TTL: Duration = Duration::from_hours(1);
 
-/// How long nobody asks for them again after a failure.
+/// How long to wait before retrying a failed discovery.
 const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Codes that are redeemed at once. Anybody can send a code.
+/// How many codes are redeemed concurrently. Anyone can submit a code.
 const MAX_CONCURRENT_EXCHANGES: usize = 8;
 
-/// The oldest login that a provider may count as a new one, in seconds. With 0, some ask for the
-/// password again and again.
+/// The maximum age of a login that a provider may treat as fresh. With 0, some providers prompt for
+/// the password in a loop.
 const MAX_LOGIN_AGE_SECS: &str = "10";
 
-/// Largest response of a provider.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// An OpenID provider at which the page is a client.
@@ -57,10 +56,10 @@ pub struct OidcProvider {
     client_id: String,
     secret_file: Option<PathBuf>,
     scopes: String,
-    /// The page's address to which the provider leads people back.
+    /// The URL to which the provider redirects after a login.
     redirect_uri: RedirectUrl,
     client: Client,
-    /// The last answer, or the failure. Everybody waits for the same one.
+    /// The last discovery result or error. Concurrent logins share one request.
     endpoints: Mutex<Option<(Instant, Result<ProviderMetadata, LoginError>)>>,
     codes: Semaphore,
     outage: Outage,
@@ -68,7 +67,7 @@ pub struct OidcProvider {
     secret_outage: Outage,
 }
 
-/// The provider's addresses (OpenID Connect Discovery 1.0, section 3).
+/// The provider's endpoints (OpenID Connect Discovery 1.0, section 3).
 #[derive(Clone, Deserialize)]
 struct ProviderMetadata {
     issuer: String,
@@ -79,7 +78,7 @@ struct ProviderMetadata {
     claims_parameter_supported: bool,
 }
 
-/// Somebody who has logged in.
+/// The result of a successful login.
 pub(in crate::inbox) struct LoggedIn {
     pub(in crate::inbox) identity: Identity,
     /// The ID token, for a terminal.
@@ -101,8 +100,8 @@ pub enum LoginError {
     Code,
 }
 
-/// The challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login: both are
-/// for this login only.
+/// The PKCE challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login,
+/// because both are unique to it.
 ///
 /// `oauth2` has this function too, but it panics if the verifier has the wrong length, and here the
 /// verifier is untrusted input.
@@ -129,7 +128,7 @@ impl OidcProvider {
         })
     }
 
-    /// The address at which a person logs in. With `force_login`, they must do so even if they are
+    /// The URL at which a person logs in. With `force_login`, they must do so even if they are
     /// still logged in there.
     pub(super) async fn login_url(
         &self,
@@ -153,8 +152,8 @@ impl OidcProvider {
             .append_pair("code_challenge", challenge)
             .append_pair("code_challenge_method", "S256");
         if force_login {
-            // Either alone is ignored by some providers. With max_age, the ID token must have
-            // auth_time.
+            // Some providers ignore either parameter on its own. With max_age, the ID token must
+            // have auth_time.
             url.query_pairs_mut()
                 .append_pair("prompt", "login")
                 .append_pair("max_age", MAX_LOGIN_AGE_SECS);
@@ -186,7 +185,7 @@ impl OidcProvider {
             Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
                 self.secret_outage.refuses(refusal);
             }
-            // Anybody can bring a wrong code.
+            // Anyone can submit an invalid code.
             Err(_) => {}
         }
         let OidcTokens { id_token, access_token } = tokens?;
@@ -233,8 +232,8 @@ impl OidcProvider {
         })
     }
 
-    /// The code for a terminal, with proof that the person has pressed the link on our page. The
-    /// code alone is also in the browser's address, and so in logs.
+    /// The code for a terminal, with proof that the person has clicked the link on our page. The
+    /// code alone is also in the browser's URL, and so in logs.
     pub(super) async fn sign_code(&self, code: &str) -> Result<String, LoginError> {
         let signature = hmac::sign(&self.signing_key().await?, &signing_input(code));
         Ok(format!("{code}.{}", URL_SAFE_NO_PAD.encode(signature)))
@@ -249,7 +248,7 @@ impl OidcProvider {
         Ok(code)
     }
 
-    /// Without a client secret, anybody can redeem a code at the provider, and the signature
+    /// Without a client secret, anyone can redeem a code at the provider, and the signature
     /// protects nothing.
     async fn signing_key(&self) -> Result<hmac::Key, LoginError> {
         let secret = self.secret().await?.unwrap_or_default();
@@ -322,7 +321,7 @@ impl OidcProvider {
     }
 
     fn invalid_json(&self, error: &serde_json::Error) -> LoginError {
-        // The error of serde_json can quote the text, which may hold a token.
+        // serde_json's error can quote the input, which may hold a token.
         let why = format!("something unexpected at column {}", error.column());
         LoginError::Refused(self.name.clone(), why)
     }
@@ -352,7 +351,7 @@ async fn body(mut response: Response) -> reqwest::Result<Vec<u8>> {
     while let Some(chunk) = response.chunk().await? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > MAX_RESPONSE_BYTES {
-            // Too long to be JSON that we know.
+            // Too long to be a valid response.
             bytes.truncate(MAX_RESPONSE_BYTES);
             break;
         }

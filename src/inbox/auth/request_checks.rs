@@ -1,5 +1,5 @@
-//! The checks of every request. The page answers only to its own host name and takes no forms from
-//! other sites. Its headers forbid browsers everything that it does not need.
+//! The checks on every request. The page responds only on its own host name and rejects cross-site
+//! forms. Its security headers disable every browser feature that it does not need.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,10 +19,10 @@ use crate::{
     inbox::{Inbox, form::MAX_FORM_BYTES, pages::resubmit::preserve_form, view::layout::Problem},
 };
 
-/// Longest time for a page, with the body of its request.
+/// The timeout for a page, including reading the request body.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// No scripts, styles or frames of others, and no inline ones: a requester's words could hold some.
+/// No third-party or inline scripts, styles or frames, because requester input could contain them.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
     manifest-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
@@ -32,7 +32,7 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
     (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
     // With `no-referrer`, browsers hide the origin of our own forms, too.
     (header::REFERRER_POLICY, HeaderValue::from_static("same-origin")),
-    // A site that has opened a page here cannot replace it under the reader's finger.
+    // A site that has opened one of our pages cannot navigate it away just as the user clicks.
     (
         HeaderName::from_static("cross-origin-opener-policy"),
         HeaderValue::from_static("same-origin"),
@@ -40,8 +40,8 @@ const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
     (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
 ];
 
-/// Limits the time of all requests, and the pages that are made at once. Forms arrive slowly, and
-/// logins wait for the provider, so they do not count.
+/// Applies a timeout to all requests, and limits how many pages render concurrently. Forms arrive
+/// slowly and logins wait for the provider, so they don't count towards that limit.
 pub(in crate::inbox) fn with_limits(
     pages: Router<Arc<Inbox>>,
     others: Router<Arc<Inbox>>,
@@ -59,7 +59,7 @@ async fn limit_concurrency(
     request: Request,
     next: Next,
 ) -> Response {
-    // Never closed.
+    // The semaphore is never closed.
     let _permit = inbox.pages.acquire().await;
     next.run(request).await
 }
@@ -88,7 +88,7 @@ pub(in crate::inbox) fn with_security_checks(
     )
 }
 
-/// The values of `Host` to which the page answers.
+/// The accepted values of `Host`.
 struct AllowedHosts(Vec<String>);
 
 impl AllowedHosts {
@@ -96,7 +96,7 @@ impl AllowedHosts {
         let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
         let mut hosts = vec![url.host_str().unwrap_or_default()];
         if url.scheme() == "http" {
-            // This machine, by its usual names.
+            // The usual names of the loopback interface.
             hosts.extend(["127.0.0.1", "localhost", "[::1]"]);
         }
         Self(hosts.into_iter().map(|host| format!("{host}{port}")).collect())
@@ -108,8 +108,8 @@ impl AllowedHosts {
     }
 }
 
-/// Refuses requests for other hosts. A website could point a name of its own at this machine, and
-/// read the page by it.
+/// Refuses requests for other hosts. Otherwise a website could point its own name at this machine
+/// and read the page (DNS rebinding).
 async fn check_host(
     State(allowed): State<Arc<AllowedHosts>>,
     request: Request,

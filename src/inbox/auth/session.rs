@@ -1,8 +1,8 @@
-//! The person in front of the browser.
+//! The signed-in user and their session.
 //!
 //! The browser has a random key in a cookie, and the database has its hash, with the principal of
-//! the login. Rights come from the policy in force at each request. So a session ends when a reload
-//! takes the person's last role.
+//! the login. Rights come from the current policy at each request. So a session ends when a reload
+//! removes the person's last role.
 
 use std::sync::Arc;
 
@@ -42,9 +42,9 @@ use crate::{
     },
 };
 
-/// Somebody who is signed in, and the namespace that the page is about.
+/// A signed-in user, and the namespace that the page shows.
 pub(in crate::inbox) struct CurrentUser {
-    /// The person, with the rights of now.
+    /// The person, with their current rights.
     pub(in crate::inbox) caller: Caller,
     pub(in crate::inbox) namespace: Namespace,
     /// The database's time, by which requests expire. The clock of this server may differ.
@@ -54,7 +54,7 @@ pub(in crate::inbox) struct CurrentUser {
     /// Whether a script fetches the page to update it.
     pub(in crate::inbox) is_refresh: bool,
     session: Session,
-    /// What is stopped in any organisation, as far as the person may know.
+    /// The stops in all namespaces that the person may see.
     stops: Vec<proto::Stop>,
 }
 
@@ -94,7 +94,7 @@ impl CurrentUser {
         }
     }
 
-    /// The page for an error of a call.
+    /// The error page for a failed call.
     pub(in crate::inbox) fn problem(&self, error: &Error) -> Problem {
         let (status, title) = match error {
             Error::ApprovalNotFound => (StatusCode::NOT_FOUND, "Request not found"),
@@ -118,7 +118,7 @@ impl CurrentUser {
         Problem { layout: Box::new(self.layout(title, "")), status, text, next }
     }
 
-    /// The name that the person knows.
+    /// The name to display for the person.
     pub(in crate::inbox) fn name(&self) -> &str {
         let alias = self.caller.alias.as_ref().map(Alias::as_str);
         alias.unwrap_or_else(|| self.caller.principal.subject())
@@ -129,13 +129,13 @@ impl CurrentUser {
         self.session.passkey.is_some()
     }
 
-    /// The person, as far as a decision on these approvals is concerned. A login counts for the
-    /// page from which it was made, and for no other.
+    /// The caller for a decision on these approvals. A fresh login counts only for the page from
+    /// which it was started.
     pub(in crate::inbox) fn deciding_on(&self, ids: &[Uuid]) -> Caller {
         self.logged_in_for(|page| is_page_of(page, &self.namespace, ids))
     }
 
-    /// The same for a change of the stops.
+    /// Like `deciding_on`, for resuming stops.
     pub(in crate::inbox) fn lifting_stops(&self) -> Caller {
         self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
     }
@@ -147,7 +147,7 @@ impl CurrentUser {
     }
 }
 
-/// Somebody who is signed in, also without any role.
+/// A signed-in user, who may have no role.
 pub(in crate::inbox) struct SignedIn(pub(in crate::inbox) CurrentUser);
 
 impl FromRequestParts<Arc<Inbox>> for SignedIn {
@@ -174,7 +174,7 @@ impl CurrentUser {
     ) -> Result<Self, Response> {
         let failed = |failure| database_problem(failure).into_response();
         let key = inbox.cookie(&parts.headers, SESSION_COOKIE).map(key_hash);
-        // A page that refreshes itself does not show that somebody is there.
+        // An automatic refresh does not count as user activity.
         let is_use = is_navigation(parts);
         let session = match key {
             Some(key) => inbox.session(&key, is_use).await.map_err(failed)?,
@@ -187,7 +187,7 @@ impl CurrentUser {
         let caller = match access.signed_in(identity(&session), now) {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
-                // The rights may come back, but the session does not.
+                // The session stays deleted even if the rights are restored.
                 inbox.sessions.end_session(&key).await.map_err(failed)?;
                 return Err(match caller {
                     Ok(_) => no_role(&session.principal, None).into_response(),
@@ -200,7 +200,7 @@ impl CurrentUser {
             let text = format!("The namespace {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
-        // Without the database, the page itself says what is wrong.
+        // If the database is down, the page itself reports the error.
         let stops = inbox.service.stops.in_force().await.unwrap_or_default();
         let seen = inbox.service.visible_stops(&caller.calling(Rpc::ListStops), &stops).await;
         Ok(Self {
@@ -215,8 +215,8 @@ impl CurrentUser {
     }
 }
 
-/// Whether a page is that of an approval, or the summary page of some approvals and maybe others.
-/// The whole address counts, because other ids can stand in it where they mean nothing.
+/// Whether `page` is the page of an approval, or a summary page that includes these approvals. The
+/// whole URL is compared, because ids can also appear in places where they have no effect.
 fn is_page_of(page: &str, namespace: &Namespace, ids: &[Uuid]) -> bool {
     let (_, query) = page.split_once('?').unwrap_or_default();
     let selected = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "approval");
@@ -233,14 +233,14 @@ fn identity(session: &Session) -> Identity {
     Identity { groups, alias, may_approve, login_time, ..Identity::new(principal, expires) }
 }
 
-/// The page for a failure of the database.
+/// The error page for a database failure.
 pub(in crate::inbox) fn database_problem(failure: StoreError) -> Problem {
     let text = grpc_status::message(&failure.into());
     let next = ("Back to inbox", "/".to_owned());
     Problem { next, ..Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Something went wrong", text) }
 }
 
-/// The page for somebody whom the policy gives no role. `no_groups`: why the login names no groups.
+/// The error page for a user without a role. `no_groups` says why the login has no groups.
 pub(in crate::inbox) fn no_role(principal: &Principal, no_groups: Option<&str>) -> Problem {
     let no_groups = no_groups.map(|why| format!(" Your sign-in has no groups: {why}."));
     let text = format!(
@@ -251,12 +251,13 @@ pub(in crate::inbox) fn no_role(principal: &Principal, no_groups: Option<&str>) 
     Problem { next, ..Problem::new(StatusCode::FORBIDDEN, "You don't have access", text) }
 }
 
-/// Whether a person follows a link or sends a form, as far as the browser tells (Fetch Metadata).
+/// Whether a person follows a link or sends a form, according to the browser's Fetch Metadata
+/// headers.
 fn is_navigation(parts: &Parts) -> bool {
     parts.headers.get("sec-fetch-mode").is_none_or(|mode| mode == "navigate")
 }
 
-/// Pages lead to the login and back. Forms that change something, and scripts, get an error.
+/// Pages redirect to the login and back. Forms that change something, and scripts, get an error.
 fn sign_in_first(parts: &Parts) -> Response {
     // For a form, `resubmit` knows the page.
     let back = match parts.method {
@@ -265,8 +266,8 @@ fn sign_in_first(parts: &Parts) -> Response {
     };
     let login = login_path(back.unwrap_or("/"));
     if parts.method == Method::GET && is_navigation(parts) {
-        // No redirect: the page's policy forbids those that lead from a form, such as the one that
-        // selects requests, to another site.
+        // Not a redirect, because the content security policy blocks redirects to another site
+        // after a form, such as the one that selects requests.
         let refresh = [(header::REFRESH, format!("0;url={login}"))];
         let next = ("Sign in", login);
         let page = Problem { next, ..Problem::new(StatusCode::OK, "Sign in first", "") };
@@ -278,13 +279,13 @@ fn sign_in_first(parts: &Parts) -> Response {
         .into_response()
 }
 
-/// The link that signs somebody in and leads to a page.
+/// The sign-in link that returns to `back` afterwards.
 pub(in crate::inbox) fn login_path(back: &str) -> String {
     let query = form_urlencoded::Serializer::new(String::new()).append_pair("next", back).finish();
     format!("/login?{query}")
 }
 
-/// The same, where a decision needs another login.
+/// Like `login_path`, for a decision that needs a fresh login.
 pub(in crate::inbox) fn login_again_path(back: &str) -> String {
     format!("{}&again=1", login_path(back))
 }
@@ -297,14 +298,14 @@ pub(super) fn new_key() -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The hash by which the database knows a key.
+/// The hash under which the database stores a key.
 pub(super) fn key_hash(key: &str) -> KeyHash {
     Sha256::digest(key).into()
 }
 
 impl Inbox {
-    /// The session of a key, and the database's time. Where people sign in with passkeys, no other
-    /// session counts, and the other way round.
+    /// The session of a key, and the database's time. Passkey sessions are valid only if the page
+    /// uses passkeys, and other sessions only if it does not.
     pub(super) async fn session(
         &self,
         key: &KeyHash,
@@ -334,7 +335,7 @@ impl Inbox {
         cookies.into_iter().find(|(rest, _)| rest.is_empty()).map(|(_, value)| value)
     }
 
-    /// The cookies whose names begin so: the rest of the name, and the value.
+    /// The cookies whose names have a prefix, as pairs of the rest of the name and the value.
     pub(in crate::inbox) fn cookies<'a>(
         &self,
         headers: &'a HeaderMap,
@@ -350,7 +351,7 @@ impl Inbox {
             .collect()
     }
 
-    /// The header that sets a cookie for some seconds; 0 deletes it. Scripts cannot read it. Other
+    /// The header that sets a cookie for `seconds`; 0 deletes it. Scripts cannot read it. Other
     /// sites cannot use it, except to link here.
     pub(super) fn set_cookie(&self, name: &str, value: &str, seconds: u64) -> String {
         Cookie::build((self.cookie_name(name), value))

@@ -1,4 +1,5 @@
-//! The page of one approval: one question, everything that bears on it, and the two answers.
+//! The page of one approval: the request, everything relevant to it, and the approve and deny
+//! buttons.
 
 use std::sync::Arc;
 
@@ -31,20 +32,21 @@ struct ApprovalPage {
     layout: Layout,
     card: Card,
     details: OperationDetails,
-    /// Why the last decision was not recorded. Empty: it was, or there was none.
+    /// Why the last decision was not recorded. Empty if it was, or if there was none.
     notice: String,
     /// What the person typed before.
     reason: String,
     /// The link that logs the person in again for this decision.
     login: String,
     changes: String,
-    /// The link to the receipt. Empty: there is none for this person.
+    /// The link to the receipt. Empty if there is none for this person.
     receipt: String,
     /// The list beside the request. A refresh leaves it as it is, so that no row moves.
     queue: Queue,
 }
 
-/// The page for the person who wants the operation, and has no role that shows approvals.
+/// The page for the person on whose behalf the operation was requested, if they have no role that
+/// shows approvals.
 #[derive(Template)]
 #[template(path = "for_you.html")]
 struct BeneficiaryPage {

@@ -40,11 +40,11 @@ use crate::{
 struct SelectedApproval {
     id: Uuid,
     hash: String,
-    /// The run that the page showed. Empty: none.
+    /// The run that the page showed. Empty if there is none.
     last_run_id: String,
 }
 
-/// The decisions of a form that are in flight at once, and so can share a commit.
+/// How many decisions of a form run concurrently, and so can share a commit.
 const MAX_CONCURRENT_DECISIONS: usize = 16;
 
 /// The result of one of several decisions.
@@ -53,7 +53,7 @@ struct DecisionOutcome {
     title: String,
     /// The state afterwards.
     state: &'static str,
-    /// Why it was not recorded. Empty: it was.
+    /// Why it was not recorded. Empty if it was.
     refusal: String,
 }
 
@@ -114,14 +114,14 @@ pub(in crate::inbox) async fn decide(
             approval::render_page(&inbox, &user, *id, refusal(&user, error), reason.to_owned())
                 .await
         }
-        // A reload of the page must not decide again.
+        // Redirect, so that reloading the page does not resubmit the decision.
         ([_], _) => Ok(redirect(&page)),
         _ => Ok(outcomes(&inbox, &user, &ids, results).await),
     };
     response.map_err(|problem| after_decisions(&user, problem))
 }
 
-/// The page of the approvals again, with the reason why nothing was decided.
+/// Renders the page of the approvals again, with the reason why nothing was decided.
 async fn not_decided(
     inbox: &Inbox,
     user: &CurrentUser,
@@ -144,8 +144,8 @@ async fn not_decided(
     }
 }
 
-/// The page for a problem that came after the decisions. A failure of the database says nothing
-/// about them.
+/// The page for an error that occurred after the decisions. A database failure at this point says
+/// nothing about whether they were recorded.
 fn after_decisions(user: &CurrentUser, problem: Problem) -> Problem {
     if problem.status != StatusCode::SERVICE_UNAVAILABLE {
         return problem;
@@ -186,7 +186,7 @@ fn selected(form: &FormFields, field: &str) -> Option<Vec<SelectedApproval>> {
     let selected = form.all(field).map(|one| {
         let (id, hash) = one.split_once(' ')?;
         let (hash, last_run_id) = hash.split_once(' ').unwrap_or((hash, ""));
-        // Decide accepts a call without a hash. The page always knows what it has shown.
+        // Decide accepts a call without a hash. The page always knows what it displayed.
         let hash = Some(hash.to_owned()).filter(|hash| !hash.is_empty())?;
         Some(SelectedApproval {
             id: Uuid::try_parse(id).ok()?,

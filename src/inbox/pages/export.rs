@@ -1,4 +1,4 @@
-//! The history as a CSV download. A page of rows is read only when the browser has taken the
+//! The history as a CSV download. A page of rows is read only when the browser has received the
 //! previous one, so memory does not grow with the export.
 
 use std::{io, sync::Arc};
@@ -61,7 +61,7 @@ pub(in crate::inbox) async fn download(
     })?;
     let (caller, namespace) = (user.caller.calling(Rpc::ListApprovals), user.namespace.clone());
     let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
-    // Before the response starts, so that a refusal gets its page.
+    // Before the response starts, so that a refusal can be shown as an error page.
     let rows = export.page().await.map_err(problem)?;
     let header_line = export::header().map_err(|why| problem(Error::internal(why)))?;
     let first = [BYTE_ORDER_MARK.as_bytes(), &header_line, &rows].concat();
@@ -77,7 +77,7 @@ pub(in crate::inbox) async fn download(
 }
 
 impl Export {
-    /// The lines of the next page, under the rights in force now.
+    /// The lines of the next page, under the current rights.
     async fn page(&mut self) -> Result<Vec<u8>, Error> {
         let Self { inbox, caller, namespace, search, before, .. } = &*self;
         let service = &inbox.service;

@@ -23,8 +23,8 @@ use crate::inbox::{
 };
 use crate::proto::convert;
 
-/// Most characters of parameters on one line, and in the list of common ones. A request with more
-/// is flagged, because the page does not show what it does.
+/// The maximum number of characters of parameters on one line, and in the list of common ones. A
+/// request with more is flagged, because the page does not show what it does.
 const MAX_LINE_CHARS: usize = 160;
 const MAX_COMMON_CHARS: usize = 1_000;
 
@@ -39,7 +39,7 @@ pub(super) struct Links {
 
 struct RequestLine {
     card: Card,
-    /// What neither its title nor the common parameters say.
+    /// The parameters that are in neither its title nor the common parameters.
     fields: Vec<(String, String)>,
 }
 
@@ -49,7 +49,7 @@ struct GroupPage {
     layout: Layout,
     links: Links,
     heading: Html,
-    /// The parameters of most requests.
+    /// The parameters that most requests share.
     common: Fields,
     /// The reason of all requests. Empty if they differ.
     reason: String,

@@ -64,7 +64,7 @@ enum HistoryRow {
 struct HistoryPage {
     layout: Layout,
     namespace: String,
-    /// Whether the person can choose an organisation.
+    /// Whether the person can choose a namespace.
     has_namespaces: bool,
     words: String,
     /// Whether a filter other than the words is set.
@@ -74,7 +74,7 @@ struct HistoryPage {
     retention_warning: Option<String>,
     states: Vec<Choice>,
     filters: Filters,
-    /// How far back this page was searched, if that took too long to fill it.
+    /// How far back the search got, if it stopped before the page was full.
     searched: Option<ProtoTimestamp>,
     /// The link to older approvals, if there may be more.
     older: Option<String>,
@@ -106,7 +106,7 @@ pub(in crate::inbox) struct Filters {
 }
 
 impl Filters {
-    /// As a query has set them.
+    /// The filters that a query sets.
     pub(in crate::inbox) fn new(query: &FormFields, policy: &Policy) -> Self {
         Self {
             actions: choices(query, "action", policy.actions().keys().map(Action::as_str)),
@@ -188,7 +188,7 @@ pub(super) fn search_by_state(
     Ok((ApprovalQuery { budget_uses, ..search }, before))
 }
 
-/// The filter of a query for approvals in some states, and the id before which the list begins.
+/// Parses a query into a filter for approvals in `states`, and the id before which the list starts.
 pub(in crate::inbox) fn search(
     query: &FormFields,
     states: Vec<ApprovalState>,
@@ -238,7 +238,7 @@ fn midnight(day: &str, days_later: i8) -> Option<Timestamp> {
     Some(day.to_zoned(TimeZone::UTC).ok()?.timestamp())
 }
 
-/// The time in an id.
+/// The timestamp in an id.
 fn time_of(id: Uuid) -> Option<ProtoTimestamp> {
     let (seconds, _) = id.get_timestamp()?.to_unix();
     Some(ProtoTimestamp { seconds: seconds.cast_signed(), nanos: 0 })

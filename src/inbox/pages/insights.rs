@@ -25,7 +25,7 @@ use crate::{
     proto::{convert::timestamp, links::link},
 };
 
-/// The periods with a link of their own, in days up to today.
+/// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
 
 #[derive(Template)]

@@ -43,7 +43,8 @@ struct InvitationPage<'a> {
     name: &'a str,
 }
 
-/// The page of an invitation's link. It changes nothing, because chat programs fetch links.
+/// The page of an invitation's link. It changes nothing, because chat apps fetch links for
+/// previews.
 pub(in crate::inbox) async fn invitation(
     State(inbox): State<Arc<Inbox>>,
     Path(id): Path<String>,
@@ -78,8 +79,8 @@ pub(in crate::inbox) async fn register(
     inbox.sign_in(identity(record.principal), Some(record.id), "/", false, &headers).await
 }
 
-/// The invitation of a form. A name without a role gets no passkey, which would come to life if the
-/// name were given to somebody else later.
+/// The invitation of a form. A name without a role gets no passkey, because it would become usable
+/// if the name were later given to someone else.
 async fn check_invitation<'a>(
     inbox: &Inbox,
     form: &'a FormFields,

@@ -1,5 +1,5 @@
 //! The list of pending requests. Those that the person can decide come first. It changes only when
-//! the reader says so: a row that moved under a finger would be another decision.
+//! the user asks, because a row that moves just before a tap could cause the wrong decision.
 
 use std::sync::Arc;
 
@@ -38,14 +38,14 @@ const FILTER_FIELDS: [&str; 8] =
 #[template(path = "waiting.html")]
 struct PendingListPage {
     layout: Layout,
-    /// What the reader searches for.
+    /// The search terms.
     words: String,
     filters: Filters,
-    /// Whether there is a search, so that the list may lack something.
+    /// Whether any search or filter is active, so the list may be incomplete.
     is_filtered: bool,
-    /// Whether it has more than words.
+    /// Whether there are filters other than search terms.
     has_filters: bool,
-    /// This page.
+    /// The URL of this page.
     current_url: String,
     mine: Vec<ListRow>,
     others: Vec<ListRow>,
@@ -53,9 +53,9 @@ struct PendingListPage {
     can_select: bool,
     /// The link to older requests, if there are more.
     older: Option<String>,
-    /// Other organisations in which something is pending, with their lists.
+    /// Other namespaces in which something is pending, with their lists.
     other_namespaces: Vec<(String, String)>,
-    /// What open pages listen to, from the time of this list on.
+    /// The URL of the stream of changes since this list was read.
     changes: String,
 }
 
@@ -124,7 +124,7 @@ pub(in crate::inbox) async fn page(
     Ok(render(StatusCode::OK, &page))
 }
 
-/// Whether a request is of the requester that a query names, if it names one.
+/// Whether a request matches the query's requester filter, if there is one.
 fn is_of_requester(approval: &Approval, query: &FormFields) -> bool {
     let operation = &approval.request.operation;
     let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", |name| name.as_str());

@@ -1,4 +1,4 @@
-//! The receipt of an approval or a budget use, to download.
+//! Downloads the receipt of an approval or a budget use.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub(in crate::inbox) async fn download(
 }
 
 impl Inbox {
-    /// The receipt of an approval, if the person can see all that it names.
+    /// The receipt of an approval, if the person can see every workspace that it names.
     async fn receipt(&self, user: &CurrentUser, id: Uuid) -> Result<Option<Receipt>, Error> {
         let lister = user.caller.calling(Rpc::ListApprovals);
         // A use names no workspace but its own.

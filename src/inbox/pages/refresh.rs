@@ -1,5 +1,5 @@
-//! Tells open pages how much has changed, by server-sent events. The page then fetches itself
-//! again, or offers to do so. So nothing is shown here.
+//! Notifies open pages of the number of changes, through server-sent events. The page then reloads
+//! itself or offers to, so nothing is rendered here.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -19,16 +19,16 @@ use crate::{
     rpc::watch::{self, Watch},
 };
 
-/// Most open pages of one person that listen. Hidden pages do not.
+/// Hidden pages don't hold a stream.
 pub(in crate::inbox) const MAX_STREAMS_PER_PERSON: usize = 10;
 
 /// The shortest interval between two messages. Changes within it are reported together.
 const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A message that the browser ignores. It shows whether the browser is still there.
+/// A message that the browser ignores. It shows whether the browser is still connected.
 const KEEP_ALIVE_MESSAGE: &str = ":\n\n";
 
-/// The header with the last id that the browser has seen, when it connects again.
+/// The header with the last id that the browser has seen, when it reconnects.
 const LAST_EVENT_ID_HEADER: &str = "last-event-id";
 
 pub(in crate::inbox) async fn stream(

@@ -1,5 +1,5 @@
-//! A form that could not be handled comes back with all that the person wrote: the database was
-//! away, or the session had ended.
+//! Shows a failed form again with everything that the person typed, for example if the database was
+//! down or the session had expired.
 
 use std::sync::Arc;
 
@@ -33,14 +33,14 @@ struct ResubmitPage {
     text: String,
     /// The remedy.
     next: (&'static str, String),
-    /// Where the form goes.
+    /// The form's action path.
     path: String,
     /// All fields but the reason.
     fields: Vec<(String, String)>,
     reason: Option<String>,
 }
 
-/// Keeps the form of a request, and shows it again if need be.
+/// Buffers a request's form, and shows it again if the request can be retried.
 pub(in crate::inbox) async fn preserve_form(request: Request, next: Next) -> Response {
     if request.method() != Method::POST {
         return next.run(request).await;
@@ -68,7 +68,7 @@ pub(in crate::inbox) async fn preserve_form(request: Request, next: Next) -> Res
     render(status, &ResubmitPage { layout, text, next, path, fields, reason })
 }
 
-/// The page of the approvals in a form. A decision can need a login for this very page.
+/// The page of the approvals in a form. A decision can need a login for this exact page.
 fn page_of_form(form: &FormFields) -> String {
     let id = |one: &str| Uuid::try_parse(one.split(' ').next()?).ok();
     let ids: Vec<Uuid> = form.all("approval").filter_map(id).collect();

@@ -26,7 +26,7 @@ struct ReviewPage {
     layout: Layout,
     /// The requests that the person can decide.
     open: Vec<(Card, OperationDetails)>,
-    /// The others, which the decision leaves out.
+    /// The others, which the decision excludes.
     left_out: Vec<Card>,
     /// Whether the person must log in again first.
     must_log_in: bool,

@@ -1,5 +1,6 @@
-//! The pages that stop operations, and resume them. The first asks whom, where and why. The
-//! second repeats it, says what will end, and has the only button that stops.
+//! The pages that stop and resume operations. The first asks for the target, the workspace and the
+//! reason. The second repeats them, lists the approvals that will be closed, and has the only
+//! button that stops.
 
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ use crate::{
     proto::{grpc_status, links::link},
 };
 
-/// The field with the id of the stop that was just begun.
+/// The field with the id of the stop that was just created.
 const STOPPED_FIELD: &str = "stopped";
 
 /// The path of the second page.
@@ -44,23 +45,23 @@ struct StopPage {
     workspace: String,
     requester: String,
     reason: String,
-    /// The stops in force.
+    /// The active stops.
     stops: Vec<ResumeForm>,
-    /// Why nothing was changed. Empty: nobody has tried.
+    /// Why nothing was changed. Empty if no change was attempted.
     notice: String,
-    /// The effect of the stop that was just begun. Empty: none was.
+    /// The effect of the stop that was just created, if any.
     impact: String,
-    /// The link that logs the person in again. Empty: they can lift stops without it.
+    /// The link that logs the person in again. Empty if they can resume without it.
     login: String,
-    /// Whether lifting a stop opens the passkey prompt.
+    /// Whether resuming opens the passkey prompt.
     needs_passkey: bool,
 }
 
-/// The form that lifts a stop.
+/// The form that resumes a stop.
 struct ResumeForm {
     id: String,
     target: String,
-    /// What is still stopped then.
+    /// What remains stopped afterwards.
     remains: String,
     reason: String,
 }
@@ -76,14 +77,14 @@ struct ConfirmStopPage {
     target: String,
     /// Whether it is stopped already.
     is_stopped: bool,
-    /// What else it does; or why the person cannot press it.
+    /// The side effects of the stop, or why the person cannot press the button.
     effect: Result<String, String>,
-    /// The unused approvals and the requests that it ends.
+    /// The unused approvals and the requests that it closes.
     ending: Vec<ListRow>,
     notice: String,
 }
 
-/// The first page, and the stops in force.
+/// The first page, and the active stops.
 pub(in crate::inbox) async fn page(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
@@ -226,7 +227,7 @@ async fn render_confirmation(
         Ok(impact) => {
             let card = |one| Card::new(one, Buttons::Nothing(""), &caller.policy, user.now);
             ending = impact.open.iter().map(card).collect();
-            // Somebody has already agreed to these, so they are the greater surprise.
+            // Approved requests come first, because closing them is more surprising.
             ending.sort_by_key(|card| card.is_pending);
             Ok(display::reached(impact.ended, impact.warning))
         }

@@ -13,7 +13,7 @@ function localise(page) {
   }
 }
 
-// What the reader has chosen and typed, so that a new version of the page keeps it.
+// Saves what the user has selected and typed, so that it survives a refresh.
 function keep(main) {
   const checked = new Set([...main.querySelectorAll("input:checked")].map((input) => input.value));
   const typed = main.querySelector("textarea")?.value;
@@ -62,11 +62,12 @@ async function refresh() {
 }
 
 const { changes, waits } = document.querySelector("main").dataset;
-// The list changes only when the reader says so: a row that moved under a finger would be another decision.
+// The list changes only when the user asks, because a row that moves just before a tap could cause
+// the wrong decision.
 const isList = waits !== undefined;
 let source, after = changes, count = 0;
 
-// Says on the list how much has changed.
+// Shows the number of changes above the list.
 function announce(text) {
   const link = document.querySelector(".news a");
   if (!link) return;
@@ -98,9 +99,11 @@ function listen() {
     next.searchParams.set("after", lastEventId);
     after = next.href;
   };
-  // After a pause, something may have happened in between. The list goes on after the last change that it knows.
+  // Changes may have been missed while disconnected. The list resumes after the last change that it
+  // knows.
   source.onopen = isList ? () => announce() : refresh;
-  // The browser tries again after a lost connection, but not after an error of the server or a proxy.
+  // The browser reconnects after a lost connection, but not after an error response from the server
+  // or a proxy.
   source.onerror = ({ target }) => {
     if (target.readyState !== EventSource.CLOSED) return;
     if (isList) announce("Refresh");
@@ -172,7 +175,7 @@ if (currentRow) queue.scrollTop = currentRow.getBoundingClientRect().bottom - qu
 
 enhance();
 localise(document);
-// A page that shows the answer to a form cannot be fetched again.
+// A page that shows the response to a form cannot be fetched again.
 if (changes && !document.querySelector("[role=alert]")) {
   listen();
   document.addEventListener("visibilitychange", listen);
@@ -180,7 +183,7 @@ if (changes && !document.querySelector("[role=alert]")) {
     announce();
     document.addEventListener("click", load);
   } else {
-    // The time that is left.
+    // Keeps the remaining time up to date.
     setInterval(() => document.hidden || refresh(), 60_000);
   }
 }

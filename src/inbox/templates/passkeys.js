@@ -42,7 +42,8 @@ function report(form, text) {
 // Browsers allow one prompt at a time, so another tap replaces the open one.
 let openPrompt;
 
-// `isAutomatic`: nobody has pressed the button, so a browser that refuses the prompt is no error.
+// `isAutomatic`: nobody has pressed the button, so a browser that refuses the prompt is not an
+// error.
 async function submit(form, button, isAutomatic) {
   if (!window.PublicKeyCredential) return report(form, "This browser does not support passkeys. Open the link in your usual browser.");
   openPrompt?.abort();

@@ -17,7 +17,7 @@ pub(in crate::inbox) struct BudgetUseRow {
     pub(in crate::inbox) id: String,
     pub(in crate::inbox) heading: Html,
     pub(in crate::inbox) requester: Html,
-    /// When which budget allowed it, and the requester's reason.
+    /// Which budget allowed it and when, and the requester's reason.
     pub(in crate::inbox) line: Line,
     /// JSON with its invisible characters escaped.
     pub(in crate::inbox) context: String,

@@ -1,5 +1,5 @@
-//! What a person can do with an approval now, and why not more. The rules are those of the calls:
-//! this only asks them before the person does.
+//! What a person can do with an approval now, and why other actions are unavailable. This applies
+//! the same rules as the calls, only in advance.
 
 use approval_api::names::{Text, WorkspaceId};
 use approval_core::{
@@ -16,15 +16,15 @@ use crate::auth::{Caller, permissions::Rpc};
 pub(in crate::inbox) enum Buttons {
     /// Approve or deny.
     Decide,
-    /// Approve or deny, after another login.
+    /// Approve or deny, after a fresh login.
     Login,
-    /// Deny, and not approve.
+    /// Deny only. The string says why they cannot approve.
     Deny(&'static str),
-    /// The same, after another login.
+    /// Deny only, after a fresh login.
     LoginToDeny(&'static str),
     /// Change it, with a reason.
     Change(ApprovalChange),
-    /// The same, after another login.
+    /// Change it, after a fresh login.
     LoginToChange(ApprovalChange),
     /// Nothing, for this reason.
     Nothing(&'static str),
@@ -44,7 +44,7 @@ impl Buttons {
             scope.is_some_and(|scope| scope.covers(path))
         };
         let action = &approval.request.operation.action;
-        // Logins go by the clock of this server.
+        // Login times use this server's clock.
         let must_log_in = caller.confirm(action, Timestamp::now()).is_err();
         if approval.has_expired(now) {
             return Self::Nothing("This request has expired");

@@ -29,16 +29,17 @@ use crate::proto::{
     links::{group_page, page_of},
 };
 
-/// The time left of a request is marked if it is shorter.
+/// A request's remaining time is highlighted when it is below this.
 const EXPIRY_WARNING_THRESHOLD: SignedDuration = SignedDuration::from_mins(30);
 
-/// One approval for a page. All texts can be shown as they are, except the reasons of lines.
+/// One approval for a page. All strings are safe to display as they are, except the reasons in its
+/// lines.
 pub(in crate::inbox) struct Card {
     pub(in crate::inbox) id: String,
     pub(in crate::inbox) hash: String,
     /// The link to its page.
     pub(in crate::inbox) link: String,
-    /// The title alone, for windows and labels.
+    /// The plain title, for window titles and labels.
     pub(in crate::inbox) title: String,
     /// Whether the title names values of the context, such as a command.
     pub(in crate::inbox) title_has_values: bool,
@@ -47,21 +48,21 @@ pub(in crate::inbox) struct Card {
     /// What the action does, from the policy.
     pub(in crate::inbox) effect: String,
     pub(in crate::inbox) requester: Html,
-    /// The first reason. Empty: none.
+    /// The first reason. Empty if there is none.
     pub(in crate::inbox) reason: String,
     pub(in crate::inbox) reasons: Vec<String>,
     pub(in crate::inbox) request_time: ProtoTimestamp,
     pub(in crate::inbox) denials: String,
     pub(in crate::inbox) notices: Vec<Notice>,
     pub(in crate::inbox) is_stale: bool,
-    /// The id of the run that the notices show. Empty: none.
+    /// The id of the run that the notices show. Empty if there is none.
     pub(in crate::inbox) last_run_id: String,
     pub(in crate::inbox) identifiers: Vec<(&'static str, String)>,
     pub(in crate::inbox) approvals: Vec<Line>,
     pub(in crate::inbox) state: Line,
     /// The time that is left, while it is pending.
     pub(in crate::inbox) time_left: String,
-    /// The same if it is short, and otherwise empty.
+    /// The remaining time if it is short, otherwise empty.
     pub(in crate::inbox) expiry_warning: String,
     /// `5 min ago`.
     pub(in crate::inbox) age: String,
@@ -76,7 +77,7 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) context: Context,
     /// How long the approval can be used.
     pub(in crate::inbox) usable: String,
-    /// Why it cannot be approved, whoever tries. Empty if it can, or if nobody knows.
+    /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
     pub(in crate::inbox) obstacle: String,
     pub(in crate::inbox) is_pending: bool,
     /// The state's class in the stylesheet.
@@ -185,14 +186,14 @@ pub(in crate::inbox) fn summary(
 ) -> proto::Approval {
     let mut summary = convert::summary(approval, policy);
     if approval.has_expired(now) {
-        // The authority records it a little later.
+        // The server records the expiry slightly later.
         summary.set_state(ApprovalState::Expired);
         summary.close_time = summary.expire_time;
     }
     summary
 }
 
-/// Most requests on a summary page. Somebody has to read them all.
+/// The maximum number of requests on a summary page. The approver has to read them all.
 pub(in crate::inbox) const MAX_REVIEW_REQUESTS: usize = 20;
 
 /// The operation in full: where it is, and its parameters.
@@ -200,22 +201,23 @@ pub(in crate::inbox) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
     pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) parameters: Parameters,
-    /// The warning about highlighted lines. Empty: there are none.
+    /// The warning about highlighted lines. Empty if there are none.
     pub(in crate::inbox) highlights: String,
     pub(in crate::inbox) comparison: Option<Comparison>,
     /// The hosts whose addresses are links.
     pub(in crate::inbox) link_hosts: Vec<String>,
-    /// Whether there are receipts, and the person may see all workspaces that this one's names.
+    /// Whether there are receipts, and the person may see all workspaces that this approval's
+    /// receipt names.
     pub(in crate::inbox) has_receipt: bool,
     /// The workspaces whose names the person may know. None: all.
     pub(in crate::inbox) visible_workspaces: Option<Vec<WorkspaceId>>,
-    /// Whom the person can stop from here, each with the page that does it.
+    /// The requesters that the person can stop from here, each with the link to its stop page.
     pub(in crate::inbox) stops: Vec<(Html, String)>,
     /// See [`quorum::other_approvers`].
     pub(in crate::inbox) other_approvers: String,
     /// Whether its buttons open the passkey prompt.
     pub(in crate::inbox) needs_passkey: bool,
-    /// The result of an earlier approval for exactly the same, if that was used.
+    /// The result of an earlier approval for exactly the same operation, if it was used.
     pub(in crate::inbox) repeats: Option<Line>,
 }
 
@@ -225,7 +227,7 @@ impl OperationDetails {
         parameters::folded(&self.parameters)
     }
 
-    /// Whether a proxy asked about a request with a body that is too large or no text.
+    /// Whether a proxy asked about a request with a body that is too large or not text.
     pub(in crate::inbox) fn hides_a_body(&self) -> bool {
         let hashes = ["request.body_sha256", "request.arguments_sha256"];
         self.parameters.rows.iter().any(|row| hashes.contains(&&*row.name))

@@ -1,4 +1,5 @@
-//! Changes of an approval with a reason: when the page offers each, its form, and its call.
+//! Changes to an approval that need a reason: when the page offers each one, its form, and its
+//! call.
 
 use std::sync::Arc;
 
@@ -32,11 +33,11 @@ pub(in crate::inbox) enum ApprovalChange {
     Report,
 }
 
-/// The words of a change's form.
+/// The labels of a change's form.
 pub(in crate::inbox) struct ChangeForm {
-    /// Opens the form.
+    /// The label that expands the form.
     pub(in crate::inbox) summary: &'static str,
-    /// The effect. Empty: the summary says it all.
+    /// The effect. Empty if the summary says it all.
     pub(in crate::inbox) effect: &'static str,
     /// The label of the reason.
     pub(in crate::inbox) question: &'static str,
@@ -53,7 +54,7 @@ pub(in crate::inbox) struct Button {
 }
 
 impl ApprovalChange {
-    /// The change that applies to an approval, whatever the caller's roles.
+    /// The change that applies to an approval, regardless of the caller's roles.
     pub(in crate::inbox) fn of(
         approval: &Approval,
         caller: &Caller,
@@ -76,7 +77,7 @@ impl ApprovalChange {
         }
     }
 
-    /// Whether it gives a permission, and so needs the same confirmation as a decision.
+    /// Whether it grants a permission, and so needs the same confirmation as a decision.
     pub(super) fn needs_confirmation(self) -> bool {
         match self {
             Self::LiftDenial => true,
@@ -143,7 +144,7 @@ pub(in crate::inbox) async fn call(
     })
 }
 
-/// Whether the denial is in its cooldown, and the caller was not the one who asked.
+/// Whether the denial is in its cooldown, and the caller was not the requester.
 fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
     let command = Command::LiftDenial { approver: caller.actor(), reason: Text::empty() };
     let effect = apply(approval, &command, caller.policy.people(), now);

@@ -23,7 +23,7 @@ const TIME_TICKS: [(i64, &str); 9] = [
     (31_622_400, "1 year"),
 ];
 
-/// Most dates below a chart. More would overlap on a phone.
+/// The maximum number of dates below a chart. More would overlap on a phone.
 const MAX_DATE_LABELS: usize = 5;
 
 /// With more days, the marks of single days would merge.
@@ -31,7 +31,7 @@ const MAX_DAYS_WITH_LARGE_MARKS: usize = 45;
 
 #[derive(Debug, Default)]
 pub(in crate::inbox) struct Chart {
-    /// The text for people who cannot see it.
+    /// The alternative text for screen readers.
     pub(in crate::inbox) label: &'static str,
     pub(in crate::inbox) x_ticks: Vec<(f64, String)>,
     pub(in crate::inbox) y_ticks: Vec<(f64, String)>,

@@ -19,14 +19,14 @@ use crate::proto::links::link;
 pub(in crate::inbox) struct Layout {
     /// For the window's title.
     pub(in crate::inbox) title: String,
-    /// The person. Empty: nobody is signed in.
+    /// The person. Empty if nobody is signed in.
     pub(in crate::inbox) who: String,
-    /// The links, and which of them leads here.
+    /// The navigation links, and which of them is the current page.
     pub(in crate::inbox) waiting: String,
     pub(in crate::inbox) history: String,
     pub(in crate::inbox) insights: String,
     pub(in crate::inbox) current_path: &'static str,
-    /// The page that stops everything. Empty: the person cannot.
+    /// The page that stops everything. Empty if the person cannot.
     pub(in crate::inbox) stop: String,
     /// What is stopped.
     pub(in crate::inbox) stops: Vec<ActiveStop>,
@@ -65,7 +65,7 @@ pub(in crate::inbox) fn stop_target(
 ) -> String {
     let who = match requester {
         "" => "everything".to_owned(),
-        // A requester must not pass for a stop of everything.
+        // A requester named "everything" must not look like a stop of everything.
         _ if requester.eq_ignore_ascii_case("everything") => {
             format!("the requester {}", name(requester))
         }
@@ -75,7 +75,7 @@ pub(in crate::inbox) fn stop_target(
 }
 
 impl Layout {
-    /// The header for somebody who is signed in. `current_path` is a path of the header, or empty.
+    /// The header for a signed-in user. `current_path` is a path of the header, or empty.
     pub(in crate::inbox) fn new(
         title: String,
         current_path: &'static str,
@@ -97,12 +97,12 @@ impl Layout {
         }
     }
 
-    /// The header for somebody who is signed in and sees no lists.
+    /// The header for a signed-in user who may not see any list.
     pub(in crate::inbox) fn without_links(title: String, who: &str) -> Self {
         Self { title, who: who.to_owned(), ..Self::default() }
     }
 
-    /// The header for somebody who is not signed in.
+    /// The header for a signed-out visitor.
     pub(in crate::inbox) fn signed_out(title: impl Into<String>) -> Self {
         Self { title: title.into(), ..Self::default() }
     }
@@ -125,7 +125,7 @@ pub(in crate::inbox) fn render(status: StatusCode, page: &impl Template) -> Resp
     }
 }
 
-/// A page that says why another one cannot be shown.
+/// An error page that explains why the requested page cannot be shown.
 #[derive(Template)]
 #[template(path = "problem.html")]
 pub(in crate::inbox) struct Problem {
@@ -137,7 +137,7 @@ pub(in crate::inbox) struct Problem {
 }
 
 impl Problem {
-    /// A problem of somebody who is not signed in.
+    /// An error page for a signed-out visitor.
     pub(in crate::inbox) fn new(status: StatusCode, title: &str, text: impl Into<String>) -> Self {
         let next = ("Sign in", "/login".to_owned());
         Self { layout: Box::new(Layout::signed_out(title)), status, text: text.into(), next }
@@ -154,17 +154,17 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Stands in a response after which the same form may be sent again.
+/// Marks a response after which the same form may be resubmitted.
 /// [`resubmit`](crate::inbox::pages::resubmit) shows the form.
 #[derive(Clone)]
 pub(in crate::inbox) struct Retry(pub(in crate::inbox) Arc<Problem>);
 
-/// Leads the browser to another page after a form. The browser fetches it with GET.
+/// Redirects the browser to another page after a form. The browser fetches it with GET.
 pub(in crate::inbox) fn redirect(path: &str) -> Response {
     Redirect::to(path).into_response()
 }
 
-/// The same, and sets cookies.
+/// Like `redirect`, but also sets cookies.
 pub(in crate::inbox) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {
     let mut response = redirect(path);
     add_cookies(&mut response, cookies);
@@ -172,7 +172,7 @@ pub(in crate::inbox) fn redirect_with_cookies(path: &str, cookies: &[String]) ->
 }
 
 pub(in crate::inbox) fn add_cookies(response: &mut Response, cookies: &[String]) {
-    // A cookie of ours is plain ASCII.
+    // Our cookies are plain ASCII.
     let cookies = cookies.iter().filter_map(|cookie| cookie.parse().ok());
     for cookie in cookies {
         response.headers_mut().append(header::SET_COOKIE, cookie);

@@ -13,17 +13,18 @@ const MAX_UNFOLDED_CHARS: usize = 2_000;
 const HEAD_CHARS: usize = 500;
 const TAIL_CHARS: usize = 250;
 
-/// Most highlighted lines that the top of the page repeats.
+/// The maximum number of highlighted lines that the top of the page repeats.
 const MAX_EXCERPTS: usize = 5;
 
 /// The bytes that an excerpt keeps on each side of its match.
 const EXCERPT_MARGIN_BYTES: usize = 60;
 
-/// Stand around the emphasised part of a line until it is HTML. A line has no control characters.
+/// These mark the emphasised part of a line until it is converted to HTML. A line has no control
+/// characters.
 const EMPHASIS_START: char = '\u{1}';
 const EMPHASIS_END: char = '\u{2}';
 
-/// The text of a line. An address on one of the policy's hosts is a link.
+/// The text of a line. A URL on one of the policy's hosts is a link.
 pub(in crate::inbox) fn render(line: &Line, link_hosts: &[String]) -> Html {
     let html = match fold(line) {
         _ if is_link(&line.text, link_hosts) => {
@@ -88,7 +89,7 @@ pub(in crate::inbox) fn folded(parameters: &Parameters) -> Html {
     sentence(&parts.join(", "))
 }
 
-/// A long line in three parts, of which the second is folded. `None`: it is shown in full.
+/// A long line in three parts, of which the second is folded. `None` if it is shown in full.
 fn fold(line: &Line) -> Option<[&str; 3]> {
     let text = &line.text;
     if line.is_highlighted
@@ -120,7 +121,7 @@ fn to_html(text: &str) -> String {
     value(text).0.replace(EMPHASIS_START, "<mark>").replace(EMPHASIS_END, "</mark>")
 }
 
-/// Only an address that browsers would not change: what people read is what they open.
+/// Only URLs that browsers would not normalise become links, so people open exactly what they read.
 fn is_link(text: &str, link_hosts: &[String]) -> bool {
     let Some(url) = text.starts_with("https://").then(|| Url::parse(text).ok()).flatten() else {
         return false;

@@ -8,10 +8,10 @@ use super::{
     text::{self, Html, sentence},
 };
 
-/// Most requests that the row of a group names.
+/// The maximum number of requests that the row of a group names.
 const MAX_PREVIEWS: usize = 3;
 
-/// Most requests of a group that a page lists, and that one form decides.
+/// The maximum number of requests of a group that a page lists, and that one form decides.
 pub(in crate::inbox) const MAX_GROUP_LINES: usize = 250;
 
 pub(in crate::inbox) enum ListRow {

@@ -8,7 +8,7 @@ use approval_core::{
 
 use super::text;
 
-/// Most approvers that a page names.
+/// The maximum number of approvers that a page names.
 const MAX_NAMES: usize = 8;
 
 /// `1 of 2 approvals. Waiting for someone in security.` Empty if any one approver is enough.

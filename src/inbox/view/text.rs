@@ -1,6 +1,5 @@
-//! Texts of others within a page. Each has a direction of its own. So none moves the words around
-//! it, and two different names never look the same: the stylesheet marks those that run from right
-//! to left.
+//! Untrusted text within a page. Each piece is bidi-isolated, so it cannot reorder the words around
+//! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
 
 use approval_api::{
     display::subject,
@@ -11,7 +10,7 @@ use askama::filters::HtmlSafeOutput;
 /// HTML that was escaped here.
 pub(in crate::inbox) type Html = HtmlSafeOutput<String>;
 
-/// Stand around a name in a sentence (Unicode's isolates). A name cannot have them, because
+/// Unicode isolates that surround a name in a sentence. A name cannot contain them, because
 /// [`quoted`] escapes them.
 const ISOLATE_START: char = '\u{2068}';
 const ISOLATE_END: char = '\u{2069}';
@@ -21,7 +20,7 @@ pub(in crate::inbox) fn name(name: &str) -> String {
     isolated(&quoted(name))
 }
 
-/// A text for a [`sentence`], if it is already escaped.
+/// Isolates an already escaped string for a [`sentence`].
 pub(super) fn isolated(text: &str) -> String {
     match text {
         "" => String::new(),
@@ -29,7 +28,7 @@ pub(super) fn isolated(text: &str) -> String {
     }
 }
 
-/// A sentence of ours with the names of others.
+/// Renders one of our sentences that contains untrusted names.
 pub(in crate::inbox) fn sentence(text: &str) -> Html {
     let (mut html, mut is_isolated) = (String::with_capacity(text.len()), false);
     for c in text.chars() {
@@ -51,7 +50,7 @@ pub(in crate::inbox) fn sentence(text: &str) -> Html {
     HtmlSafeOutput(html)
 }
 
-/// A name alone.
+/// Renders a name outside a sentence.
 pub(in crate::inbox) fn isolated_html(text: &str) -> Html {
     sentence(&isolated(text))
 }
@@ -79,7 +78,7 @@ pub(in crate::inbox) fn initial(name: &str) -> String {
 /// A value, which can have several lines. Each has its own direction.
 pub(in crate::inbox) fn value(text: &str) -> Html {
     let lines = text.split('\n');
-    // Plain English needs no mark-up, and makes most of the lines.
+    // ASCII lines need no markup, and are the most common.
     let lines = lines.map(|line| if line.is_ascii() { line.to_owned() } else { isolated(line) });
     sentence(&lines.collect::<Vec<_>>().join("\n"))
 }

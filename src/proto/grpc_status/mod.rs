@@ -31,8 +31,8 @@ pub fn to_status(error: Error) -> Status {
     Status::with_error_details(code(kind), message(&error), details)
 }
 
-/// The text of an error for clients. An internal error goes into the log, and clients get
-/// only the id of the trace, or a new id if there is none.
+/// The error message for clients. An internal error is logged, and clients get only the trace id,
+/// or a new id if there is no trace.
 pub(crate) fn message(error: &Error) -> String {
     let Error::Internal(fault) = error else { return error.to_string() };
     let trace_id = traces::id().unwrap_or_else(|| Uuid::new_v4().to_string());

@@ -269,7 +269,7 @@ fn unreachable_store_has_a_fixed_message() {
     );
 }
 
-// Both have one reason; the API tells them apart by these words.
+// Both errors have the same reason, so the API distinguishes them by these words.
 #[test]
 fn only_an_unknown_outcome_is_called_unknown() {
     for error in examples() {
@@ -278,7 +278,7 @@ fn only_an_unknown_outcome_is_called_unknown() {
     }
 }
 
-/// `docs/errors.md` has a row for each code and reason that there are, and for no other.
+/// `docs/errors.md` has exactly one row for each existing code and reason.
 #[test]
 fn error_documentation_matches_the_code() {
     let name = |code: Code| {

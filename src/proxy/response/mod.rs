@@ -1,5 +1,5 @@
 //! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, or JSON-RPC
-//! for the call of a tool.
+//! for a tool call.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -49,8 +49,8 @@ const RETRY_HEADERS: [&str; 6] = [
     "x-envoy-hedge-on-per-try-timeout",
 ];
 
-/// When to ask again about a pending approval, in seconds. People need longer, and asking costs a
-/// read of the database.
+/// When to retry a pending approval, in seconds. People need longer, and each retry costs a
+/// database read.
 const PENDING_RETRY_SECONDS: u64 = 10;
 
 /// When to try again after a transient failure, in seconds.
@@ -58,11 +58,11 @@ const FAILURE_RETRY_SECONDS: u64 = 1;
 
 const REPEATED_MESSAGE: &str = "a request with this Idempotency-Key was already allowed";
 
-/// How a sender understands a response.
+/// The response format that a sender understands.
 pub(super) enum ResponseFormat {
     /// A status and JSON. A pending request has this status.
     Http(PendingStatus),
-    /// A gRPC status with details, and this type.
+    /// A gRPC status with details, and this content type.
     Grpc(String),
     /// The result of a tool call.
     JsonRpc(ClientRequest),
@@ -111,7 +111,7 @@ struct ApprovalSummary {
     namespace: String,
     action: String,
     title: String,
-    /// Its page. Empty: there is none, or nobody need look at it.
+    /// Its page. Empty if there is none, or if there is no need to open it.
     url: String,
     /// See [`approval_api::display::previous_denial`].
     previous_denial: String,
@@ -146,7 +146,7 @@ pub(super) struct Rejection {
 /// Why a request is pending although its sender may expect it to pass.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Hints {
-    /// The headers that alone distinguish it from another open approval.
+    /// The differing headers, if it differs from another open approval only in its headers.
     pub(super) other_headers: Vec<String>,
     /// The values that keep a case of the policy from allowing it.
     pub(super) unnamed_values: Vec<String>,
@@ -167,8 +167,8 @@ impl Hints {
     }
 }
 
-/// The headers that a request loses if it passes. Some make Envoy repeat it, and a backend could
-/// take one for ours.
+/// The headers to strip from an allowed request. Some make Envoy retry it, and a backend could
+/// mistake one for ours.
 pub(super) fn removed(request: &HttpRequest<'_>) -> Vec<String> {
     let names = request.headers.iter().map(|(name, _)| *name);
     let removed = names.filter(|name| RETRY_HEADERS.contains(name) || *name == APPROVAL_ID_HEADER);
@@ -198,7 +198,7 @@ pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
     answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
 }
 
-/// The response for the gate's answer. `idempotent`: the backend recognises repeated requests
+/// The response for the gate's answer. `idempotent` means that the backend deduplicates requests
 /// itself.
 pub(super) fn of(
     answer: &RequireApprovalResponse,
@@ -211,7 +211,7 @@ pub(super) fn of(
     let Some(approval) = &answer.approval else {
         // A case of the policy allows the operation.
         if outcome == Outcome::NotRequired {
-            // A budget has counted this key once.
+            // A budget has already counted this key.
             if answer.replayed && !idempotent {
                 return Rejection::plain(RejectionKind::Repeated, REPEATED_MESSAGE)
                     .response(format);
@@ -242,7 +242,7 @@ pub(super) fn of(
             let denial =
                 approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
             let reason = denial.map_or("", |denial| denial.reason.as_str());
-            // Rounded up, because a client that returns too early is refused again.
+            // Rounded up, because a client that retries too early is refused again.
             let seconds = answer.retry_after.map(|wait| wait.seconds + i64::from(wait.nanos > 0));
             about(
                 RejectionKind::Denied,
@@ -286,7 +286,7 @@ impl Rejection {
         Self::plain(RejectionKind::Refused, why)
     }
 
-    /// The rule, if this keeps a gated request from calling the gate.
+    /// The refusal rule, if this rejection keeps a gated request from reaching the gate.
     pub(super) fn rule(&self) -> RefusalRule {
         match self.kind {
             RejectionKind::Refused => RefusalRule::UnknownUser,
@@ -343,7 +343,7 @@ impl Rejection {
     }
 
     /// Asks the client to show the page of a pending approval and to repeat the call. Only once:
-    /// people take longer than clients repeat calls.
+    /// people are slower than a client's retries.
     fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
         let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
         let is_pending = self.kind == RejectionKind::Pending;
@@ -358,7 +358,7 @@ impl Rejection {
         Some(json!({ "resultType": "input_required", "inputRequests": requests }))
     }
 
-    /// A gRPC response that consists of its headers.
+    /// A headers-only gRPC response.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
         let (_, label, code) = self.kind.codes();
         let about = self.approval.iter();
@@ -372,7 +372,7 @@ impl Rejection {
         }
         let status = tonic::Status::with_error_details(code, self.message(), details);
         let response = status.into_http::<()>();
-        // Clients of gRPC-Web expect their own type.
+        // gRPC-Web clients expect their own content type.
         let headers = response.headers().iter().filter(|(name, _)| *name != "content-type");
         let headers =
             headers.filter_map(|(name, value)| Some(header(name.as_str(), value.to_str().ok()?)));
@@ -470,7 +470,7 @@ impl From<Error> for Rejection {
 /// The result of an MCP tool call that did not run, with a message for the model.
 pub(crate) fn tool_error(message: &str) -> Value {
     let content = json!([{ "type": "text", "text": message }]);
-    // Clients of the specification of 2026-07-28 refuse a result without its type.
+    // Clients that implement MCP 2026-07-28 refuse a result without its type.
     json!({ "resultType": "complete", "content": content, "isError": true })
 }
 

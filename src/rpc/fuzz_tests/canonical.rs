@@ -5,7 +5,7 @@ use approval_core::test_util::fuzz::{check_displayable, json, mutate, mutations,
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Map, Number, Value};
 
-/// Writes a value in one of the many ways that mean the same. `choices` says which.
+/// Serialises a value in one of many equivalent ways, selected by `choices`.
 fn written(value: &Value, choices: &mut impl Iterator<Item = u8>) -> String {
     let space = [" ", "", "\n\t", ""][usize::from(choices.next().unwrap_or(1)) % 4];
     let text = match value {
@@ -30,7 +30,7 @@ fn written(value: &Value, choices: &mut impl Iterator<Item = u8>) -> String {
     format!("{space}{text}{space}")
 }
 
-/// A text with some of its characters escaped, those beyond the first plane as surrogates.
+/// Quotes a string with some characters escaped. Those outside the BMP become surrogate pairs.
 fn quoted(text: &str, choices: &mut impl Iterator<Item = u8>) -> String {
     let mut quoted = String::new();
     for character in text.chars() {
@@ -47,7 +47,7 @@ fn quoted(text: &str, choices: &mut impl Iterator<Item = u8>) -> String {
     format!("\"{quoted}\"")
 }
 
-/// Levels of objects and lists.
+/// The nesting depth of objects and lists.
 fn levels(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(levels).max().unwrap_or(0),
@@ -65,7 +65,7 @@ fn largest(value: &Value) -> f64 {
     }
 }
 
-/// Whether two values are the same to a reader for whom all numbers are doubles.
+/// Whether two values are equal to a parser that reads all numbers as doubles.
 fn same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.as_f64() == other.as_f64(),
@@ -98,7 +98,7 @@ fn all_ways_of_writing_a_value_have_one_canonical_form() {
     });
 }
 
-/// Of few words, so that two are the same now and then.
+/// Values from a small vocabulary, so that two are sometimes equal.
 fn small() -> impl Strategy<Value = Value> {
     let number = |number| Value::Number(Number::from_f64(number).unwrap());
     let leaves =
@@ -150,7 +150,7 @@ fn context_is_accepted_only_within_the_limits() {
     });
 }
 
-/// Other readers of JSON can read the stored form.
+/// Other JSON parsers can read the stored form.
 #[test]
 fn corrupted_json_is_refused_or_has_a_stable_canonical_form() {
     run("spoilt JSON", &["read", "refused"], (json(), mutations()), |(value, mutations)| {

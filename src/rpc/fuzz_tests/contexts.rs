@@ -15,7 +15,7 @@ use prost::Message;
 use prost_types::{Value, value::Kind};
 use serde_json::{Map, Number};
 
-/// Contexts as they can come, those that no client's library would make included.
+/// Arbitrary contexts, including ones that no client library would produce.
 pub(crate) fn contexts() -> impl Strategy<Value = prost_types::Struct> {
     let leaf = prop_oneof![
         1 => Just(None),
@@ -51,8 +51,8 @@ fn tree(fields: std::collections::BTreeMap<String, Value>) -> Value {
     Value { kind: Some(Kind::StructValue(prost_types::Struct { fields })) }
 }
 
-/// Whether JSON can express this, within the API's limits but for its length; and how deep it
-/// is.
+/// Whether JSON can represent this value within the API's limits, ignoring its length, and its
+/// depth.
 fn is_representable(value: &Value) -> (bool, usize) {
     match &value.kind {
         None => (false, 0),
@@ -69,7 +69,7 @@ fn all<'v>(values: impl Iterator<Item = &'v Value>) -> (bool, usize) {
         .fold((true, 1), |(good, deep), (one, below)| (good && one, deep.max(below + 1)))
 }
 
-/// The JSON of a tree, made the plain way.
+/// A straightforward reference conversion to JSON.
 fn json(value: Value) -> serde_json::Value {
     match value.kind.expect("a value that is set") {
         Kind::NullValue(_) => serde_json::Value::Null,
@@ -111,7 +111,7 @@ fn approvers_are_shown_the_context_that_was_requested() {
     });
 }
 
-/// Two readers must not see two contexts in the same bytes.
+/// Two decoders must not read different contexts from the same bytes.
 #[test]
 fn corrupted_context_is_refused_or_decodes_as_with_prost() {
     run(

@@ -1,5 +1,5 @@
-//! Sends damaged requests of every call to the services behind `AuthLayer`. There is no database,
-//! so a request that needs it has passed every check of its fields.
+//! Sends malformed requests forevery method to the services behind `AuthLayer`. There is no
+//! database, so a request that needs it has passed field validation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,12 +54,12 @@ mod contexts;
 
 use contexts::contexts;
 
-/// What clients in every language take as headers and trailers, unless told otherwise.
+/// The default size limit for headers and trailers in gRPC clients of every language.
 const MAX_HEADER_BYTES: usize = 8 * 1024;
 
 const TOKEN: &str = "a token of the fuzz tests";
 
-/// Every role everywhere, and no action that is gated: nothing gets past the policy.
+/// Grants every role everywhere and gates no action, so nothing gets past the policy.
 const POLICY: &str = r#"
 [actions.something_else]
 [[bindings]]
@@ -88,7 +88,7 @@ struct Harness {
     slot: ConnectionSlot,
 }
 
-/// What came of a request.
+/// The outcome of a request.
 struct CallResult {
     status: Status,
     header_bytes: usize,
@@ -140,7 +140,7 @@ impl Harness {
         Self { runtime, approvals, workspaces, slot }
     }
 
-    /// Makes a call with this body, whatever it holds.
+    /// Makes a call with an arbitrary body.
     fn call(&self, path: &str, body: Vec<u8>) -> CallResult {
         let mut request = http::Request::post(path)
             .header("content-type", "application/grpc")
@@ -167,7 +167,7 @@ impl Harness {
         })
     }
 
-    /// The fields that a message is refused for; none if it is not.
+    /// The fields that a message is refused for. Empty if it is accepted.
     fn invalid_fields(
         &self,
         path: &str,
@@ -194,7 +194,7 @@ impl Harness {
             (Code::InvalidArgument, Some("FIELD_INVALID" | "CURSOR_INVALID")) => {
                 prop_assert!(!invalid_fields.is_empty(), "{:?}", status);
             }
-            // It has got past its fields.
+            // The request passed field validation.
             (Code::Unavailable, Some("STORE_UNAVAILABLE"))
             | (Code::FailedPrecondition, Some("ACTION_UNKNOWN"))
             | (Code::Ok, None) => prop_assert!(invalid_fields.is_empty(), "{:?}", status),
@@ -204,13 +204,13 @@ impl Harness {
     }
 }
 
-/// A message as gRPC sends it.
+/// A message with gRPC framing.
 fn framed(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     [&[0], &length[..], message].concat()
 }
 
-/// An API call: its fields by number, and a request that passes.
+/// An API call: its fields by number, and a valid request.
 struct MethodSpec {
     path: String,
     fields: Vec<(u32, Type)>,
@@ -254,7 +254,7 @@ fn valid_request(method: &str) -> Vec<u8> {
         "Decide" => proto::DecideRequest {
             approval_id,
             decision: proto::Decision::Approve.into(),
-            // To deny takes one, and it is not the decision that is wrong without.
+            // A denial needs a reason, and without one the error would not name `decision`.
             reason,
             ..Default::default()
         }
@@ -290,7 +290,7 @@ fn valid_request(method: &str) -> Vec<u8> {
     }
 }
 
-/// What a field is given, of a kind that it may not be.
+/// A value for a field, possibly of the wrong type.
 #[derive(Clone, Debug)]
 struct FieldValue {
     field: Index,
@@ -314,7 +314,7 @@ fn given() -> impl Strategy<Value = FieldValue> {
         2 => [texts(), texts(), texts(), texts()].prop_map(|[namespace, id, parent_id, display_name]| {
             proto::Workspace { namespace, id, parent_id, display_name }.encode_to_vec()
         }),
-        // Values in lists in values, deeper than is decoded.
+        // Lists nested deeper than the decoder allows.
         1 => (0..120usize).prop_map(nested),
         1 => vec(any::<u8>(), 0..20),
     ];
@@ -324,7 +324,7 @@ fn given() -> impl Strategy<Value = FieldValue> {
     )
 }
 
-/// Cursors that are well-formed, and that nobody gave out.
+/// Well-formed cursors that no server issued.
 fn forged_cursors() -> impl Strategy<Value = String> {
     (any::<u128>(), any::<i64>(), any::<i64>()).prop_map(move |(epoch, revision, tag)| {
         let epoch = uuid::Uuid::from_u128(epoch);
@@ -354,7 +354,7 @@ fn length_delimited(field: u32, content: &[u8]) -> Vec<u8> {
 }
 
 impl FieldValue {
-    /// As one of a call's fields, by number.
+    /// Encodes the value as one of a method's fields, with the field's number.
     fn field(&self, call: &MethodSpec) -> (u32, Vec<u8>) {
         if call.fields.is_empty() {
             return (9, length_delimited(9, &self.message));
@@ -401,7 +401,7 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
         }
         for bytes in fields.values() {
             for field in harness.invalid_fields(&call.path, &with(&[bytes]))? {
-                // Where a log goes on is checked once it is known which.
+                // The cursor is validated only once the namespace is known.
                 let is_reported = invalid_fields.contains(&field) || field == "after_cursor";
                 prop_assert!(
                     is_reported,
@@ -422,11 +422,11 @@ fn malformed_body_gets_a_valid_status() {
     let (harness, calls) = (Harness::new(), calls());
     let frame = prop_oneof![
         vec(any::<u8>(), 0..300),
-        // Compressed, or longer or shorter than it is.
+        // A frame with the compressed flag, or with a wrong length.
         (0..3u8, prop_oneof![0..40u32, any::<u32>()], vec(any::<u8>(), 0..40)).prop_map(
             |(flag, length, message)| [&[flag], &length.to_be_bytes()[..], &message].concat()
         ),
-        // Several messages, where there is one.
+        // Several messages where one is expected.
         (vec(any::<u8>(), 0..20), 2..4usize)
             .prop_map(|(message, times)| framed(&message).repeat(times)),
     ];

@@ -1,4 +1,4 @@
-//! The impact of a stop. A name with a typo stops nobody, so the response says so.
+//! The impact of a stop. A name with a typo matches nobody, so the response warns about it.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,10 +20,9 @@ use crate::{
     },
 };
 
-/// Approvals that are read at once.
 const PAGE_SIZE: usize = 1_000;
 
-/// How long they are counted. The stop holds already.
+/// The time limit for counting. The stop is already active.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The warning for a name that may be wrong.
@@ -31,17 +30,17 @@ const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an appro
 
 #[derive(Debug, Default)]
 pub(crate) struct Impact {
-    /// How many requests and unused approvals it ends, [`MAX_COUNTED_APPROVALS`] at most. `None`:
-    /// they could not be counted in time.
+    /// How many requests and unused approvals it closes, [`MAX_COUNTED_APPROVALS`] at most. `None`
+    /// if they could not be counted in time.
     pub(crate) ended: Option<u32>,
-    /// Why it may not be what the approver meant. Empty: nothing seems wrong.
+    /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
     pub(crate) warning: &'static str,
     /// Those that are still open.
     pub(crate) open: Vec<Approval>,
 }
 
 impl ApprovalService {
-    /// Counts the approvals that a stop ends, or would end.
+    /// Counts the approvals that a stop closes, or would close.
     pub(crate) async fn impact(&self, stop: Stop, people: &People) -> Impact {
         let impact = timeout(COUNT_TIMEOUT, self.count(stop, people)).await;
         match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting timed out".to_owned()))) {
@@ -68,7 +67,7 @@ impl ApprovalService {
             }
             before = rest;
         }
-        // Afterwards: servers end them meanwhile.
+        // Read the closed approvals last, because servers keep closing them while we count.
         let mut swept = store.ended_since(&stop).await?;
         swept.retain(|approval| stop.concerns_request(approval, people));
         let workspace = |approval: &Approval| approval.request.operation.workspace_id.clone();

@@ -1,4 +1,4 @@
-//! The calls about stops.
+//! The RPCs that manage stops.
 
 use std::{
     sync::Arc,
@@ -25,7 +25,7 @@ use crate::{
 
 pub(crate) mod impact;
 
-/// How long a change of the stops is tried while somebody else holds the lock of the log.
+/// How long a stop or resume is retried while another transaction holds the log's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ApprovalService {
@@ -68,7 +68,7 @@ impl ApprovalService {
         Ok(self.impact(stop, caller.policy.people()).await)
     }
 
-    /// The impact of an active stop, if the caller may begin it.
+    /// The impact of an active stop, if the caller may create it.
     pub(crate) async fn active_stop_impact(&self, caller: &Caller, id: &str) -> Option<Impact> {
         let stops = self.stops.in_force().await.ok()?;
         let stop = stops.iter().find(|stop| stop.id.to_string() == id)?;
@@ -94,20 +94,21 @@ impl ApprovalService {
         }
         let stops = self.store.stops_in_force().await?.into_iter();
         let mut stops = stops.filter(|stop| stop.namespace == namespace);
-        // Whoever may lift none is not told which there are.
+        // A caller who may not resume any stop must not learn which ones exist.
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
         self.check_scope(&caller, &stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
-        // Without the alias of its issuer, the caller could be anybody.
+        // Without the alias of its issuer, the caller could be anyone.
         let may_be_theirs =
             !caller.may_approve || stop.may_name(&caller.actor(), caller.policy.people());
         if stop.requester.is_some() && may_be_theirs {
             return Err(Error::OwnStop);
         }
-        // It gives back the permission for all actions.
+        // Resuming restores permission for all actions, so it needs the confirmation for all of
+        // them.
         caller.confirm_all(Timestamp::now())?;
         let resume = || self.store.resume(&stop, &caller.principal, reason.clone());
         commit(&caller, resume).await?;
@@ -132,8 +133,8 @@ impl ApprovalService {
         Ok(proto::ListStopsResponse { stops })
     }
 
-    /// Those of some stops that a caller may see. The reason for a stop of somebody in the whole
-    /// organisation is for those who see all of it.
+    /// Filters stops down to the ones that a caller may see. The reason for a namespace-wide stop
+    /// of a requester is shown only to callers who can see the whole namespace.
     pub(crate) async fn visible_stops(
         &self,
         caller: &Caller,
@@ -154,8 +155,8 @@ impl ApprovalService {
         Ok(visible)
     }
 
-    /// Whether a caller may begin or lift a stop. For a whole organisation, it takes a role in all
-    /// its workspaces.
+    /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all
+    /// workspaces.
     async fn check_scope(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
         let scope = caller.scope(&stop.namespace).ok_or(Error::NotAnApprover)?;
         let is_allowed = match stop.is_everywhere() {
@@ -165,7 +166,8 @@ impl ApprovalService {
         if is_allowed { Ok(()) } else { Err(Error::NotAnApprover) }
     }
 
-    /// So that this server applies a change at once. The others follow.
+    /// Refreshes the cache, so that this server applies a change immediately. Other servers pick it
+    /// up when they poll.
     async fn read_stops(&self) {
         if let Err(failure) = self.stops.read().await {
             failure.log("cannot read the stops yet");
@@ -173,8 +175,8 @@ impl ApprovalService {
     }
 }
 
-/// Commits a change of the stops. Retries if somebody else holds the lock of the log: nothing is
-/// more urgent than a stop. The caller's rights are checked before each attempt.
+/// Commits a stop or resume. Retries if another transaction holds the log's lock, because nothing
+/// is more urgent than a stop. The caller's rights are checked before each attempt.
 async fn commit<Changed, Changing>(
     caller: &Caller,
     change: impl Fn() -> Changing,

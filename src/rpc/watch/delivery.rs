@@ -1,5 +1,5 @@
-//! Sends the messages of a subscription. A slow subscriber delays nobody: the server reads nothing
-//! ahead for it, and closes it after a while with its last cursor.
+//! Sends the messages of a subscription. A slow subscriber delays no other subscriber: the server
+//! reads nothing ahead for it, and closes it after a while with its last cursor.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,24 +28,24 @@ const READ_AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// Messages that are ready before the client reads, so that both sides work at the same time.
 const CHANNEL_CAPACITY: usize = 16;
 
-/// The messages of a subscription, and the error that ends it. The client has the time
-/// `write_timeout` to read a message. After an error it has the same time again to read the rest,
-/// and then the connection is closed.
+/// The messages of a subscription, followed by the error that closes it. The client has
+/// `write_timeout` to read each message. After an error it has the same time again to read the
+/// rest, and then the connection is closed.
 pub(crate) fn stream(
     watch: Watch,
     slot: Arc<CallSlot>,
     write_timeout: Duration,
     draining: CancellationToken,
 ) -> impl Stream<Item = Result<WatchApprovalsResponse, Status>> {
-    // Few messages. The table has the others.
+    // A small buffer is enough, because the table has the remaining events.
     let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let (end, ended) = oneshot::channel();
     tokio::spawn(async move {
         if let Err(error) = deliver(watch, &sender, &slot, write_timeout, &draining).await {
-            // The subscriber has gone, so there is nobody to notify.
+            // The subscriber has disconnected, so there is nobody to notify.
             let _ = end.send(error);
         }
-        // A subscriber that was too slow may return at once. It must still read the rest.
+        // A subscriber that was too slow may reconnect immediately. It must still read the rest.
         slot.release();
         slot.complete();
     });
@@ -74,7 +74,7 @@ impl UpdateReceiver {
             self.error = self.ended.try_recv().ok();
         }
         if let Some(Error::Unauthenticated | Error::RoleMissing) = self.error {
-            // The message was made for rights that the caller no longer has.
+            // The message was prepared under rights that the caller no longer has.
             self.receiver.close();
             while self.receiver.try_recv().is_ok() {}
         }
@@ -123,7 +123,7 @@ async fn deliver(
     }
 }
 
-/// Waits for space for a message. `None` if the client has gone.
+/// Waits for space for a message. `None` if the client has disconnected.
 async fn wait_for_capacity<'a>(
     watch: &mut Watch,
     sender: &'a mpsc::Sender<QueuedUpdate>,

@@ -46,7 +46,6 @@ mod delivery;
 /// The interval between bookmarks on a quiet stream.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Pending approvals that are read at once.
 const PENDING_PAGE_SIZE: usize = 16;
 
 /// `WatchApprovals`. The client's deadline limits only the start of the stream.
@@ -68,7 +67,7 @@ pub(crate) struct Update {
     payload: Payload,
     /// Empty while the stream cannot be resumed.
     cursor: String,
-    /// Has the titles of approvals.
+    /// Provides the titles of approvals.
     policy: Arc<Policy>,
     subscriber: Principal,
 }
@@ -85,7 +84,7 @@ impl Update {
         Self { payload, cursor, policy, subscriber }
     }
 
-    /// About how much memory the message uses.
+    /// The approximate size of the message in memory.
     pub(crate) fn bytes(&self) -> usize {
         match &self.payload {
             Payload::Event(logged) => logged.bytes(),
@@ -99,7 +98,7 @@ impl Update {
         &self.cursor
     }
 
-    /// Whether something has happened.
+    /// Whether the message is an event.
     pub(crate) fn is_event(&self) -> bool {
         matches!(self.payload, Payload::Event(_))
     }
@@ -165,8 +164,8 @@ impl EventFilter {
         addressed && has_type && (self.is_own(logged) || self.is_in_scope(logged))
     }
 
-    /// An event as the subscriber sees it. The reason for a stop of somebody in the whole
-    /// organisation is for those who see all of it.
+    /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
+    /// shown only to subscribers who can see the whole namespace.
     fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
         match &logged.entry {
             Entry::Stop(event)
@@ -187,7 +186,7 @@ impl EventFilter {
     }
 
     /// Whether the subscriber has requested the approval or used the budget. It does not learn
-    /// before which other workspaces an approval was brought.
+    /// which other workspaces an approval was escalated to.
     fn is_own(&self, logged: &LoggedEvent) -> bool {
         let subscriber = self.read_scope.requested_by.as_ref();
         match &logged.entry {
@@ -202,7 +201,7 @@ impl EventFilter {
     }
 }
 
-/// A valid subscription and its start.
+/// A validated subscription and its starting position.
 pub(crate) struct Watch {
     store: Store,
     /// The remaining pending approvals, as they were at the start.
@@ -259,7 +258,7 @@ pub(crate) async fn start(
             let checked = Cursor::decode(&request.after_cursor, &namespace)?.check(store).await;
             checked.inspect_err(|error| {
                 if *error == Error::HistoryChanged {
-                    // Only a hint: anybody can make such a cursor.
+                    // Only a hint, because anyone can forge such a cursor.
                     let hint = "was the database restored without `migrate --new-history`?";
                     tracing::info!(%namespace, hint, "a cursor is ahead of the log, or belongs to another log");
                 }
@@ -368,7 +367,7 @@ impl Watch {
                 },
             };
             if self.epoch == Log::NONE.epoch {
-                // The log is newer than the stream.
+                // The log was created after the stream started.
                 self.epoch = Box::pin(self.store.log(&self.namespace)).await?.epoch;
             }
             (self.revision, self.tag) = (logged.revision, logged.tag);
@@ -379,13 +378,13 @@ impl Watch {
         }
     }
 
-    /// About how much memory the messages use that were read ahead.
+    /// The approximate memory used by prefetched messages.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let first: usize = self.first.iter().map(Update::bytes).sum();
         self.pending.len() * size_of::<Uuid>() + first + self.subscription.buffered_bytes()
     }
 
-    /// Drops the messages that were read ahead. They are read again when the client continues.
+    /// Drops the prefetched messages. They are read again when the client continues.
     pub(crate) fn drop_read_ahead(&mut self) {
         self.subscription.drop_read_ahead();
     }

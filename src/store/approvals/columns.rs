@@ -30,7 +30,7 @@ macro_rules! list {
     };
 }
 
-/// The part that never changes.
+/// The immutable columns.
 macro_rules! request {
     ($table:literal) => {
         $crate::store::approvals::columns::list!($table:
@@ -41,7 +41,7 @@ macro_rules! request {
     };
 }
 
-/// The part that events change.
+/// The columns that events change.
 macro_rules! status {
     ($table:literal) => {
         $crate::store::approvals::columns::list!($table:
@@ -51,10 +51,11 @@ macro_rules! status {
     };
 }
 
-/// The same after an event, from the columns of `events AS e`. Events hold neither the idempotency
-/// key nor the escalations. The further reasons are those of today, from `approvals AS a`.
+/// The status after an event, from the columns of `events AS e`. Events hold neither the
+/// idempotency key nor the escalations. The additional reasons are the current ones, from
+/// `approvals AS a`.
 ///
-/// The last run follows. It is that of today, too, but a later run is left out if the event does
+/// The last run follows. It is also the current one, but a later run is left out if the event does
 /// not show the request as stale: an approver who saw both would not have been warned.
 macro_rules! status_after_event {
     () => {
@@ -90,7 +91,8 @@ macro_rules! beside_event {
     };
 }
 
-/// The length of the long texts of `approvals AS a`. PostgreSQL knows it without reading them.
+/// The length of the large text columns of `approvals AS a`. PostgreSQL knows it without reading
+/// them.
 macro_rules! text_bytes {
     () => {
         "octet_length(a.context) + octet_length(a.reason) + octet_length(a.further_reasons::text)"
@@ -327,8 +329,8 @@ pub(in crate::store) async fn insert(
     Ok(())
 }
 
-/// Runs `UPDATE` for approvals that are still at the version beside them. If one is not, the
-/// statement fails: COMMIT may already be on its way.
+/// Runs `UPDATE` for approvals that are still at their expected version. If one is not, the
+/// statement fails, because COMMIT may already be on its way.
 pub(in crate::store) async fn update(
     connection: &Connection,
     statement: &Statement,
@@ -369,7 +371,7 @@ pub(in crate::store) async fn update(
 
 #[cfg(test)]
 mod tests {
-    /// Otherwise a new column would outlast `erase` without anybody's decision.
+    /// Otherwise a new column would survive `erase` by accident.
     #[test]
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
@@ -382,7 +384,7 @@ mod tests {
         }
     }
 
-    /// Otherwise an old event would show a new column with today's value, or with none.
+    /// Otherwise an old event would show a new column with its current value, or with none.
     #[test]
     fn each_column_is_copied_into_events_or_left_out_on_purpose() {
         let not_copied = "further_reasons consumed_key close_time closed_by close_reason \

@@ -16,10 +16,10 @@ use crate::store::{
     },
 };
 
-/// About the most pending approvals that are counted.
+/// The approximate cap on the count of pending approvals.
 const MAX_PENDING_COUNT: i64 = 1000;
 
-/// Most due approvals of one namespace at once.
+/// The maximum number of due approvals per namespace in one read.
 pub const LIMIT_PER_NAMESPACE: i64 = 128;
 
 /// One index lookup. The namespace `*` has only samples for the planner.
@@ -101,8 +101,8 @@ impl Store {
     }
 }
 
-/// Runs `RESCHEDULE` for approvals whose deadlines were checked. Those that are closed now are left
-/// out.
+/// Runs `RESCHEDULE` for approvals whose deadlines were checked. Those that are closed now are
+/// skipped.
 pub(in crate::store) async fn reschedule(
     connection: &Connection,
     statement: &Statement,

@@ -1,4 +1,4 @@
-//! Erases what a closed approval or a budget use says about people. The leaves stay.
+//! Erases the personal data of a closed approval or a budget use. The Merkle leaves stay.
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{leaf::Texts, tree::Hash};
@@ -19,7 +19,7 @@ pub enum NotErased {
     Missing,
     /// It is open, or its denial still refuses the same request.
     InForce,
-    /// It was erased before.
+    /// It was already erased.
     Already,
 }
 
@@ -163,8 +163,8 @@ fn altered() -> StoreError {
     StoreError::corrupt("an event was altered; run `approval-authority audit`")
 }
 
-/// The hash that a leaf has of its private part. Nothing is erased that was altered: the proof of
-/// it would be gone.
+/// The hash of a leaf's private part. Altered data is never erased, because that would destroy the
+/// evidence of tampering.
 fn private_hash(texts: Texts, leaf_hash: Hash) -> Result<Vec<u8>, StoreError> {
     if texts.hash() != leaf_hash {
         return Err(altered());

@@ -26,7 +26,7 @@ pub struct Filter {
     pub workspaces: Selection,
     pub states: Vec<State>,
     pub actions: Vec<Action>,
-    /// A part of the name of somebody who requested or decided it.
+    /// A substring of the name of a requester or approver.
     pub person: Option<OnBehalfOf>,
     pub period: Period,
     pub budget_uses: BudgetUses,
@@ -43,11 +43,11 @@ pub enum BudgetUses {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Selection {
-    /// All, also those that are not in the tree.
+    /// All workspaces, including those that are not in the tree.
     #[default]
     All,
     These(Vec<WorkspaceId>),
-    /// These, and all below them.
+    /// These workspaces and their descendants.
     Below(Vec<WorkspaceId>),
 }
 
@@ -69,7 +69,7 @@ pub struct Page {
     pub approvals: Vec<Approval>,
     /// The budget uses in the same range of ids, newest first.
     pub uses: Vec<LoggedUse>,
-    /// The list continues with ids below this one. None: it ends.
+    /// The list continues with ids below this one. `None` on the last page.
     pub rest: Option<Uuid>,
     /// The log at the time of reading. Later changes are after its head.
     pub log: Log,
@@ -80,14 +80,14 @@ pub struct Page {
 /// Up to this many workspaces, the approvals of each are read through its own index range.
 const MAX_SCANNED_WORKSPACES: usize = 200;
 
-/// Most approvals that are read at once.
+/// The maximum number of approvals that are read at once.
 const MAX_WINDOW_SIZE: usize = 1_000;
 
-/// About the most approvals that are searched for one page. So the time for a page is limited, and
-/// it can be short or even empty before the end of the list (AIP-158).
+/// The approximate limit on approvals scanned for one page. It bounds the time per page, so a page
+/// can be short or even empty before the end of the list (AIP-158).
 const MAX_SCANNED_APPROVALS: usize = 10_000;
 
-/// Most bytes of contexts on a page with more than one approval.
+/// The maximum number of bytes of contexts on a page with more than one approval.
 const MAX_PAGE_CONTEXT_BYTES: i32 = 1024 * 1024;
 
 impl Store {
@@ -114,10 +114,10 @@ async fn page(
     size: usize,
 ) -> Result<Page, StoreError> {
     let log = log::read(on, namespace).await?;
-    // Ids have whole milliseconds, so the one in which the period ends is searched too.
+    // Ids have millisecond precision, so the millisecond in which the period ends is searched too.
     let end = filter.period.until.map_or(Uuid::max(), |time| first_id(time.as_millisecond() + 1));
     let before = before.map_or(end, |before| before.min(end));
-    // One approval more than the page tells whether the list continues.
+    // Fetch one extra approval to find out whether there is another page.
     let search = PageScan { on, namespace, filter };
     let ScanResult { mut listed, searched_to } = search.find(before, size + 1).await?;
     let count = count_within_byte_limit(&listed).min(size);
@@ -133,7 +133,8 @@ async fn page(
     Ok(Page { approvals, uses, rest, log, deleted_until })
 }
 
-/// The smallest id of a millisecond since 1970: ids begin with it (RFC 9562, section 5.7).
+/// The smallest id for a Unix time in milliseconds. Ids start with that time (RFC 9562,
+/// section 5.7).
 pub(super) fn first_id(millisecond: i64) -> Uuid {
     Uuid::from_u128(u128::try_from(millisecond).unwrap_or(0) << 80)
 }
@@ -150,7 +151,7 @@ fn count_within_byte_limit(listed: &[ListedApproval]) -> usize {
 struct ScanResult {
     /// The selected approvals, newest first.
     listed: Vec<ListedApproval>,
-    /// Older approvals were not searched. None: there are none, or enough were found.
+    /// Older approvals were not searched. `None` if there are none, or enough were found.
     searched_to: Option<Uuid>,
 }
 
@@ -163,7 +164,8 @@ struct PageScan<'a> {
 
 impl PageScan<'_> {
     /// Reads a window of the newest approvals older than `before`, and picks those that are
-    /// selected. Continues with a larger window until `wanted` are found, or many are searched.
+    /// selected. Continues with a larger window until `wanted` are found, or the scan limit is
+    /// reached.
     async fn find(&self, mut before: Uuid, wanted: usize) -> Result<ScanResult, StoreError> {
         let source = self.source().await?;
         let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
@@ -197,8 +199,8 @@ impl PageScan<'_> {
     /// At most `size` candidates older than `before`, newest first, and the id below which there
     /// may be more.
     ///
-    /// What was requested in the period is a range of ids. Below that range are the approvals that
-    /// were requested earlier and ran in the period.
+    /// The approvals requested in the period form a range of ids. Below that range are the
+    /// approvals that were requested earlier and ran in the period.
     async fn window(
         &self,
         source: &ListSource,

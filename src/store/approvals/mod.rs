@@ -23,11 +23,10 @@ pub(super) mod pending;
 pub mod stats;
 pub mod uses;
 
-/// Approvals that are read at once.
 const CHUNK_SIZE: i64 = 1_000;
 
-/// Both parts of each approval, whose row this locks. It is the newest row, also after waiting for
-/// somebody else. The last run is not read, because it can change until the log is locked.
+/// Both parts of each approval, locking its row. It returns the latest row version, even after
+/// waiting for a lock. The last run is not read, because it can change until the log is locked.
 macro_rules! lock {
     ($label:literal, $how:literal) => {
         concat!(

@@ -1,7 +1,7 @@
 //! The newest approvals of a namespace: of all, of the open ones, or of those in some workspaces.
 //!
-//! Ids are UUIDv7, and so in order of time. There are several statements because each reads another
-//! index, and names all its columns.
+//! Ids are UUIDv7, so they sort by time. There are several statements because each reads a
+//! different index, and names all its columns.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -17,8 +17,8 @@ use crate::store::{
     client::rows::{Columns, sql_limit},
 };
 
-/// The columns for a list and its filters.
-/// The names of those who requested and decided are read only if the parameter is true.
+/// The columns for a list and its filters. The names of the requester and approvers are read only
+/// if the parameter is true.
 macro_rules! listed {
     ($with_names:literal) => {
         concat!(
@@ -103,7 +103,7 @@ CROSS JOIN LATERAL (
 ORDER BY c.id DESC LIMIT $3"
 );
 
-/// This passes over the index entry of each run in the period, but reads no other table for them.
+/// This scans the index entry of each run in the period, but reads no other table for them.
 const RAN_IN: &str = concat!(
     "-- newest_approvals_that_ran(): in a period
 SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
@@ -132,13 +132,13 @@ pub(in crate::store) struct ListedApproval {
     pub request_time: Timestamp,
     pub run_time: Option<Timestamp>,
     pub text_bytes: i32,
-    /// Those who requested and decided it, one on each line, if they were asked for.
+    /// The names of the requester and approvers, one per line, if they were asked for.
     pub names: String,
 }
 
-/// The approvals among which a list is searched for.
+/// The set of approvals that a list query scans.
 pub(in crate::store) enum ListSource {
-    /// All of the namespace.
+    /// All approvals of the namespace.
     All,
     /// Those that are pending, or approved and unused.
     Open,

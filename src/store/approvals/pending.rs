@@ -18,12 +18,12 @@ use crate::store::{
     workspaces::subtrees,
 };
 
-/// Approvals read at once. For a million at once, the planner would read and sort the whole
-/// history.
+/// How many approvals are read at a time. With a limit of a million, the planner would read and
+/// sort the whole history.
 const CHUNK_SIZE: i64 = 1_000;
 
-/// Events tell the ancestors an approval was escalated to. The first event is always addressed to
-/// its own workspace.
+/// Events record which ancestors an approval was escalated to. The first event is always addressed
+/// to its own workspace.
 const PENDING: &str = "-- pending_approvals(): a chunk of the open ones, oldest first; where they are, and before whom they were brought
 SELECT a.id, a.state = 'PENDING', a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
     SELECT e.workspace_id FROM approval_authority.events AS e
@@ -40,7 +40,7 @@ CROSS JOIN LATERAL (
 ) AS a
 ORDER BY a.id";
 
-/// An approval at a revision is the approval of its last event up to there.
+/// An approval's state at a revision is its state after its last event up to that revision.
 const AS_OF: &str = concat!(
     "-- approvals_as_of(): some approvals as they were at a revision
 SELECT ",

@@ -28,7 +28,7 @@ use crate::store::{
 /// Rows that one statement reads.
 const CHUNK_SIZE: usize = 1_000;
 
-/// Most rows that one call reads. This bounds its memory.
+/// The maximum number of rows that one call reads. This bounds its memory.
 const MAX_ROWS: usize = 1_000_000;
 
 /// A budget use has no state. Its action is in its event, and null once retention has deleted that.
@@ -48,7 +48,7 @@ FROM ((
 ) AS r
 ORDER BY r.id DESC";
 
-/// The figures of a period, and what they lack.
+/// The statistics of a period, and whether they are incomplete.
 #[derive(Debug)]
 pub struct Counted {
     pub stats: Stats,

@@ -17,7 +17,7 @@ use crate::store::{
 };
 
 /// The difference between the running totals of the first and the last use in the window. Uses from
-/// the future count, too: after a failover, the clock can be behind.
+/// the future also count, because after a failover, the clock can be behind.
 const USAGES: &str = "-- usages(): of some budgets, within their windows
 SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text,
     coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer, oldest.use_time,
@@ -45,11 +45,11 @@ INSERT INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start
 SELECT n.namespace, n.denial_hash, n.start_time FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
 ON CONFLICT (namespace, denial_hash) DO UPDATE SET start_time = greatest(b.start_time, excluded.start_time)";
 
-/// One total.
+/// Identifies one running total.
 type Account<'a> = (&'a Namespace, &'a Principal, &'a Budget);
 
 impl Store {
-    /// How much of a budget a principal has used. It may change at once.
+    /// How much of a budget a principal has used. The value may be stale immediately.
     pub async fn usage(
         &self,
         namespace: &Namespace,

@@ -1,5 +1,5 @@
 //! The inputs of a call to the gate: the open approval, the denial and the consumed approval that
-//! concern it, and the counts for a new request.
+//! match it, and the counts for a new request.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -69,7 +69,7 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 );
 
 /// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
-/// calls for the same share it. It stops at a thousand denials.
+/// calls for the same pair share it. It stops at a thousand denials.
 ///
 /// The states are read only if so many approvals are open that the limit may be reached.
 pub(super) const FACTS: &str = "-- facts(): what bears on new requests
@@ -108,7 +108,7 @@ impl Store {
     /// anything was found.
     ///
     /// If this answers a call, it also waits for the synchronous standby. So no failover removes an
-    /// approval after a caller was told of it.
+    /// approval after a caller has seen it.
     pub async fn look_up(
         &self,
         calls: &[&Require],
@@ -226,7 +226,7 @@ pub(super) async fn facts(
     facts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its facts"))
 }
 
-/// What bears on a new request.
+/// The counts that determine whether a new request is accepted.
 #[derive(Clone)]
 pub(in crate::store) struct Facts {
     parent: Option<WorkspaceId>,
@@ -288,7 +288,7 @@ fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
     ordinal_to_index(Columns::of(row).next()?, calls)
 }
 
-/// An ordinal of SQL, which begins at 1, as an index into `calls`.
+/// Converts a 1-based SQL ordinal to an index into `calls`.
 fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
     match usize::try_from(ordinal) {
         Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),

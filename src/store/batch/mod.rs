@@ -31,12 +31,12 @@ pub(super) mod lookup;
 pub mod related;
 pub(super) mod series;
 
-/// Whether to wait for rows that somebody else has locked.
+/// Whether to wait for rows that another transaction has locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Locks {
-    /// Wait, but not for ever.
+    /// Wait, up to a timeout.
     Awaited,
-    /// Leave out rows that are not free.
+    /// Skip locked rows.
     Free,
 }
 
@@ -46,11 +46,11 @@ pub struct Subjects<'a> {
     pub namespaces: BTreeSet<Namespace>,
     /// The approvals that a command names.
     pub named: BTreeSet<ApprovalKey>,
-    /// Those among them that are denied.
+    /// The named approvals that are being denied.
     pub denied: Vec<ApprovalKey>,
-    /// Those among them that are withdrawn.
+    /// The named approvals that are being withdrawn.
     pub withdrawn: Vec<ApprovalKey>,
-    /// Those among them whose workspaces' ancestors matter.
+    /// The named approvals whose workspace ancestors are needed.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Vec<&'a Require>,
@@ -111,8 +111,8 @@ pub struct BatchReads {
     pub heads: BTreeMap<Namespace, i64>,
     /// The locked approvals, their series, and the time, which was read under the locks.
     pub snapshot: Snapshot,
-    /// The approvals that are needed and not in the snapshot. Somebody else has locked them, or
-    /// they do not exist. Empty if the batch has waited for its locks.
+    /// The approvals that are needed and not in the snapshot. Another transaction has locked them,
+    /// or they do not exist. Empty if the batch has waited for its locks.
     pub blocked: BTreeSet<ApprovalKey>,
     /// The inputs of each call, in order.
     pub inputs: Vec<RequireInputs>,
@@ -121,7 +121,7 @@ pub struct BatchReads {
 }
 
 impl Store {
-    /// Begins a transaction: locks approvals, then logs, each in one order. Then reads what the
+    /// Begins a transaction: locks approvals, then logs, each in a fixed order. Then reads what the
     /// commands depend on.
     ///
     /// Every change to an approval appends to the log. So nothing that was read here can change
@@ -141,7 +141,8 @@ impl Store {
             related.retain(|key| !to_lock.contains(key));
             let approvals = &mut found.snapshot.approvals;
             if !related.is_empty() {
-                // Waiting now could deadlock: whoever has locked one of these waits for the log.
+                // Waiting now could deadlock, because a transaction that has locked one of these is
+                // waiting for the log.
                 let [lock_free] = prepare(&tx, [approvals::LOCK_FREE]).await?;
                 approvals
                     .extend(tx.with_timeout(approvals::read(&tx, &lock_free, &related)).await?);
@@ -188,7 +189,8 @@ impl Store {
         let new = subjects.calls.iter().enumerate();
         let new = new.filter(|(index, _)| !subjects.using.contains(index));
         let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
-        // The time comes last: what is pending by the facts must not have expired before it.
+        // Read the time last: an approval that the facts count as pending must not have expired
+        // before it.
         let pipeline = async {
             tokio::try_join!(
                 biased;

@@ -32,22 +32,22 @@ use crate::{
     telemetry::metrics::METRICS,
 };
 
-/// How long one host may take from the first packet to its first answer.
+/// The timeout for one host, from the first packet to its first response.
 pub(in crate::store) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the host that answered last is tried alone; also the delay before a host is tried
 /// again. As in RFC 8305 section 5.
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// PostgreSQL's own, where a URL names none.
+/// PostgreSQL's default, for URLs without a port.
 const DEFAULT_PORT: u16 = 5432;
 
-/// How long a statement may take before this end stops waiting: a little longer than the server's
-/// own timeout (`SETTINGS`, `transaction::BEGIN`), for a server that has stopped answering.
+/// The client-side statement timeout, for a server that has stopped responding. It is slightly
+/// longer than the server's own timeout (`SETTINGS`, `transaction::BEGIN`).
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The same for statements that are sent together, two of which wait for locks: each of them has
-/// the server's timeout, of 5 s for the first and 3 s for one lock.
+/// The client-side timeout for pipelined statements. Two of them wait for locks, each with its own
+/// server-side timeout: 5 s for the first, and 3 s for one lock.
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A session with the database, and how many warnings the server has sent on it.
@@ -59,13 +59,15 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Warnings received so far. A notice that the server sends before an answer is counted before
-    /// the answer is handed over, since one task reads both from one socket, in order.
+    /// The number of warnings received so far. A notice that the server sends before a response is
+    /// counted before the response is delivered, because one task reads both from the socket in
+    /// order.
     pub(super) fn warnings(&self) -> u64 {
         self.warnings.load(Ordering::Acquire)
     }
 
-    /// The server does not answer. The pool drops this connection and all that are as old.
+    /// Call this when the server does not respond. The pool drops this connection and all others
+    /// that are as old.
     fn retire_generation(&self) {
         self.current_generation.fetch_max(self.generation + 1, Ordering::AcqRel);
     }
@@ -79,8 +81,8 @@ impl Deref for Connection {
     }
 }
 
-/// A connection on loan. It returns to the pool, unless a statement failed, timed out or left a
-/// transaction open. Then it is closed, which rolls back.
+/// A connection borrowed from the pool. It returns to the pool, unless a statement failed, timed
+/// out or left a transaction open. Then it is closed, which rolls back.
 pub struct Lease {
     connection: Option<Object<Connector>>,
     is_broken: AtomicBool,
@@ -126,7 +128,7 @@ impl Lease {
         self.run_with_timeout(STATEMENT_TIMEOUT, work)
     }
 
-    /// Waits for statements that were sent together, no longer than `PIPELINE_TIMEOUT`.
+    /// Waits for pipelined statements, no longer than `PIPELINE_TIMEOUT`.
     pub(in crate::store) fn pipelined<T, E: Into<StoreError>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
@@ -175,7 +177,7 @@ impl Drop for Lease {
     }
 }
 
-/// A client, and the server's other messages. Somebody must read these, or the client makes no
+/// A client, and the server's other messages. These must be polled, or the client makes no
 /// progress.
 pub(in crate::store) type RawSession =
     (Client, BoxStream<'static, Result<AsyncMessage, tokio_postgres::Error>>);
@@ -183,7 +185,7 @@ pub(in crate::store) type RawSession =
 /// One host of a database.
 #[derive(Clone)]
 struct DatabaseHost {
-    /// As the URL has it, with its port.
+    /// The host and port, as written in the URL.
     name: Arc<str>,
     config: Config,
     /// None for plaintext.
@@ -193,7 +195,7 @@ struct DatabaseHost {
 impl DatabaseHost {
     async fn connect(&self) -> Result<RawSession, StoreError> {
         match &self.tls {
-            // Boxed: their types are nested so deeply that the compiler would not follow them.
+            // Boxed, because the types are nested too deeply for the compiler.
             None => self.config.connect(NoTls).boxed().await.map(raw_session),
             Some(tls) => self.config.connect(tls.clone()).boxed().await.map(raw_session),
         }
@@ -212,15 +214,15 @@ where
 /// Each statement is planned once per connection, without its parameters: planning takes as long as
 /// executing, and a plan for one namespace does not suit another (`migrations/V1__schema.sql`). The
 /// planner overestimates the cost of such plans, so we switch off jit, which would compile them for
-/// longer than they run. Our statements are made of index lookups. The other joins read whole
+/// longer than they run. Our statements are made of index lookups. Other join methods read whole
 /// tables, which looks cheap to the planner while the statistics are old. A bitmap scan reads a
 /// whole log to find its last event.
 ///
-/// `statement_timeout` ends a statement that we no longer wait for. Without it, the statement would
-/// keep waiting for its lock, and each retry would add another. Transactions set their own
+/// `statement_timeout` cancels a statement that we no longer wait for. Without it, the statement
+/// would keep waiting for its lock, and each retry would add another. Transactions set their own
 /// (`transaction::BEGIN`).
 ///
-/// A pooler loses them. There, they have to belong to the login ([`super::pooler`]).
+/// A pooler drops these settings, so behind one they must be set on the login ([`super::pooler`]).
 pub(super) const SETTINGS: [(&str, &str); 7] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("jit", "off"),
@@ -231,8 +233,8 @@ pub(super) const SETTINGS: [(&str, &str); 7] = [
     ("enable_seqscan", "off"),
 ];
 
-/// Makes the pool's connections. deadpool-postgres drops notices, and only a notice shows that the
-/// standby did not confirm a COMMIT.
+/// Creates the pool's connections. deadpool-postgres drops notices, and only a notice shows that
+/// the standby did not confirm a COMMIT.
 #[derive(Clone)]
 pub(in crate::store) struct Connector {
     /// The same database on each of its hosts, in the order given.
@@ -260,11 +262,11 @@ impl Connector {
         .await
     }
 
-    /// The first session that a host gives.
+    /// Returns the first session that any host establishes.
     ///
-    /// The host that answered last begins, and the others follow after `CONNECTION_ATTEMPT_DELAY`.
-    /// While a host is silent, we keep trying those that have failed: the standby may become the
-    /// primary long before we give up on a dead machine.
+    /// The host that answered last is tried first, and the others follow after
+    /// `CONNECTION_ATTEMPT_DELAY`. While a host is unresponsive, we keep trying those that have
+    /// failed: the standby may become the primary long before we give up on a dead machine.
     async fn race_hosts<T, F>(&self, attempt: impl Fn(DatabaseHost) -> F) -> Result<T, StoreError>
     where
         F: Future<Output = Result<T, StoreError>>,
@@ -303,7 +305,7 @@ impl Connector {
         Err(all.unwrap_or_else(|| StoreError::Unavailable("the URL has no host".to_owned())))
     }
 
-    /// Opens a session for the pool, on a primary that keeps its commits.
+    /// Opens a session for the pool, on a primary whose commits are durable.
     async fn connect_to(&self, host: DatabaseHost) -> Result<Connection, StoreError> {
         let generation = self.current_generation.load(Ordering::Acquire);
         let (client, mut messages) = host.connect().await?;
@@ -346,8 +348,8 @@ impl Manager for Connector {
     type Error = StoreError;
 
     async fn create(&self) -> Result<Connection, StoreError> {
-        // Boxed: it is rare, and large, and within each future that may have to wait for a
-        // connection.
+        // Boxed, because this future is large and rarely needed, but part of every future that may
+        // wait for a connection.
         let connected = self.race_hosts(|host| self.connect_to(host)).boxed().await;
         connected.inspect_err(|_| METRICS.connections_failed.inc())
     }

@@ -1,8 +1,7 @@
-//! Finds out what a pooler on the way to the database loses.
+//! Detects which session state a connection pooler drops.
 //!
-//! A pooler of transactions can give each transaction another session. Then the settings of a
-//! session are lost, and its locks and notifications. Before PgBouncer 1.21, its prepared
-//! statements are, too.
+//! A pooler in transaction mode can run each transaction in a different session. Session settings,
+//! locks and notifications are then lost. Before PgBouncer 1.21, so are prepared statements.
 
 use std::time::Duration;
 
@@ -14,21 +13,21 @@ use uuid::Uuid;
 use super::connection::SETTINGS;
 use crate::store::{Store, StoreError};
 
-/// How long to wait for a notification, or for a session of the pooler's.
+/// How long to wait for a notification, or for a session from the pooler.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many transactions are begun to take the session away from another client.
 const COMPETING_TRANSACTIONS: usize = 3;
 
-/// Which session state survives between transactions, given any pooler on the way.
+/// Which session state survives between transactions, if there is a pooler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionMode {
     /// Each connection keeps its own session.
     Dedicated,
-    /// Everything that the service needs, but a new session lacks the settings. Holds the
-    /// statements that give them to the login.
+    /// Everything that the service needs survives, but a new session lacks the settings. Holds the
+    /// statements that set them on the login.
     WithoutSettings(String),
-    /// Each transaction can have another session, with all that it needs.
+    /// Each transaction can run in a different session, which has everything that it needs.
     Pooled,
     /// Notifications do not arrive.
     WithoutNotifications,
@@ -95,7 +94,7 @@ async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
     Ok(false)
 }
 
-/// A query for the statements that give the login the settings that a new session lacks.
+/// A query that generates the statements for setting the missing session settings on the login.
 fn missing_settings() -> String {
     let needed = SETTINGS.map(|(name, value)| format!("('{name}', '{value}')")).join(", ");
     format!(

@@ -1,4 +1,4 @@
-//! Reads rows, and makes parameters.
+//! Helpers for reading rows and building parameters.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::store::StoreError;
 
-/// A limit for LIMIT.
+/// Converts a number for a `LIMIT` clause.
 pub(in crate::store) fn sql_limit(limit: usize) -> i64 {
     i64::try_from(limit).unwrap_or(i64::MAX)
 }
@@ -45,7 +45,7 @@ impl<'a> Columns<'a> {
         parse(self.next()?).map_err(StoreError::corrupt)
     }
 
-    /// The next column as a name, or nothing if it is null.
+    /// The next column as a name, or `None` if it is null.
     pub(in crate::store) fn optional_name<T>(
         &mut self,
         parse: impl FnOnce(&'a str) -> Result<T, String>,

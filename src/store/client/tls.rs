@@ -10,7 +10,7 @@ use crate::pem;
 /// The name of PostgreSQL's protocol in a TLS handshake.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
-/// Makes TLS connections. `ca` is the file of `database.ca`, if it is set.
+/// Creates a TLS connector. `ca` is the file of `database.ca`, if it is set.
 pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
     let roots = match ca {
         None => pem::system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
@@ -26,7 +26,7 @@ pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect
 }
 
 /// The configuration for connections to the database. Its certificate must come from one of these
-/// authorities and name the host that we connect to.
+/// CAs and name the host that we connect to.
 fn client(roots: RootCertStore) -> Result<ClientConfig, String> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()

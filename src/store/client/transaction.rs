@@ -13,21 +13,22 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(9);
 /// Settings for this transaction only, so that they also work behind a pooler.
 /// `client_min_messages` lets the warning through that reports a COMMIT without its standby.
 ///
-/// PostgreSQL ends a server that hangs while it holds a lock: others wait for it, and maybe a stop.
-/// The time of a statement or a COMMIT does not count as idle, however slow the disk is.
+/// PostgreSQL terminates the session of a server that hangs while it holds a lock, because other
+/// transactions, possibly a stop, are waiting for it. Time spent in a statement or a COMMIT does
+/// not count as idle, however slow the disk is.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
     SET LOCAL client_min_messages = warning; \
     SET LOCAL statement_timeout = '5s'; \
     SET LOCAL lock_timeout = '3s'; \
     SET LOCAL idle_in_transaction_session_timeout = '2s'";
 
-/// Writes to PostgreSQL's log, so that COMMIT waits for the synchronous standby. Without one there
-/// is nothing to wait for.
+/// Writes to the WAL, so that COMMIT waits for the synchronous standby. Without one there is
+/// nothing to wait for.
 const CONFIRM: &str = "-- confirm(): what was read before
 SELECT CASE WHEN current_setting('synchronous_standby_names') <> ''
     THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END";
 
-/// For reads that have to see the same state.
+/// For reads that have to see one snapshot.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
     SET LOCAL statement_timeout = '5s'; \
     SET LOCAL idle_in_transaction_session_timeout = '15s'";
@@ -55,13 +56,13 @@ impl Store {
         }
     }
 
-    /// Begins a transaction that writes, in the turn of readers: however many there are, they
+    /// Begins a write transaction on the readers' share of the pool, so that any number of them
     /// cannot delay a decision.
     pub(in crate::store) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN).await
     }
 
-    /// Begins a transaction whose reads all see the same state.
+    /// Begins a transaction whose reads all see one snapshot.
     pub async fn begin_snapshot(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN_SNAPSHOT).await
     }
@@ -102,17 +103,16 @@ impl Store {
 }
 
 impl Transaction {
-    /// Begins it. The first of the statements that are sent together.
+    /// Sends BEGIN, as the first statement of a pipeline.
     pub(in crate::store) async fn send_begin(&self) -> Result<(), StoreError> {
         Ok(self.batch_execute(BEGIN).await?)
     }
 
     /// Commits. When this returns, the change is durable, also on the synchronous standby.
     ///
-    /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it took too
-    /// long, or a warning came with the answer, as when the wait for the standby is cancelled.
-    /// Never call this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and
-    /// no error.
+    /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it timed out,
+    /// or the response had a warning, as when the wait for the standby is cancelled. Never call
+    /// this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and no error.
     pub async fn commit(self) -> Result<(), StoreError> {
         self.commit_with(std::future::ready(Ok(()))).await
     }
@@ -120,8 +120,9 @@ impl Transaction {
     /// Sends the last statements together with COMMIT, which saves a round trip. `writes` must send
     /// all of them when it is first polled.
     ///
-    /// If the server refuses one of them, that is the failure, and nothing was changed: it answers
-    /// COMMIT with ROLLBACK. All other failures are those of [`commit`](Self::commit).
+    /// If the server refuses one of them, that error is returned and nothing was changed, because
+    /// the server answers COMMIT with ROLLBACK. All other failures are those of
+    /// [`commit`](Self::commit).
     pub(in crate::store) async fn commit_with(
         &self,
         writes: impl Future<Output = Result<(), tokio_postgres::Error>>,
@@ -158,12 +159,11 @@ impl Transaction {
         }
     }
 
-    /// Changes nothing.
     pub async fn rollback(self) -> Result<(), StoreError> {
         self.end().await.map(drop)
     }
 
-    /// Changes nothing, and returns the connection for another transaction.
+    /// Rolls back, and returns the connection for another transaction.
     pub(in crate::store) async fn end(self) -> Result<Lease, StoreError> {
         self.with_timeout(self.lease.batch_execute("ROLLBACK")).await?;
         self.lease.mark_healthy();

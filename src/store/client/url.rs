@@ -18,14 +18,14 @@ use tokio_postgres::{
 #[derive(Debug)]
 pub(in crate::store) struct Url {
     pub(in crate::store) config: Config,
-    /// `database.ca`: a PEM file of authorities for its certificate. None: the authorities that the
-    /// system trusts.
+    /// `database.ca`: a PEM file of CAs for the database's certificate. Defaults to the system's
+    /// trusted CAs.
     pub(in crate::store) ca: Option<PathBuf>,
 }
 
 impl Url {
-    /// Reads a `postgres://` URL or a `key=value` list. No error repeats it, since it may hold a
-    /// password.
+    /// Reads a `postgres://` URL or a `key=value` list. Errors never include it, since it may hold
+    /// a password.
     pub(in crate::store) fn parse(
         key: &str,
         url: &str,
@@ -80,7 +80,7 @@ impl Url {
             ("host", hosts.as_str()),
             ("hostaddr", addresses.as_str()),
             ("port", ports.as_str()),
-            // Without a name, PostgreSQL takes the user's.
+            // Without a database name, PostgreSQL uses the user name.
             ("dbname", config.get_dbname().or(config.get_user()).unwrap_or_default()),
             ("user", user),
             ("password", password),
@@ -120,8 +120,8 @@ impl Url {
     }
 }
 
-/// Why tokio-postgres does not read a URL. It repeats the names of unknown options, which can be
-/// parts of a password.
+/// Describes why tokio-postgres cannot parse a URL. Its own error includes the names of unknown
+/// options, which can be parts of a password.
 fn describe_parse_error(error: &tokio_postgres::Error) -> String {
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     if cause == "unknown option `sslrootcert`" {

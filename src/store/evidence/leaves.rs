@@ -1,4 +1,4 @@
-//! Reads events as their leaves say them. Nothing is copied from their rows.
+//! Reads events in the form in which their leaves encode them, borrowing from the rows.
 
 use std::borrow::Cow;
 
@@ -18,7 +18,7 @@ use tokio_postgres::{
 
 use crate::store::{StoreError, approvals::columns, client::rows::Columns};
 
-/// The events of approvals after an id, up to another.
+/// The events of the approvals in a range of ids.
 pub(in crate::store) const EVENTS: &str = "-- events_to_check(): by approval
 SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.event_time, e.replace_time, e.batch_id
@@ -54,7 +54,7 @@ FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
     SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2)"
 );
 
-/// Approvals from an id on.
+/// Approvals from a given id onwards.
 pub(in crate::store) const APPROVALS: &str = concat!(
     "-- approvals_to_check(): by id
 SELECT ",
@@ -94,7 +94,7 @@ fn optional_text<'a>(columns: &mut Columns<'a>) -> Result<Option<Cow<'a, str>>, 
     columns.next::<Option<&str>>().map(|text| text.map(Cow::Borrowed))
 }
 
-/// 32 bytes.
+/// Reads a 32-byte hash.
 fn hash(columns: &mut Columns<'_>) -> Result<Option<Hash>, StoreError> {
     let hash: Option<&[u8]> = columns.next()?;
     hash.map(Hash::try_from).transpose().map_err(StoreError::corrupt)
@@ -104,7 +104,7 @@ fn count(columns: &mut Columns<'_>) -> Result<u32, StoreError> {
     columns.next::<i32>().map(i32::cast_unsigned)
 }
 
-/// A verdict as the database has it.
+/// A verdict as stored in the database.
 #[derive(Deserialize)]
 struct JsonVerdict<'a> {
     #[serde(borrow)]

@@ -1,4 +1,4 @@
-//! Reads what proves events: all of a log for an audit, or the events of one approval for a
+//! Reads the evidence for events: a whole log for an audit, or the events of one approval for a
 //! receipt.
 
 use std::{pin::pin, sync::Arc};
@@ -26,15 +26,14 @@ use super::{
 };
 use crate::store::{Store, StoreError};
 
-/// Approvals that are read at once.
 const CHUNK_SIZE: i64 = 2_000;
 
-/// Connections that read at once. While the database sends to some, the events of the others are
-/// checked.
+/// How many connections read concurrently. While the database sends to some, the events of the
+/// others are checked.
 const AUDIT_CONNECTIONS: usize = 4;
 
-/// All reads of an audit see one state. Indexes have the order that it needs: to sort the wide rows
-/// takes longer than to read them.
+/// All reads of an audit see one snapshot. Indexes provide the order that it needs, because sorting
+/// the wide rows takes longer than reading them.
 const SNAPSHOT: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL enable_sort = off";
 
@@ -67,7 +66,7 @@ impl Store {
         let client = self.unpooled().await?;
         client.batch_execute(SNAPSHOT).await?;
         let name = tree.namespace.as_str();
-        // What is after the signed checkpoints proves nothing yet.
+        // Events after the signed checkpoints cannot be proven yet.
         let signed = checkpoints.iter().map(|checkpoint| checkpoint.size).max().unwrap_or(0);
         let signed = usize::try_from(signed).map_err(StoreError::corrupt)?;
         let mut leaves = hashes(&client, tree, 0).await?;
@@ -99,7 +98,7 @@ impl Store {
         for part in try_join_all(readers).await? {
             audit.add(part);
         }
-        // One by one, because budget uses can be many and have contexts.
+        // Streamed row by row, because there can be many budget uses, each with a context.
         let mut plain_events = pin!(client.query_raw(PLAIN_EVENTS, [name]).await?);
         while let Some(row) = &plain_events.try_next().await? {
             match leaves::plain_event(row) {
@@ -111,8 +110,8 @@ impl Store {
         Ok(audit.end(checkpoints))
     }
 
-    /// The receipt of an approval or a budget use below the last signed checkpoint. None: it has no
-    /// events there, retention has deleted the first one, or it names a workspace that
+    /// The receipt of an approval or a budget use up to the last signed checkpoint. `None` if it
+    /// has no events there, retention has deleted the first one, or it names a workspace that
     /// `may_disclose` rejects.
     pub async fn receipt(
         &self,
@@ -162,7 +161,7 @@ impl Store {
         Ok((!entries.is_empty()).then(|| Receipt::new(entries)))
     }
 
-    /// Proves that an event is below a checkpoint, whose signed form is `note`.
+    /// Proves that an event is included in a checkpoint, whose signed form is `note`.
     async fn prove(
         &self,
         tree: &Tree,
@@ -197,11 +196,11 @@ async fn hashes(client: &Client, tree: &Tree, level: i32) -> Result<Vec<Hash>, S
     Ok(hashes)
 }
 
-/// Checks a part of a log, on a connection of its own.
+/// Checks a part of a log, on its own connection.
 struct AuditReader {
     client: Client,
     namespace: Namespace,
-    /// The first id that no reader has read. None: all are read.
+    /// The first id that no reader has read. `None` once all are read.
     next: Arc<Mutex<Option<Uuid>>>,
 }
 

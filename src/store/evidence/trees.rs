@@ -1,8 +1,8 @@
-//! The trees over the logs: their tiles, and their checkpoints.
+//! The Merkle trees over the logs: their tiles and checkpoints.
 //!
 //! A checkpoint is stored in two steps. First its size and root are committed, with the tiles. Then
 //! the signed checkpoint is added. So no two servers ever sign different roots for one size, and no
-//! failover can remove a log's end that was signed.
+//! failover can remove events that were signed.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ use crate::store::{
     log::changed::names_or_null,
 };
 
-/// Most leaves that one transaction appends to a tree.
+/// The maximum number of leaves that one transaction appends to a tree.
 const CHUNK_SIZE: i64 = 4_000;
 
 /// The tree over the current history of a log.
@@ -110,9 +110,9 @@ impl Store {
     }
 
     /// Appends the next leaves of a log to its tree, and returns the new checkpoint once it is
-    /// durable. None: another server holds the lock.
+    /// durable. `None` if another server holds the lock.
     ///
-    /// `signed` is the last signed checkpoint that the caller knows. A thief of the service's
+    /// `signed` is the last signed checkpoint that the caller knows. An attacker with the service's
     /// password can change tiles, but not events. So we check the tiles against that checkpoint,
     /// and read all leaves after it again. Otherwise we could sign two roots for one size. Without
     /// a checkpoint, we read all leaves.
@@ -183,7 +183,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// Some tiles of a tree. Those that do not exist are left out.
+    /// Some tiles of a tree. Those that do not exist are omitted.
     pub async fn tiles(&self, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Tiles, StoreError> {
         tiles(&self.reading_connection().await?, tree, places).await
     }
@@ -241,7 +241,7 @@ async fn leaves(
     next.collect()
 }
 
-/// The root over the first leaves of a log of which nothing is deleted.
+/// The root hash over the first leaves of a log from which nothing was deleted.
 async fn root_of_log(tx: &Transaction, name: &str, size: i64) -> Result<Hash, StoreError> {
     let mut frontier = Frontier::default();
     while frontier.size().cast_signed() < size {

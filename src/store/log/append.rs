@@ -160,8 +160,8 @@ impl LockedLog<'_> {
 }
 
 impl Store {
-    /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if somebody else
-    /// holds the lock for long.
+    /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if another
+    /// transaction holds the lock for too long.
     pub(in crate::store) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
@@ -185,8 +185,8 @@ impl Store {
     /// Whether the transaction of some events was committed. [`StoreError::Unknown`] without
     /// events.
     ///
-    /// The lock of the log waits until the in-doubt transaction has ended. This transaction
-    /// commits, too, because a plain read would not wait for the standby.
+    /// Locking the log waits until the in-doubt transaction has ended. This transaction commits,
+    /// too, because a plain read would not wait for the standby.
     pub async fn is_committed(&self, events: &NewEvents<'_>) -> Result<bool, StoreError> {
         let first = events.entries.first().zip(events.revisions.first());
         let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;

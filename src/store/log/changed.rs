@@ -1,5 +1,4 @@
-//! Tells background jobs which logs have changed, so that they need not visit every log each
-//! second.
+//! Tracks which logs have changed, so that background jobs need not visit every log each second.
 //!
 //! Wake-ups name the changed logs. They can be lost, so a sweep also visits all logs: every second
 //! in a small installation, and less often the more logs there are.
@@ -32,7 +31,7 @@ const MAX_CHANGED_LOGS: usize = 10_000;
 const COUNT_LOGS: &str = "-- count_logs()
 SELECT count(*)::integer FROM approval_authority.logs AS l";
 
-/// The logs that one job has yet to look at.
+/// The logs that one job still has to process.
 #[derive(Debug, Default)]
 pub struct ChangedLogs(Mutex<Changes>);
 
@@ -57,8 +56,7 @@ impl ChangedLogs {
         *self.lock() = Changes::default();
     }
 
-    /// The logs for the next round, possibly none. Insert those again that the round does not
-    /// finish.
+    /// The logs for the next round, possibly none. Reinsert any that the round does not finish.
     pub async fn take(&self, store: &Store) -> Result<Selector<Namespace>, StoreError> {
         Ok(self.take_at(Instant::now(), store.sweep_interval().await?))
     }

@@ -29,20 +29,21 @@ use crate::store::{
 #[derive(Clone, Debug)]
 pub struct LoggedEvent {
     pub revision: i64,
-    /// Tells it apart from an event with the same revision in another history.
+    /// Distinguishes it from an event with the same revision in another history.
     pub tag: i64,
-    /// The tag of the event before.
+    /// The tag of the previous event.
     pub follows: i64,
     pub entry: Entry,
     /// The workspace it is addressed to and its ancestors, as the tree is now. If a workspace was
-    /// moved, also its former parent with the ancestors: the people there should know.
+    /// moved, also its former parent and that parent's ancestors, because their subscribers should
+    /// be notified.
     pub path: Arc<[WorkspaceId]>,
     /// The workspace of its approval, and its ancestors. The tree may have changed since the
     /// approval escalated. For an event about a workspace: its new parent, and the ancestors.
     pub origin: Arc<[WorkspaceId]>,
 }
 
-/// About how much memory an event uses without its texts.
+/// The approximate memory of an event, excluding its strings.
 const EVENT_OVERHEAD_BYTES: usize = 1024;
 
 impl LoggedEvent {
@@ -51,7 +52,7 @@ impl LoggedEvent {
         self.entry.of_approval()
     }
 
-    /// The length of the texts that a requester or an approver chose.
+    /// The total length of the strings that a requester or an approver supplied.
     pub fn text_bytes(&self) -> usize {
         match &self.entry {
             Entry::Approval(event) => event.approval.text_bytes(),
@@ -60,7 +61,7 @@ impl LoggedEvent {
         }
     }
 
-    /// About how much memory the event uses.
+    /// The approximate size of the event in memory.
     pub fn bytes(&self) -> usize {
         EVENT_OVERHEAD_BYTES + self.text_bytes()
     }
@@ -107,8 +108,9 @@ impl Store {
     /// At most `limit` events after a position, in order and without a gap. The next failover may
     /// remove the newest of them.
     ///
-    /// [`Error::HistoryChanged`] if another event stands at the position: the database has lost the
-    /// end of its log. [`Error::CursorExpired`] if retention has deleted the next event.
+    /// [`Error::HistoryChanged`] if a different event is at the position, which means that the
+    /// database has lost the end of its log. [`Error::CursorExpired`] if retention has deleted the
+    /// next event.
     pub async fn events_after(
         &self,
         namespace: &Namespace,
@@ -118,7 +120,7 @@ impl Store {
         self.read_events(namespace, position, limit, false).await
     }
 
-    /// The same, but no failover removes any of them.
+    /// Like `events_after`, but returns only events that survive a failover.
     pub async fn confirmed_events_after(
         &self,
         namespace: &Namespace,
@@ -227,14 +229,14 @@ async fn events_after(
         events.push(logged);
     }
     if rows.is_empty() {
-        // No event is at the position, and none after it: it must be where retention has cut the
-        // log.
+        // No event is at the position, and none after it: it must be where retention has truncated
+        // the log.
         log::read(lease, namespace).await?.begins_at(position)?;
     }
     Ok(events)
 }
 
-/// Whether a subscriber has to begin again after this error.
+/// Whether a subscriber has to start over after this error.
 fn ends_history(error: &Error) -> bool {
     matches!(error, Error::HistoryChanged | Error::CursorExpired)
 }

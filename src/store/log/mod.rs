@@ -1,4 +1,4 @@
-//! The log of each namespace: its lock, its epoch and its two ends.
+//! The log of each namespace: its lock, its epoch and its oldest and newest revisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -89,7 +89,7 @@ impl Log {
         if floor == position { Ok(()) } else { Err(Error::HistoryChanged) }
     }
 
-    /// The log of a namespace in which nothing was ever written. Its cursors stand before the first
+    /// The log of a namespace in which nothing was ever written. Its cursors point before the first
     /// event.
     pub const NONE: Self =
         Self { epoch: Uuid::nil(), floor: 0, floor_tag: 0, floor_time: None, head: 0, head_tag: 0 };
@@ -123,15 +123,16 @@ const CREATE_LOG_LOCKS: &str = "-- create_log_locks(): at the first use of each 
 INSERT INTO approval_authority.log_locks (namespace)
 SELECT n.namespace FROM unnest($1::text[]) AS n (namespace) ON CONFLICT DO NOTHING";
 
-/// Tells events of different histories apart: the first eight bytes of the id of the event's batch.
+/// Distinguishes events of different histories: the first eight bytes of the id of the event's
+/// batch.
 pub(super) fn tag(batch_id: Uuid) -> i64 {
     let (first, _) = batch_id.as_u64_pair();
     i64::from_ne_bytes(first.to_ne_bytes())
 }
 
-/// Takes the locks of some logs, the last of a transaction's locks, by `LOCK` or `LOCK_FREE`.
-/// Returns those that it has got. Every transaction that writes takes them, so here we also check
-/// that the database keeps what we write, and that `migrate --new-history` lets us write.
+/// Locks some logs with `LOCK` or `LOCK_FREE`, and returns the ones that it acquired. These are the
+/// last locks that a transaction takes. Every writing transaction takes them, so this also checks
+/// that writes are durable, and that `migrate --new-history` allows them.
 pub(super) async fn lock_all(
     tx: &Transaction,
     statement: &Statement,
@@ -151,9 +152,9 @@ pub(super) async fn lock_all(
     locked.iter().map(check).collect()
 }
 
-/// The same for a batch. [`StoreError::Unavailable`], not [`StoreError::Busy`], if another
-/// transaction holds a lock for too long: all commands would meet it, so there is no use in running
-/// them one by one.
+/// Like `lock_all`, for a batch. If another transaction holds a lock for too long, this fails with
+/// [`StoreError::Unavailable`] instead of [`StoreError::Busy`]: every command would hit the same
+/// lock, so running them one by one would not help.
 pub(super) async fn lock_for_batch(
     tx: &Transaction,
     statement: &Statement,
@@ -173,7 +174,7 @@ pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreEr
     if locked.is_empty() { Err(StoreError::NoLog) } else { Ok(()) }
 }
 
-/// Runs `HEADS_AND_TIME`. Logs that do not exist are left out.
+/// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted.
 pub(super) async fn heads_and_time(
     tx: &Transaction,
     statement: &Statement,
@@ -208,7 +209,7 @@ pub(super) async fn read(on: &Lease, namespace: &Namespace) -> Result<Log, Store
 const NAMESPACES: &str = "-- namespaces(): all that have a log
 SELECT l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
-/// The order within is that of an index. Without it, the planner may read all approvals for each
+/// The inner ORDER BY matches an index. Without it, the planner may read all approvals for each
 /// log.
 const WITH_PENDING: &str = "-- namespaces_with_pending()
 SELECT l.namespace FROM approval_authority.logs AS l
@@ -274,7 +275,7 @@ impl Store {
         read(&self.reading_connection().await?, namespace).await
     }
 
-    /// The same, for those who publish where it ends: no failover removes its events.
+    /// Like `log`, but its events survive a failover. Use it to publish the log's end.
     pub async fn confirmed_log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
         let lease = self.reading_connection().await?;
         let log = read(&lease, namespace).await?;
@@ -292,7 +293,7 @@ impl Store {
         tx.commit().await
     }
 
-    /// The newest event of each log. Logs without events are left out.
+    /// The newest event of each log. Logs without events are omitted.
     pub async fn heads(
         &self,
         namespaces: &[Namespace],
@@ -331,7 +332,8 @@ fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
 mod tests {
     use super::*;
 
-    /// An event was appended between two reads, and the cursor seemed to be of another history.
+    /// Regression test: an event was appended between two reads, and the cursor seemed to be from
+    /// another history.
     #[test]
     fn begins_at_ignores_later_appends() {
         let at = |revision, tag| Position { revision, tag };

@@ -9,7 +9,7 @@ use crate::store::{
     client::rows::{Columns, milliseconds},
 };
 
-/// Most events that one transaction deletes.
+/// The maximum number of events that one transaction deletes.
 const CHUNK_SIZE: i32 = 1000;
 
 const CLOCK: &str = "-- clock()

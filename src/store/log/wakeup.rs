@@ -16,14 +16,14 @@ use crate::store::{Store, StoreError, schema::new_history};
 
 const CHANNEL: &str = "approval_authority_log";
 
-/// The delay between two notifications. Each costs the database half a millisecond of processor
-/// time, and takes a lock of the whole cluster, so a busy server sends few.
+/// The delay between two notifications. Each costs the database half a millisecond of CPU time and
+/// takes a cluster-wide lock, so a busy server sends few.
 const COALESCE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often the listening connection is tested.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Most hints that wait for a receiver. Beyond that, the receiver polls.
+/// The maximum number of queued hints per receiver. Beyond that, the receiver polls.
 const CHANNEL_CAPACITY: usize = 1024;
 
 const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
@@ -70,7 +70,7 @@ impl Announcer {
     }
 
     fn wake(&self, namespace: &Namespace) {
-        // Nobody may be listening.
+        // It is fine if there are no listeners.
         let _ = self.local.send(namespace.clone());
         self.for_each_job(|changed| changed.insert(namespace));
     }
@@ -145,7 +145,7 @@ impl Store {
     }
 }
 
-/// A connection that does not answer does not listen.
+/// A connection that does not respond in time is treated as no longer listening.
 async fn with_timeout(
     statement: impl Future<Output = Result<(), tokio_postgres::Error>>,
 ) -> Result<(), StoreError> {

@@ -40,7 +40,7 @@ SELECT c.migration, c.oldest_server FROM approval_authority.schema_compatibility
 const APPLIED: &str = "-- applied(): migrations that the database has, named as their files are
 SELECT h.version, format('V%s__%s', h.version, h.name), h.checksum FROM approval_authority.schema_history AS h";
 
-/// The oldest PostgreSQL that is supported, as `server_version_num` has it.
+/// The oldest PostgreSQL that is supported, in the format of `server_version_num`.
 const MIN_POSTGRES_VERSION: i32 = 150_000;
 
 /// Whether a server can use the schema.
@@ -51,7 +51,7 @@ pub enum SchemaStatus {
     TooOld(i32),
     /// A migration requires this version of the server.
     NeedsNewerServer(String),
-    /// The login that is named lacks the service's rights.
+    /// The named login lacks the service's privileges.
     NotGranted(String),
     /// `migrate --new-history` is under way or was interrupted.
     HistoryUnfinished,
@@ -77,7 +77,7 @@ pub enum MigrationState {
 }
 
 /// Refuses a server that is too old, is a standby, or loses acknowledged changes. Checked for each
-/// new connection, because a failover may lead to another server.
+/// new connection, because a failover may switch to another server.
 pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreError> {
     let row = connection.query_one(CHECK_SERVER, &[]).await?;
     let (version, is_standby): (i32, bool) = (row.get(2), row.get(3));
@@ -181,10 +181,10 @@ impl Store {
         if any(MigrationState::Newer) && !differs {
             return Ok(Vec::new());
         }
-        // A migration that waits for a lock blocks everybody behind it. So it gives up soon and
-        // tries again.
+        // A migration that waits for a lock blocks every query behind it, so it times out quickly
+        // and retries.
         client.batch_execute("SET lock_timeout = '2s'").await?;
-        // Before anything is changed: no schema is left without it.
+        // Create the role before anything else, so that no schema is left without it.
         role::ensure(&client).await?;
         client.batch_execute("CREATE SCHEMA IF NOT EXISTS approval_authority").await?;
         let report = runner().run_async(&mut client).await.map_err(migration_error)?;
@@ -192,7 +192,7 @@ impl Store {
         Ok(report.applied_migrations().iter().map(ToString::to_string).collect())
     }
 
-    /// A connection without the service's timeouts. Migrations may take long.
+    /// A connection without the service's timeouts. Migrations may take a long time.
     pub(super) async fn unpooled(&self) -> Result<tokio_postgres::Client, StoreError> {
         let (client, mut messages) = self.connector.connect_unchecked().await?;
         tokio::spawn(async move { while let Some(Ok(_)) = messages.next().await {} });

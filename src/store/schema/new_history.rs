@@ -1,9 +1,9 @@
-//! The mark and the lock of `migrate --new-history`.
+//! The marker and the lock of `migrate --new-history`.
 //!
-//! A restored database is not safe until every namespace has a new history. The mark says that some
-//! have none yet: servers refuse to start and to write while it is there. It stays if the command
-//! is interrupted. The lock shows which servers run: each holds it, shared, on the connection that
-//! listens for notifications.
+//! A restored database is not safe until every namespace has a new history. The marker says that
+//! some have none yet: servers refuse to start and to write while it is there. It stays if the
+//! command is interrupted. The lock shows which servers are running: each holds it in shared mode
+//! on the connection that listens for notifications.
 
 use tokio_postgres::Client;
 
@@ -12,7 +12,7 @@ use crate::store::{Store, StoreError};
 /// Key of the advisory lock.
 const SERVER_LOCK_KEY: i64 = 1_634_758_770;
 
-/// The statement that a server runs on the connection that it keeps.
+/// The statement that a server runs on its long-lived connection.
 pub(in crate::store) fn hold_server_lock() -> String {
     format!(
         "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK_KEY})"
@@ -48,13 +48,13 @@ SELECT count(*) > 0 FROM approval_authority.new_history AS h";
 pub struct NewHistory {
     /// The store that writes meanwhile. Other stores refuse to write.
     pub store: Store,
-    /// Its session holds the server lock alone.
+    /// Its session holds the server lock exclusively.
     _lock: Client,
 }
 
 impl Store {
-    /// Marks the database, unless a server uses it: then [`StoreError::Busy`] names the sessions of
-    /// the servers.
+    /// Marks the database. If a server is using it, this fails with [`StoreError::Busy`], which
+    /// lists the servers' sessions.
     pub async fn begin_new_history(&self) -> Result<NewHistory, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SET_LOCK_TIMEOUT).await?;
@@ -95,7 +95,7 @@ impl Store {
 }
 
 impl NewHistory {
-    /// Removes the mark. Call it once every namespace has its new history.
+    /// Removes the marker. Call it once every namespace has its new history.
     ///
     /// A dump has no statistics. Without them, the planner reads whole tables.
     pub async fn end(self) -> Result<(), StoreError> {

@@ -1,4 +1,4 @@
-//! The database role that has the service's rights, and no others (`migrations/grants.sql`).
+//! The database role that has the service's privileges, and no others (`migrations/grants.sql`).
 
 use tokio_postgres::Client;
 use uuid::Uuid;
@@ -25,11 +25,11 @@ WHERE n.nspname = 'approval_authority'";
 /// The privileges of a login on the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogPrivileges {
-    /// Append to it, as the service must.
+    /// It can append, as the service must.
     Append,
-    /// Append to it, and change or delete events. Holds the login's name.
+    /// It can also change or delete events. Holds the login's name.
     Rewrite(String),
-    /// Not even append to it. Holds the login's name.
+    /// It cannot even append. Holds the login's name.
     Insufficient(String),
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
     }
 }
 
-/// Migrates a database as its owner, and creates a login that has only the service's rights.
+/// Migrates a database as its owner, and creates a login that has only the service's privileges.
 /// Returns the URL of that login, after connecting with it. A login that cannot connect is dropped.
 ///
 /// The name is random, because roles belong to the whole cluster and an existing one must not
@@ -73,13 +73,13 @@ pub async fn create_service_login(owner: &StoreConfig) -> anyhow::Result<String>
     Ok(url)
 }
 
-/// Grants the role its rights, and revokes all others.
+/// Grants the role its privileges, and revokes all others.
 pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
     // Sent as one query, and so one transaction.
     Ok(client.batch_execute(GRANTS).await?)
 }
 
-/// The rights of a session in a schema that exists.
+/// The privileges of a session in a schema that exists.
 pub(in crate::store) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
     let row = lease.with_timeout(lease.query_one(RIGHTS, &[])).await?;
     let name = row.try_get(0)?;
@@ -91,7 +91,7 @@ pub(in crate::store) async fn rights(lease: &Lease) -> Result<LogPrivileges, Sto
 }
 
 impl Store {
-    /// The rights of this store's login in a schema that exists.
+    /// The privileges of this store's login in a schema that exists.
     pub async fn rights(&self) -> Result<LogPrivileges, StoreError> {
         rights(&self.connection().await?).await
     }

@@ -1,13 +1,12 @@
 //! The wire protocols of a call: gRPC, and plain HTTP by the Connect protocol
 //! (connectrpc.com/docs/protocol).
 //!
-//! A call over plain HTTP becomes one of gRPC before any service sees it, so credentials, limits,
-//! deadlines and permissions are the same. Calls with one response are served this way, not
-//! streams.
+//! A call over plain HTTP is translated to gRPC before any service sees it, so credentials, limits,
+//! deadlines and permissions are the same. Only unary calls are served this way, not streams.
 //!
-//! Web pages must not reach the services. A foreign page can send a `POST` of a simple media type
-//! without asking first, and the browser adds the user's client certificate. So a call needs one of
-//! the exact media types below, and must not have an `Origin`.
+//! Web pages must not reach the services. A cross-origin page can send a `POST` of a simple media
+//! type without a preflight request, and the browser adds the user's client certificate. So a call
+//! needs one of the exact media types below, and must not have an `Origin`.
 
 use std::{
     collections::HashMap,
@@ -43,10 +42,10 @@ use crate::{
     proto::{self, grpc_status::to_status},
 };
 
-/// A parsed message takes at most this many times the memory of its text.
+/// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;
 
-/// Most characters of a JSON error message. Parsers repeat their input in it.
+/// The maximum number of characters of a JSON error message. Parsers include their input in it.
 const MAX_JSON_ERROR_CHARS: usize = 200;
 
 /// Memory of a response to a client without a credential.
@@ -133,7 +132,7 @@ pub(super) async fn respond_unauthenticated(
     }
 }
 
-/// Why a request is not a call.
+/// Why a request is not a valid call.
 struct ProtocolError {
     http: StatusCode,
     code: Code,
@@ -161,7 +160,7 @@ impl ProtocolError {
     }
 }
 
-/// Detects the protocol of a request, and gives it the headers of gRPC.
+/// Detects the protocol of a request, and gives it gRPC headers.
 fn detect_protocol(request: &mut http::Request<Body>) -> Result<Protocol, ProtocolError> {
     let refuse = |http, code, why| Err(ProtocolError::new(http, code, why));
     if request.headers().contains_key(header::ORIGIN) {
@@ -248,7 +247,7 @@ fn media_type(headers: &HeaderMap) -> Option<&str> {
     Some(media_type.split(';').next().unwrap_or_default().trim())
 }
 
-/// The header of gRPC for a timeout: at most eight digits and a unit.
+/// The `grpc-timeout` value for a timeout: at most eight digits and a unit.
 fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
     let text = milliseconds.to_str().ok()?;
     let is_number = text.len() <= 10 && text.bytes().all(|digit| digit.is_ascii_digit());
@@ -261,7 +260,7 @@ fn timeout(milliseconds: &HeaderValue) -> Option<HeaderValue> {
 }
 
 impl Protocol {
-    /// The message of a request as gRPC has it, from the complete body.
+    /// Converts the complete request body to a gRPC message.
     pub(crate) fn request(self, body: Bytes, slot: &Arc<CallSlot>) -> Result<Body, Error> {
         let payload = match (self.codec, &body[..]) {
             (Codec::Grpc, [1, _, _, _, _, payload @ ..]) if self.is_compressed => payload,
@@ -332,7 +331,7 @@ impl Protocol {
     ) -> http::Response<Body> {
         let response = self.error_response(status);
         match self.codec {
-            // It has no body, and so ends at once.
+            // It has no body, so it completes immediately.
             Codec::Grpc => response,
             Codec::Proto(_) | Codec::Json(_) => {
                 respond_unauthenticated(response, request, call_limits).await
@@ -374,7 +373,7 @@ fn decompress(compressed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
     }
 }
 
-/// A message after its prefix: flags, and the length in four bytes.
+/// Prefixes a message with its flags and its four-byte length.
 fn framed(flags: u8, message: &[u8]) -> Vec<u8> {
     // Requests are limited to far less than four gigabytes.
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
@@ -396,7 +395,7 @@ fn respond(status: StatusCode, media_type: HeaderValue, body: Bytes) -> http::Re
 static DETAIL_DESCRIPTORS: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(pb::FILE_DESCRIPTOR_SET).ok());
 
-/// An error as the protocol writes it.
+/// An error in the Connect wire format.
 #[derive(Serialize)]
 struct WireError {
     code: &'static str,
@@ -409,7 +408,7 @@ struct WireErrorDetail {
     r#type: String,
     /// The message, in base64.
     value: String,
-    /// The same for people.
+    /// The same message in human-readable form.
     debug: Option<DynamicMessage>,
 }
 
@@ -436,7 +435,7 @@ fn json_bytes(json: &impl Serialize) -> Bytes {
 
 fn code_name(code: Code) -> &'static str {
     match code {
-        // Errors alone are written.
+        // Only errors are written, so `Ok` does not occur.
         Code::Ok | Code::Unknown => "unknown",
         Code::Cancelled => "canceled",
         Code::InvalidArgument => "invalid_argument",
@@ -456,7 +455,7 @@ fn code_name(code: Code) -> &'static str {
     }
 }
 
-/// The HTTP status of an error, as the protocol has it.
+/// The HTTP status of an error, as the protocol specifies.
 fn http_status(code: Code) -> StatusCode {
     let status = match code {
         Code::Cancelled => 499,

@@ -2,7 +2,7 @@
 //!
 //! The browser carries the state of a WebAuthn ceremony, signed together with its purpose and its
 //! expiry. The database records a challenge only after a registered passkey has answered it. So
-//! visitors can neither fill the database nor crowd out the challenges of others.
+//! visitors can neither fill the database nor crowd out other people's challenges.
 
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::PasskeyError;
 use crate::store::{Store, sessions::KeyHash};
 
-/// How long a person has to answer the prompt. Browsers are told the same.
+/// How long a person has to answer the prompt. Browsers get the same timeout.
 pub(super) const CHALLENGE_TTL: SignedDuration = SignedDuration::from_mins(5);
 
 /// The purpose of a challenge. Its answer is refused for anything else.
@@ -109,7 +109,7 @@ mod tests {
         assert!(matches!(misused, Err(PasskeyError::WrongChallenge)));
     }
 
-    /// A second spelling would have another hash, and so could be used again.
+    /// A second encoding would have a different hash, and so could be replayed.
     #[test]
     fn modified_challenge_is_refused() {
         let signer = signer(b"ours", 0);

@@ -1,4 +1,4 @@
-//! Why a passkey or an invitation is refused, in words for the person.
+//! User-facing reasons why a passkey or an invitation is refused.
 
 use std::fmt::Display;
 

@@ -1,4 +1,4 @@
-//! Passkeys: invitations, registration, and the check of a signature.
+//! Passkeys: invitations, registration, and signature verification.
 //!
 //! `webauthn-rs` verifies what the browser sends. This module adds what WebAuthn leaves to the
 //! server: who may register, whose key it is, and that a [`challenge`] expires and works once.
@@ -57,7 +57,7 @@ pub(in crate::inbox) async fn open_invitation(
     }
 }
 
-/// An open invitation whose secret the visitor has shown.
+/// An open invitation whose secret the visitor has presented.
 pub(in crate::inbox) struct Invitation<'a> {
     pub(in crate::inbox) record: PasskeyRecord,
     secret: &'a str,
@@ -111,7 +111,7 @@ impl Passkeys {
         Ok(Self(builder.rp_name("Approvals").timeout(CHALLENGE_TTL.unsigned_abs()).build()?))
     }
 
-    /// Asks for a new passkey. A device that already has one of this person refuses.
+    /// Asks for a new passkey. A device that already has one for this person refuses.
     pub(in crate::inbox) async fn start_registration(
         &self,
         store: &Store,
@@ -152,15 +152,15 @@ impl Passkeys {
         Ok(())
     }
 
-    /// Asks for a signature of one person's passkeys, or of anybody's.
+    /// Requests a signature from one person's passkeys, or from any passkey.
     pub(in crate::inbox) async fn start_authentication(
         &self,
         store: &Store,
         purpose: &Purpose<'_>,
         person: Option<&Principal>,
     ) -> Result<Prompt, PasskeyError> {
-        // Also for a known person: the state of the library's other ceremony contains the public
-        // keys, and those must come from the database when the answer arrives.
+        // Used even for a known person, because the state of the library's other ceremony contains
+        // the public keys, and those must come from the database when the answer arrives.
         let (request, state) = self.0.start_discoverable_authentication()?;
         let mut options =
             serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
