@@ -43,9 +43,9 @@ pub(super) struct Observed {
     pub(super) call: Option<Result<ParsedRequire, Rejection>>,
     /// The stops that apply to its sender.
     pub(super) stops: Vec<Stop>,
-    /// If `None`, the request could act on any workspace, so each of the stops applies. Otherwise a
-    /// sender could evade a stop with a spelling that would be refused, such as `//`.
-    pub(super) workspace: Option<WorkspaceId>,
+    /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
+    /// Otherwise a sender could evade a stop with a spelling that would be refused, such as `//`.
+    pub(super) workspaces: Option<Vec<WorkspaceId>>,
     pub(super) format: ResponseFormat,
     pub(super) removed: Vec<String>,
 }
@@ -58,17 +58,20 @@ impl Observed {
         format: ResponseFormat,
         removed: Vec<String>,
     ) -> Self {
-        let workspace = match treatment {
+        let workspaces = match treatment {
             _ if stops.is_empty() => None,
             Treatment::Gated(gated) if !gated.is_ambiguous => {
                 stops.retain(|stop| stop.namespace == gated.namespace);
-                Some(gated.workspace_id.clone())
+                // No approver sees the request, so nobody would notice another spelling.
+                let mut workspaces = vec![gated.workspace_id.clone()];
+                workspaces.extend_from_slice(&gated.other_workspaces);
+                Some(workspaces)
             }
             Treatment::Gated(_) | Treatment::Refused(_) | Treatment::Ungated => {
-                backend.only_workspace()
+                backend.only_workspace().map(|workspace| vec![workspace])
             }
         };
-        Self { call: None, stops, workspace, format, removed }
+        Self { call: None, stops, workspaces, format, removed }
     }
 }
 
@@ -76,11 +79,11 @@ impl AuthorizationService {
     /// Responds without the gate, so it creates no approval and uses no budget.
     pub(super) async fn observe(
         &self,
-        Observed { call, stops, workspace, format, removed }: Observed,
+        Observed { call, stops, workspaces, format, removed }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<CheckResponse, Error> {
-        let is_stopped = self.is_any_over(&stops, workspace.as_ref()).await?;
+        let is_stopped = self.is_any_over(&stops, workspaces.as_deref()).await?;
         let outcome = match call {
             _ if is_stopped => Some((Outcome::Stopped, None)),
             None => None,
@@ -97,19 +100,21 @@ impl AuthorizationService {
         })
     }
 
-    /// Whether one of the stops applies to a workspace.
+    /// Whether one of the stops applies to one of the workspaces.
     async fn is_any_over(
         &self,
         stops: &[Stop],
-        workspace: Option<&WorkspaceId>,
+        workspaces: Option<&[WorkspaceId]>,
     ) -> Result<bool, Error> {
         for stop in stops {
-            let Some(workspace) = workspace.filter(|_| !stop.is_everywhere()) else {
+            let Some(workspaces) = workspaces.filter(|_| !stop.is_everywhere()) else {
                 return Ok(true);
             };
-            let path = self.approvals.store.path(&stop.namespace, workspace).await?;
-            if path.contains(&stop.workspace_id) {
-                return Ok(true);
+            for workspace in workspaces {
+                let path = self.approvals.store.path(&stop.namespace, workspace).await?;
+                if path.contains(&stop.workspace_id) {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)

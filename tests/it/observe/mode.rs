@@ -71,6 +71,7 @@ async fn stop_still_stops_however_the_request_is_spelled() {
         for (line, expected) in lines.into_iter().zip(expected) {
             assert_eq!(check(&proxy, line).await, expected, "{workspace} {requester} {line}");
         }
+        assert_eq!(check(&proxy, "DELETE /workspaces/w1.json").await, "stopped", "{workspace}");
         let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
         assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
         resume(&alice, &id).await.expect("resumed");

@@ -162,6 +162,8 @@ pub enum Treatment {
 pub struct GatedRequest {
     pub namespace: Namespace,
     pub workspace_id: WorkspaceId,
+    /// Other workspaces that a backend may find in the path, such as `w1` in `w1.json`.
+    pub other_workspaces: Vec<WorkspaceId>,
     pub action: Action,
     /// Everything that the approval is bound to.
     pub context: Context,

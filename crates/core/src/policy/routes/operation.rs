@@ -1,7 +1,7 @@
 //! Converts a gated request to an operation. Its context is shown to approvers and covered by their
 //! approval. Its denial hash says which other requests a denial covers.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use approval_api::{
     digest::{Context, RequestHash, canonical, sha256_hex},
@@ -105,6 +105,7 @@ impl GateRule {
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
+            other_workspaces: self.other_workspaces(&workspace_id, parts.path),
             workspace_id: WorkspaceId::parse(workspace_id)
                 .map_err(|why| format!("the workspace {why}"))?,
             action: self.action.clone(),
@@ -116,6 +117,24 @@ impl GateRule {
             wait: self.wait,
             idempotent: self.idempotent,
         })
+    }
+
+    /// The workspace on backends that ignore case, or that drop white space or a format such as
+    /// `.json` from the path's last field. Excludes `written`, the workspace as it was sent.
+    fn other_workspaces(&self, written: &str, path: &[Field]) -> Vec<WorkspaceId> {
+        let last = path.split_last().filter(|_| self.workspace_id.constant().is_none());
+        let Some(((name, value), earlier)) = last else { return Vec::new() };
+        let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
+        let mut spellings = BTreeSet::<String>::new();
+        for stem in stems.map(|(stem, _)| stem).chain([value.as_str()]) {
+            let mut fields = earlier.to_vec();
+            fields.push((name.clone(), stem.trim().to_owned()));
+            if let Some(spelling) = self.workspace_id.text(&fields) {
+                spellings.extend([spelling.to_lowercase(), spelling]);
+            }
+        }
+        spellings.remove(written);
+        spellings.into_iter().filter_map(|spelling| WorkspaceId::parse(spelling).ok()).collect()
     }
 
     /// The value of a context field. Forms and queries have only strings, and many APIs send

@@ -435,3 +435,20 @@ fn parts_of_query_values_are_not_kept_as_names() {
     let names = FieldNames::of(&HttpRequest { target, ..Default::default() });
     assert_eq!(names.query, ["password"]);
 }
+
+#[test]
+fn workspace_in_the_path_is_also_read_without_a_format_and_in_lower_case() {
+    let from_path = policy(&POLICY.replace("\"git\"\n#delete", "\"{owner}/{repo}\""));
+    for (policy, path, expected) in [
+        (&from_path, "a/w1", ""),
+        (&from_path, "a.b/w1.json", "a.b/w1"),
+        (&from_path, "a/w1.x.json", "a/w1 a/w1.x"),
+        (&from_path, "A/W1%20", "A/W1 a/w1"),
+        (&policy(POLICY), "a/w1.json", ""),
+    ] {
+        let treatment = decide(policy, &format!("DELETE /api/repos/{path}")).treatment;
+        let Treatment::Gated(gated) = treatment else { panic!("{path} is not gated") };
+        let others: Vec<&str> = gated.other_workspaces.iter().map(|one| one.as_str()).collect();
+        assert_eq!(others.join(" "), expected, "{path}");
+    }
+}
