@@ -152,6 +152,13 @@ impl Template {
         })
     }
 
+    /// Whether a backend that skips a prefix of a path may match the rest to the complete template.
+    pub(super) fn is_below_prefix(&self, path: &Path<'_>) -> bool {
+        let segments = path.segments.as_deref().unwrap_or_default();
+        self.path.first().is_some_and(|first| first.kind == SegmentKind::Fixed)
+            && (1..segments.len()).any(|start| may_be(&self.path, &segments[start..], false))
+    }
+
     /// Whether a backend that takes the path from a field may find this template in its value.
     pub(super) fn is_value(&self, value: &str) -> bool {
         let segments = || value.split('/').filter(|segment| !segment.is_empty());

@@ -93,11 +93,15 @@ impl ParsedRequest<'_> {
             Ok(None) => false,
             Ok(Some(route)) if route.gate.is_some() => true,
             Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
-            // An observed route with `{+name}` must not hide a gate behind encoded slashes.
+            // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
+            // below a prefix such as `/en`.
             Ok(Some(_)) => {
+                let is_prefixed = |gate: &&Template| {
+                    gate.is_for(method) && self.path.readings().any(|one| gate.is_below_prefix(one))
+                };
                 let readings = self.path.readings();
                 let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
-                plain.any(|path| has_gate(&path))
+                plain.any(|path| has_gate(&path)) || self.gates.iter().any(is_prefixed)
             }
             Err(_) => {
                 let mut shared = self.gates.iter().filter(|gate| may_share_handler(gate, method));

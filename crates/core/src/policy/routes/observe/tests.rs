@@ -452,3 +452,18 @@ fn workspace_in_the_path_is_also_read_without_a_format_and_in_lower_case() {
         assert_eq!(others.join(" "), expected, "{path}");
     }
 }
+
+#[test]
+fn observed_route_below_a_prefix_hides_no_enforced_route() {
+    for (request, line, is_waived) in [
+        ("DELETE /en/api/repos/{a}/{b}", "DELETE /en/api/repos/a/b", false),
+        ("DELETE /{locale}/api/repos/{a}/{b}", "DELETE /en/api/repos/a/b", false),
+        ("GET /en/api/repos/{a}/{b}", "GET /en/api/repos/a/b", true),
+        ("GET /api/repos/{a}/{b}", "GET /api/repos/a/b", true),
+        ("DELETE /api/teams/{id}/repos/{a}/{b}", "DELETE /api/teams/1/repos/a/b", true),
+    ] {
+        let more = observed_table("routes", "request", request);
+        let policy = policy(&(POLICY.replace("#delete", "enforce = true") + &more));
+        assert_eq!(decide(&policy, line).is_waived, is_waived, "{request}");
+    }
+}
