@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Selector,
-    routes::{GateRule, Routes},
+    routes::{GateRule, Routes, Wait},
 };
 
 /// Whether a backend's decisions take effect.
@@ -38,6 +38,9 @@ pub struct Backend {
     /// The proxies that may name it.
     pub principals: Selector<Principal>,
     pub routes: Routes,
+    /// The `wait` of the routes that don't set their own.
+    #[serde(skip)]
+    pub(super) wait: Wait,
     /// In observe mode, if anything is enforced: a copy of the routes and tools in which only the
     /// enforced ones are gated.
     #[serde(skip)]

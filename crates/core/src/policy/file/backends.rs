@@ -84,6 +84,6 @@ impl BackendTable {
         let routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         let principals = self.principals.unwrap_or_else(Selector::all);
         let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
-        Backend { name, mode: self.mode, namespace, principals, routes, enforced }
+        Backend { name, mode: self.mode, namespace, principals, routes, wait: self.wait, enforced }
     }
 }

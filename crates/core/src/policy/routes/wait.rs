@@ -1,6 +1,6 @@
 //! How long a held request waits for its decision.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use serde::Deserialize;
 
@@ -21,6 +21,16 @@ impl Wait {
     /// The longest wait of a check that the proxy abandons after `deadline`, if it has one.
     pub fn within(self, deadline: Option<Duration>) -> Duration {
         deadline.map_or(self.0, |deadline| self.0.min(deadline.saturating_sub(DEADLINE_MARGIN)))
+    }
+}
+
+/// As in a policy file.
+impl fmt::Display for Wait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.subsec_nanos() {
+            0 => write!(f, "{}s", self.0.as_secs()),
+            _ => write!(f, "{:?}", self.0),
+        }
     }
 }
 

@@ -15,9 +15,7 @@ use super::{
 use crate::policy::{
     Policy, Role, Selector,
     backend::Backend,
-    routes::{
-        GateRule, HttpRequest, Route, Routes, Settings, Source, Template, Tool, Wait, path::Path,
-    },
+    routes::{GateRule, HttpRequest, Route, Routes, Settings, Source, Template, Tool, path::Path},
 };
 
 /// Maximum number of suggestions in one response. Each copies its backend's routes.
@@ -248,7 +246,7 @@ impl<'a> Adviser<'a> {
             require_reason: false,
             ignore: Vec::new(),
             hide: Vec::new(),
-            wait: Wait::default(),
+            wait: backend.wait,
             idempotent: false,
             enforce: false,
         })
@@ -377,6 +375,7 @@ fn gate_keys(backend: &Backend, gate: &GateRule) -> String {
         ("reason", gate.reason.as_ref().map(string)),
         ("ignore", list(&gate.ignore)),
         ("hide", list(&gate.hide)),
+        ("wait", (gate.wait != backend.wait).then(|| string(&gate.wait))),
         ("idempotent", flag(gate.idempotent)),
         ("enforce", flag(gate.enforce)),
     ];

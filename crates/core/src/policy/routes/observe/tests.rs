@@ -467,3 +467,14 @@ fn observed_route_below_a_prefix_hides_no_enforced_route() {
         assert_eq!(decide(&policy, line).is_waived, is_waived, "{request}");
     }
 }
+
+#[test]
+fn suggestion_for_a_longer_path_keeps_the_wait_of_its_route() {
+    let line = "DELETE /api/repos/a/b/branches/c/d";
+    let text = POLICY.replace("[backends.git]", "[backends.git]\nwait = \"45s\"");
+    for (key, millis) in [("", 45_000), ("wait = \"0s\"", 0), ("wait = \"1500ms\"", 1_500)] {
+        let pasted = with_suggestions(&text.replace("#branch", key), line);
+        let Treatment::Gated(gated) = decide(&pasted, line).treatment else { panic!("{key}") };
+        assert_eq!(gated.wait.within(None).as_millis(), millis, "{key}");
+    }
+}
