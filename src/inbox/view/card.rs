@@ -10,7 +10,7 @@ use approval_api::{
     },
     escape::{exact, prose},
     names::WorkspaceId,
-    proto::{self, ApprovalState},
+    proto::{self, ApprovalState, BudgetLimit},
 };
 use approval_core::{
     approval::{Approval, State},
@@ -18,6 +18,7 @@ use approval_core::{
 };
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
+use serde_json::Value;
 
 use super::{
     buttons::Buttons,
@@ -132,7 +133,11 @@ impl Card {
             },
             progress: sentence(&quorum::progress(approval, policy)),
             is_severe: policy.severity(request) == Severity::High,
-            flags: if is_pending { flags(&summary) } else { Vec::new() },
+            flags: if is_pending {
+                flags(&summary, &request.operation.context)
+            } else {
+                Vec::new()
+            },
             group_link: group_page(&summary, &request.namespace),
             context: request.operation.context.clone(),
             usable: match request.approved_ttl.as_secs() {
@@ -168,14 +173,27 @@ impl Card {
     }
 }
 
-fn flags(summary: &proto::Approval) -> Vec<String> {
+/// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
+fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
+    let limit = summary.budget_excess.as_ref().map(proto::BudgetExcess::limit);
     let flags = [
         summary.replace_time.map(|_| "Stale".to_owned()),
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
+        (limit == Some(BudgetLimit::Blocked)).then(|| "Refused before".to_owned()),
+        hides_body(context).then(|| "Body not shown".to_owned()),
     ];
     flags.into_iter().flatten().collect()
+}
+
+/// Whether a proxy asked about a request with a body that is too large or not text.
+fn hides_body(context: &Context) -> bool {
+    let hashes = ["/request/body_sha256", "/request/arguments_sha256"];
+    let has_hash = |context: Value| hashes.iter().any(|hash| context.pointer(hash).is_some());
+    // A list has up to 1,000 contexts, and most need not be parsed.
+    context.as_str().contains("_sha256")
+        && serde_json::from_str::<Value>(context.as_str()).is_ok_and(has_hash)
 }
 
 /// The approval without its context, as it stands now.
@@ -201,6 +219,8 @@ pub(in crate::inbox) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
     pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) parameters: Parameters,
+    /// Whether the parameters have only the hash of the request's body.
+    pub(in crate::inbox) hides_body: bool,
     /// The warning about highlighted lines. Empty if there are none.
     pub(in crate::inbox) highlights: String,
     pub(in crate::inbox) comparison: Option<Comparison>,
@@ -225,12 +245,6 @@ impl OperationDetails {
     /// What is folded: `52 lines of sql`.
     pub(in crate::inbox) fn folded(&self) -> Html {
         parameters::folded(&self.parameters)
-    }
-
-    /// Whether a proxy asked about a request with a body that is too large or not text.
-    pub(in crate::inbox) fn hides_a_body(&self) -> bool {
-        let hashes = ["request.body_sha256", "request.arguments_sha256"];
-        self.parameters.rows.iter().any(|row| hashes.contains(&&*row.name))
     }
 
     /// Compares an approval with an earlier one.
@@ -259,6 +273,7 @@ impl OperationDetails {
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             parameters: Parameters::new(&operation.context, &rule),
+            hides_body: hides_body(&operation.context),
             highlights: display::highlights(&summary),
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
@@ -268,6 +283,36 @@ impl OperationDetails {
             other_approvers: String::new(),
             needs_passkey: false,
             repeats: earlier.filter(is_repeated).map(state),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_refusal_is_flagged_but_an_exceeded_budget_is_not() {
+        for (limit, expected) in [
+            (BudgetLimit::Blocked, "Refused before"),
+            (BudgetLimit::Sum, ""),
+            (BudgetLimit::Calls, ""),
+        ] {
+            let excess = proto::BudgetExcess { limit: limit.into(), ..Default::default() };
+            let summary = proto::Approval { budget_excess: Some(excess), ..Default::default() };
+            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
+        }
+    }
+
+    #[test]
+    fn request_with_only_the_hash_of_its_body_is_flagged() {
+        for (context, expected) in [
+            (r#"{"request":{"body_sha256":"ab"}}"#, "Body not shown"),
+            (r#"{"request":{"arguments_sha256":"ab"}}"#, "Body not shown"),
+            (r#"{"image_sha256":"ab","request":{"body":"body_sha256"}}"#, ""),
+        ] {
+            let context = Context::from_canonical(context);
+            assert_eq!(flags(&proto::Approval::default(), &context).concat(), expected);
         }
     }
 }
