@@ -213,7 +213,8 @@ impl EndpointWorker {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
                 if self.endpoint.subscribes_to_stop(logged) {
-                    let message = Message::of_stop(event, namespace, self.public_url.as_ref());
+                    let event = self.endpoint.visible_stop(event);
+                    let message = Message::of_stop(&event, namespace, self.public_url.as_ref());
                     digest.urgent.push_back((event.time, message));
                 }
                 return Ok(());

@@ -6,15 +6,12 @@ use approval_api::{
     names::Namespace,
     proto::{AllowedEvent, StopEvent, WorkspaceEvent},
 };
-use approval_core::{
-    approval::{Entry, stop::is_everywhere},
-    error::Error,
-    policy::Policy,
-};
+use approval_core::{approval::Entry, error::Error, policy::Policy};
 use tokio::time::Instant;
 
 use super::{
     delivery::Backoff,
+    endpoint::Endpoint,
     webhook::Webhook,
     worker::{EndpointWorker, POLL_INTERVAL},
 };
@@ -91,7 +88,7 @@ impl EndpointWorker {
         // A restored database reuses revisions for other events, so the tag distinguishes them.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
         let policy = self.access.borrow().policy.clone();
-        let json = body(namespace, logged, &policy, self.endpoint.has_all_workspaces())?;
+        let json = body(namespace, logged, &policy, &self.endpoint)?;
         let mut backoff = Backoff::default();
         while !self.draining.is_cancelled() {
             match self.attempt(&mut backoff, webhook.send(&id, &json)).await {
@@ -108,7 +105,7 @@ fn body(
     namespace: &Namespace,
     logged: &LoggedEvent,
     policy: &Policy,
-    has_all_workspaces: bool,
+    endpoint: &Endpoint,
 ) -> Result<String, Error> {
     let (revision, namespace) = (logged.revision, namespace.to_string());
     let json = match &logged.entry {
@@ -118,16 +115,8 @@ fn body(
             ..convert::allowed_event(revision, event, policy)?
         }),
         Entry::Stop(event) => {
-            let mut message = StopEvent { namespace, ..convert::stop_event(revision, event) };
-            // As in `WatchApprovals`: the reason can be about other workspaces.
-            let is_private = is_everywhere(&event.workspace_id) && event.requester.is_some();
-            if is_private
-                && !has_all_workspaces
-                && let Some(stop) = &mut message.stop
-            {
-                stop.reason.clear();
-            }
-            proto::line(&message)
+            let event = endpoint.visible_stop(event);
+            proto::line(&StopEvent { namespace, ..convert::stop_event(revision, &event) })
         }
         Entry::Workspace(event) => {
             proto::line(&WorkspaceEvent { namespace, ..convert::workspace_event(revision, event) })

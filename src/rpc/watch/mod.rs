@@ -3,17 +3,14 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use approval_api::{
-    names::{Namespace, Principal, Text, WorkspaceId},
+    names::{Namespace, Principal, WorkspaceId},
     proto::{
         self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse,
         watch_approvals_response::Message,
     },
 };
 use approval_core::{
-    approval::{
-        Approval, Entry,
-        stop::{StopEvent, is_everywhere},
-    },
+    approval::{Approval, Entry, stop::is_everywhere},
     error::Error,
     policy::Policy,
 };
@@ -168,13 +165,8 @@ impl EventFilter {
     /// shown only to subscribers who can see the whole namespace.
     fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
         match &logged.entry {
-            Entry::Stop(event)
-                if is_everywhere(&event.workspace_id)
-                    && event.requester.is_some()
-                    && self.read_scope.scope != Scope::All =>
-            {
-                let event = StopEvent { reason: Text::empty(), ..event.clone() };
-                Arc::new(LoggedEvent { entry: Entry::Stop(event), ..(*logged).clone() })
+            Entry::Stop(event) if self.read_scope.scope != Scope::All => {
+                Arc::new(LoggedEvent { entry: Entry::Stop(event.redacted()), ..(*logged).clone() })
             }
             Entry::Approval(_) | Entry::Workspace(_) | Entry::Stop(_) | Entry::Allowed(_) => logged,
         }

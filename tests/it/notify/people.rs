@@ -270,3 +270,18 @@ async fn stop_is_notified_immediately() {
     });
     assert_eq!(phone.next().await.json(), expected);
 }
+
+#[tokio::test]
+async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let url = format!("http://{}/on-call", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "workspaces = [\"w2\"]");
+    let config = [INBOX, &endpoint.config].concat();
+    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    until_followed(&database, "phone").await;
+    let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
+    let stop = StopRequest { requester, reason, ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");
+}
