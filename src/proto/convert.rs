@@ -29,20 +29,33 @@ use crate::{config::PublicUrl, proto::links::page_of, store::workspaces::Workspa
 
 /// Converts an approval. Fails if its stored context is not JSON, which would be a bug.
 pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval, Error> {
+    with_context(summary(approval, policy), approval)
+}
+
+fn with_context(summary: proto::Approval, approval: &Approval) -> Result<proto::Approval, Error> {
     let context = proto::context::object(&approval.request.operation.context);
-    let context = Some(context.map_err(Error::internal)?);
-    Ok(proto::Approval { context, ..summary(approval, policy) })
+    Ok(proto::Approval { context: Some(context.map_err(Error::internal)?), ..summary })
 }
 
 /// Converts an approval without its context, which can be large.
 pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
-    let (request, status) = (&approval.request, &approval.status);
-    let operation = &request.operation;
-    let closing = approval.closing();
+    let operation = &approval.request.operation;
     let highlights = match policy.rule(&operation.action) {
         rule if rule.highlight.is_empty() => Highlights::default(),
         rule => Highlights::new(&operation.context, &presentation(rule)),
     };
+    proto::Approval {
+        highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
+        highlights: highlights.found,
+        ..without_highlights(approval, policy)
+    }
+}
+
+/// A [`summary`] without the scan of the context for highlights, which only approvers need.
+fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
+    let (request, status) = (&approval.request, &approval.status);
+    let operation = &request.operation;
+    let closing = approval.closing();
     proto::Approval {
         id: request.id.to_string(),
         namespace: request.namespace.to_string(),
@@ -89,8 +102,8 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
                 policy.budget_unit(&operation.action, &operation.context, &over.budget).as_ref(),
             )
         }),
-        highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
-        highlights: highlights.found,
+        highlighted_lines: 0,
+        highlights: Vec::new(),
     }
 }
 
@@ -141,7 +154,7 @@ pub fn permission(
     };
     Ok(proto::RequireApprovalResponse {
         outcome: outcome.into(),
-        approval: Some(approval(about, policy)?),
+        approval: Some(with_context(without_highlights(about, policy), about)?),
         retry_after,
         replayed,
         obstacle: obstacle.unwrap_or_default(),

@@ -190,6 +190,14 @@ async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run
 }
 
 #[tokio::test]
+async fn gate_response_omits_highlights() {
+    let site = Site::with_policy(&recipe(DIFFS)).await;
+    let held = site.ask(migration()).await.approval.expect("an approval");
+    assert_eq!((held.highlighted_lines, held.highlights.len()), (0, 0));
+    assert_eq!(site.backend.get(&held.id).await.expect("held").highlighted_lines, 1);
+}
+
+#[tokio::test]
 async fn hidden_value_is_neither_shown_in_a_diff_nor_counted() {
     const ROUTE: &str = r#"
 [actions.configure]
