@@ -45,7 +45,7 @@ async fn main() {
     }
     println!("\ncreate, with evidence: {:.2} of the throughput without it", median(shares));
     let delay = percentile(&mut delays, 99);
-    println!("p99 from the event to its signed head: {delay:.2?}");
+    println!("p99 from the event to its checkpoint: {delay:.2?}");
 
     let config = StoreConfig { url: bench.url.clone(), notify_url: None, ca: None, pool_size: 2 };
     let store = Store::new(&config).expect("a store");

@@ -16,7 +16,7 @@ EM_DASH = "\N{EM DASH}"
 USE_FIELDS = "id workspace_id action budget amount key on_behalf_of reason context request_hash policy_digest".split()
 LIMITS = [
     "The authority vouches for the login of each person, not for who used it.",
-    "Events after the signed head are not part of this receipt.",
+    "Events after the checkpoint are not part of this receipt.",
     "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
 ]
 
@@ -89,10 +89,10 @@ def verify_head(note, keys):
     origin, size, root = text.split("\n")
     signed = False
     for line in signatures.removesuffix("\n").split("\n") if signatures.endswith("\n") else [""]:
-        must(line.startswith(EM_DASH + " "), "the signed head is malformed")
+        must(line.startswith(EM_DASH + " "), "the checkpoint is malformed")
         _, name, encoded = line.split(" ")
         signature = base64(encoded)
-        must(len(signature) >= 4, "the signed head is malformed")
+        must(len(signature) >= 4, "the checkpoint is malformed")
         for key in keys:
             key_name, _, public = key.split("+", 2)
             public = base64(public)
@@ -101,7 +101,7 @@ def verify_head(note, keys):
             if is_its_own and signature[:4] == sha256(f"{name}\n".encode() + public).digest()[:4]:
                 must(is_signed(public[1:], (text + "\n").encode(), signature[4:]), "the signature is invalid")
                 signed = True
-    must(signed, "the head is not signed by a trusted key", 2)
+    must(signed, "the checkpoint is not signed by a trusted key", 2)
     return origin, int(size), base64(root)
 
 
@@ -142,7 +142,7 @@ def check(receipt, keys):
         before = place
         heads.add(head)
         story.append((event, json.loads(private) if private else {"actor": "(not in this file)"}))
-    must(len(heads) == 1, "the events belong to different signed heads")
+    must(len(heads) == 1, "the events belong to different checkpoints")
     print(f"verified: these events are in the log {origin}, as signed at revision {size}\n")
     for event, private in story:
         when = datetime.fromtimestamp(event["event_time"] // 10**6, timezone.utc)

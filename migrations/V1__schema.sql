@@ -601,7 +601,7 @@ COMMENT ON COLUMN approval_authority.trees.epoch IS 'The log''s history';
 COMMENT ON COLUMN approval_authority.trees.size IS 'The last revision in the tree';
 COMMENT ON COLUMN approval_authority.trees.root IS 'The root of the tree of this size. It is stored before it is signed';
 COMMENT ON COLUMN approval_authority.trees.signed_size IS 'The size in signed_head; 0: nothing is signed yet';
-COMMENT ON COLUMN approval_authority.trees.signed_head IS 'The last signed head, as in C2SP tlog-checkpoint';
+COMMENT ON COLUMN approval_authority.trees.signed_head IS 'The last checkpoint, as in C2SP tlog-checkpoint';
 
 CREATE TABLE approval_authority.tree_tiles (
     namespace text COLLATE "C" NOT NULL,

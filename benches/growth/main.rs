@@ -74,7 +74,7 @@ const ROWS: [Row; 18] = [
     ("budget", "use of a budget, one caller; uses in the window", Work::Budget, [100, 9_000], 1.4),
     ("empty", "idle with `[evidence]` and an endpoint; empty namespaces", Work::IdleWithEmptyLogs, [1, 10_000], 5.0),
     ("idle", "the same; namespaces with a pending request", Work::Idle, [1, 10_000], 5.0),
-    ("writes", "write calls for one new event; signed heads", Work::Writes, [1, 100], 4.0),
+    ("writes", "write calls for one new event; checkpoints", Work::Writes, [1, 100], 4.0),
     ("memory", "memory 15 s after four reloads; people and bindings", Work::Memory, [10, 10_000], f64::NAN),
 ];
 

@@ -133,7 +133,7 @@ fn read(file: &Path) -> Result<BTreeMap<Namespace, Vec<SavedCheckpoint>>, String
     };
     let mut checkpoints: BTreeMap<Namespace, Vec<SavedCheckpoint>> = BTreeMap::new();
     for line in text.lines() {
-        let (namespace, seen) = parse(line).ok_or("has a line that is not a signed head")?;
+        let (namespace, seen) = parse(line).ok_or("has a line that is not a checkpoint")?;
         checkpoints.entry(namespace).or_default().push(seen);
     }
     Ok(checkpoints)

@@ -82,7 +82,7 @@ impl Signer {
         }
         let Some(namespace) = restored else { return Ok(trees) };
         let why = format!(
-            "the log {namespace} does not extend its last signed head: the database was restored; {RESTORE_ADVICE}"
+            "the log {namespace} does not extend its last checkpoint: the database was restored; {RESTORE_ADVICE}"
         );
         self.store.halt(why.clone());
         Err(SignerError::Restored(why))
@@ -102,7 +102,7 @@ impl Signer {
                 Ok(false) => {}
                 Err(SignerError::Restored(why)) => return tracing::error!("{why}"),
                 Err(SignerError::Store(failure)) => {
-                    failure.log("cannot sign the heads of the logs yet");
+                    failure.log("cannot sign checkpoints yet");
                 }
             }
         }
@@ -134,7 +134,7 @@ impl Signer {
         if (self.remember(&trees) || is_new)
             && let Err(why) = self.seen.save()
         {
-            tracing::error!(%why, "the file with the last heads");
+            tracing::error!(%why, "cannot write evidence.heads_file");
         }
         if let Some(failure) = failure {
             return Err(failure.into());

@@ -93,7 +93,7 @@ impl Traffic {
                 template = group.target,
                 headers = names.headers.join(" "),
                 query = names.query.join(" "),
-                "the first refusal of its kind; `approval-authority observed` has advice"
+                "the policy does not allow this kind of request; see `approval-authority observed`"
             );
         }
         let count = Count::once(Timestamp::now(), names);

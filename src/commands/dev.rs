@@ -104,6 +104,11 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         );
     }
     let _lock = lock(&dir)?;
+    // Fail before the database starts, whose shutdown would bury this error in warnings.
+    let listen = arguments.listen;
+    drop(TcpListener::bind(listen).await.with_context(|| {
+        format!("cannot listen on {listen}; stop the other server, or pass --listen")
+    })?);
     // A tunnel forwards to a fixed port, so there is no fallback to another one.
     let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
     let settings = Settings {

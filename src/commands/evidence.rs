@@ -70,7 +70,7 @@ pub(super) struct AuditArgs {
     /// A trusted public key; can be repeated [default: the server's key]
     #[arg(long = "key", value_name = "KEY", value_parser = PublicKey::parse)]
     keys: Vec<PublicKey>,
-    /// An older receipt or signed head, which the log must extend; can be repeated.
+    /// An older receipt or checkpoint, which the log must extend; can be repeated.
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
     /// The configuration file.
@@ -238,13 +238,13 @@ async fn audit_log(
     let trees = store.trees(Some(&tree.namespace)).await?;
     let tree = trees.first().unwrap_or(tree);
     let Some((_, note)) = &tree.signed else {
-        return Ok(Err(VerifyError::CannotVerify("the log has no signed head".to_owned())));
+        return Ok(Err(VerifyError::CannotVerify("the log has no checkpoint".to_owned())));
     };
     match Checkpoint::verify(note, keys) {
         Ok(checkpoint) if is_its_own(&checkpoint) => checkpoints.insert(0, checkpoint),
         Ok(_) => {
             return Ok(Err(VerifyError::Altered(
-                "the signed head belongs to another log".to_owned(),
+                "the checkpoint belongs to another log".to_owned(),
             )));
         }
         Err(error) => return Ok(Err(error)),

@@ -232,7 +232,7 @@ enum KeyCommand {
         after_help = "Examples:\n  approval-authority key new approvals.example.com evidence.key"
     )]
     New {
-        /// The name of the authority, which appears in every signed head.
+        /// The name of the authority, which appears in every checkpoint.
         name: String,
         /// The file to create.
         file: PathBuf,

@@ -233,7 +233,7 @@ impl Metrics {
             )?,
             unsigned: register_gauge_vec!(
                 "approval_authority_evidence_unsigned_seconds",
-                "How long a log has had events that no signed head covers",
+                "How long a log has had events that no checkpoint covers",
                 &[]
             )?,
         })

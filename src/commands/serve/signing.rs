@@ -14,7 +14,7 @@ use crate::{
 /// Checks that the database was not restored from a backup, then signs until the result is dropped.
 pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<AbortOnDropHandle<()>> {
     let key = config.private_key().map_err(Error::msg)?;
-    tracing::info!("signing log heads; the public key is {}", key.public());
+    tracing::info!("signing checkpoints; the public key is {}", key.public());
     let file = config.heads_file();
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.heads_file")?;

@@ -401,11 +401,12 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
         }
         for bytes in fields.values() {
             for field in harness.invalid_fields(&call.path, &with(&[bytes]))? {
-                // The cursor is validated only once the namespace is known.
-                let is_reported = invalid_fields.contains(&field) || field == "after_cursor";
+                // Whether these two are valid depends on the namespace and on the decision.
+                let is_reported = invalid_fields.contains(&field)
+                    || ["after_cursor", "allow_retry"].contains(&field.as_str());
                 prop_assert!(
                     is_reported,
-                    "{}: {} is not told: {:?}",
+                    "{}: {} is not reported: {:?}",
                     call.path,
                     field,
                     invalid_fields

@@ -121,7 +121,7 @@ impl Store {
     ) -> Result<Option<Receipt>, StoreError> {
         let Some((_, note)) = &tree.signed else { return Ok(None) };
         let checkpoint = Checkpoint::of_note(note)
-            .ok_or_else(|| StoreError::corrupt("a signed head is malformed"))?;
+            .ok_or_else(|| StoreError::corrupt("a checkpoint is malformed"))?;
         let lease = self.reading_connection().await?;
         let name = tree.namespace.as_str();
         let approvals = lease.rows(APPROVALS, &[&name, &id, &1_i64]).await?;

@@ -261,3 +261,15 @@ action = "restart"
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
     assert!(text.starts_with("allow: restart in w1") && text.contains("3 of 3 calls"), "{text}");
 }
+
+#[tokio::test]
+async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
+    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = other.local_addr().expect("an address").to_string();
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut command = program();
+    command.args(["dev", "--listen", &address, "--data-dir"]).arg(dir.path());
+    let ran = super::run(command).await;
+    assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{ran:?}");
+    assert!(ran.err.contains("pass --listen"), "{ran:?}");
+}

@@ -137,7 +137,7 @@ impl Log {
         });
         let first = first.max(proven) + 1;
         Err(VerifyError::Altered(format!(
-            "an event from revision {first} to {last} was altered together with the tree, which does not match the head signed at revision {size}"
+            "an event from revision {first} to {last} was altered together with the tree, which does not match the checkpoint signed at revision {size}"
         )))
     }
 }

@@ -39,7 +39,7 @@ impl Checkpoint {
         let keys = keys.iter().filter(|key| Some(key.name()) == name);
         let text = note::verify(note, &keys.cloned().collect::<Vec<_>>())?;
         Self::parse(text)
-            .ok_or_else(|| VerifyError::Altered("a signed head is malformed".to_owned()))
+            .ok_or_else(|| VerifyError::Altered("a checkpoint is malformed".to_owned()))
     }
 
     /// Parses a checkpoint without verifying its signature, such as one that this server has

@@ -46,8 +46,8 @@ impl fmt::Display for Counts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} events verified", self.verified)?;
         for (count, what) in [
-            (self.unsigned, "newer than the signed head"),
-            (self.late, "older than a minute, and no head is signed for them"),
+            (self.unsigned, "newer than the checkpoint"),
+            (self.late, "older than a minute, and no checkpoint covers them"),
             (self.deleted, "deleted by retention"),
             (self.without_leaf, "written without [evidence]"),
             (self.erased, "without names, reasons and context, which were erased"),

@@ -113,7 +113,7 @@ impl PrivateKey {
 
 /// The text of a note that one of the keys has signed. Signatures of unknown keys do not count.
 pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyError> {
-    let malformed = || VerifyError::Altered("a signed head is malformed".to_owned());
+    let malformed = || VerifyError::Altered("a checkpoint is malformed".to_owned());
     let (before, signatures) = note.rsplit_once("\n\n").ok_or_else(malformed)?;
     let text = &note[..=before.len()];
     let mut is_signed = false;
@@ -133,5 +133,5 @@ pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyEr
     if is_signed {
         return Ok(text);
     }
-    Err(VerifyError::CannotVerify("the head is not signed by a trusted key".to_owned()))
+    Err(VerifyError::CannotVerify("the checkpoint is not signed by a trusted key".to_owned()))
 }

@@ -21,7 +21,7 @@ const FORMAT: &str = "approval-authority-receipt/1";
 /// What a receipt does not prove.
 pub const LIMITS: [&str; 3] = [
     "The authority vouches for the login of each person, not for who used it.",
-    "Events after the signed head are not part of this receipt.",
+    "Events after the checkpoint are not part of this receipt.",
     "The last events can be missing, such as a revocation: ask the authority for a new receipt.",
 ];
 
@@ -101,7 +101,7 @@ impl Receipt {
             let (signed, index, leaf, private) = entry.check(keys)?;
             if checkpoint.get_or_insert_with(|| signed.clone()) != &signed {
                 return Err(VerifyError::Altered(
-                    "the events belong to different signed heads".to_owned(),
+                    "the events belong to different checkpoints".to_owned(),
                 ));
             }
             replay.add(index, &leaf).map_err(VerifyError::Altered)?;
