@@ -128,7 +128,7 @@ async fn wrapper_ends_with_its_server() {
 
 #[tokio::test]
 async fn large_result_is_not_held_in_memory() {
-    const RESULT_KIB: usize = 8 * 1024;
+    const RESULT_KIB: usize = 16 * 1024;
     let script = format!(
         r#"echo ready; read go; printf '{{"id":1,"result":{{"content":"%0{}d"}}}}\n' 0; cat"#,
         RESULT_KIB * 1024

@@ -69,9 +69,13 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert!(above.received().is_empty(), "it was brought to the team");
-    for kind in ["EVENT_TYPE_REQUESTED", "EVENT_TYPE_ESCALATED"] {
-        assert_eq!(program.next().await.json()["type"], kind);
+    // The moves come first, unless the endpoint's cursor was created after them.
+    let mut event = program.next().await.json();
+    while event["type"] == "EVENT_TYPE_WORKSPACE_MOVED" {
+        event = program.next().await.json();
     }
+    assert_eq!(event["type"], "EVENT_TYPE_REQUESTED");
+    assert_eq!(program.next().await.json()["type"], "EVENT_TYPE_ESCALATED");
 
     database.move_clock("61 minutes").await;
     let message = above.next().await.json();
