@@ -318,7 +318,7 @@ fn assert_is_harmless(draft: &Draft) {
     for route in &routes.routes {
         assert_eq!(route.gate.is_none(), route.request.to_string().starts_with("GET "));
     }
-    for title in policy.actions().iter().filter_map(|(_, rule)| rule.title.as_ref()) {
+    for title in policy.actions().values().filter_map(|rule| rule.title.as_ref()) {
         assert_eq!(title.as_str().matches('{').count(), 1, "{title:?}");
     }
 }
