@@ -53,7 +53,7 @@ struct Site {
     inbox_url: String,
 }
 
-/// What a command has printed and used.
+/// The output size and resource usage of a command.
 #[derive(Default)]
 struct Run {
     lines: usize,

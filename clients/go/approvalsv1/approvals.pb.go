@@ -11,10 +11,10 @@
 // authority either consumes a matching approval and lets the caller proceed, or
 // records a pending approval for people to decide.
 //
-// An operation is what a backend wants to do. It consists of a workspace_id (the
-// project, environment or repository that it acts on), an action, a context (its
-// parameters, identified by request_hash) and a requester (the calling principal
-// and on_behalf_of). An approval for one operation never authorises another.
+// An operation consists of a workspace_id, an action, a context and a requester.
+// The workspace is its target, such as a project. The context holds its
+// parameters, identified by request_hash. The requester is the calling principal
+// and on_behalf_of. An approval for one operation never authorises another.
 //
 // A namespace is a tenant with its own approvals, workspaces and event log,
 // isolated from all others. Its name is 1 to 63 characters of a-z, 0-9 and '-'.
@@ -4867,11 +4867,11 @@ type BackendTraffic struct {
 	Observed bool `protobuf:"varint,2,opt,name=observed,proto3" json:"observed,omitempty"`
 	// All counted requests.
 	RequestCount int64 `protobuf:"varint,3,opt,name=request_count,json=requestCount,proto3" json:"request_count,omitempty"`
-	// Those that are in no group below, because there were too many groups.
+	// Requests that are in no group below, because of the limit on groups.
 	UngroupedCount int64 `protobuf:"varint,4,opt,name=ungrouped_count,json=ungroupedCount,proto3" json:"ungrouped_count,omitempty"`
 	// Requests that were refused, or would have been. Writes come before reads.
 	Refusals []*RequestGroup `protobuf:"bytes,5,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	// The gated actions that requests reached; those that ask most often first.
+	// The gated actions that requests reached, most often held first.
 	Actions []*ActionTraffic `protobuf:"bytes,6,rep,name=actions,proto3" json:"actions,omitempty"`
 	// Writes and tool calls that only a wildcard allowed.
 	WildcardWrites []*RequestGroup `protobuf:"bytes,7,rep,name=wildcard_writes,json=wildcardWrites,proto3" json:"wildcard_writes,omitempty"`
@@ -5773,7 +5773,7 @@ func (x *ActionCase) GetBudget() string {
 	return ""
 }
 
-// What an operation acts on, such as a project, an environment or a repository.
+// The target of an operation, such as a project, an environment or a repository.
 // Workspaces form a tree.
 type Workspace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

@@ -1,5 +1,5 @@
-// What the middlewares share: the permit of a request, the result from its response, and the
-// response to a held request.
+// Shared middleware code: it stores a request's permit, derives the result from its response, and
+// responds to a held request.
 
 import { type ServerResponse } from "node:http";
 import { type Permit } from "./gate.js";

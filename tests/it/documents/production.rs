@@ -60,7 +60,8 @@ async fn two_server_deployment_guide_works() {
         Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
     let socket = dir.join("socket");
     let work = tempfile::tempdir().expect("a directory");
-    let program = Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("its folder");
+    let program =
+        Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("a directory");
     let path = std::env::var("PATH").expect("a PATH");
     let mut bash = Command::new("bash");
     bash.args(["-c", &format!("{script}\nkill $(jobs -p); wait; echo the end")])

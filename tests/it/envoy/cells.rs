@@ -40,7 +40,8 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     };
     std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
         .expect("written");
-    let program = Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("its folder");
+    let program =
+        Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("a directory");
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
 
     // Everything ends when the standard input of this shell is closed, however the test ends.

@@ -187,7 +187,7 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
     let denied = fill(&site, &server, "w1").await;
     let tree = site.until_signed().await;
     server.stop().await;
-    // `erase` refuses a denial in force, but the schema's owner controls the clock.
+    // `erase` refuses an active denial, but the schema's owner controls the clock.
     site.database.move_clock("1 hour").await;
     let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
     let erased = owner.erase(&namespace, denied.parse().expect("an id")).await;

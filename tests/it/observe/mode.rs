@@ -1,4 +1,4 @@
-//! What passes in observe mode, and who is told about the mode.
+//! Requests that pass in observe mode, and the places that report the mode.
 
 use approval_authority::proto::envoy::check_response::HttpResponse;
 use approval_client::proto::ApprovalState;
