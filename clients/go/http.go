@@ -30,12 +30,19 @@ func PermitFrom(ctx context.Context) *Permit {
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
 // the reported result.
+//
+// If an earlier middleware has already responded, it asks nobody and skips the handler. net/http
+// does not reveal that, so this needs the ResponseWriter of Gin, Negroni or chi, or a cancelled
+// context as with http.TimeoutHandler.
 func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			named, err := operation(r)
 			if errors.Is(err, Ungated) {
 				next.ServeHTTP(w, r)
+				return
+			}
+			if responseStarted(w) {
 				return
 			}
 			if err != nil {
@@ -55,6 +62,19 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			result = recorder.result()
 		})
 	}
+}
+
+// responseStarted reports whether w, or a writer that it wraps, says that it has been written to.
+// It ignores Status methods, because many of them return 200 before the first write.
+func responseStarted(w http.ResponseWriter) bool {
+	if writer, ok := w.(interface{ Written() bool }); ok && writer.Written() {
+		return true
+	}
+	if writer, ok := w.(interface{ BytesWritten() int }); ok && writer.BytesWritten() > 0 {
+		return true
+	}
+	wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
+	return ok && responseStarted(wrapper.Unwrap())
 }
 
 // recorder remembers the status of a response.

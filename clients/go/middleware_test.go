@@ -105,6 +105,42 @@ func TestMiddlewareReportsTheResult(t *testing.T) {
 	}
 }
 
+type ginWriter struct{ *httptest.ResponseRecorder }
+
+func (w ginWriter) Written() bool { return w.Body.Len() > 0 }
+
+type chiWriter struct{ *httptest.ResponseRecorder }
+
+func (w chiWriter) BytesWritten() int { return w.Body.Len() }
+
+type wrappingWriter struct{ http.ResponseWriter }
+
+func (w wrappingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func TestMiddlewareDoesNotAskAfterTheResponse(t *testing.T) {
+	gate, executed := backend(t), 0
+	handler := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { executed++ })
+	gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("go-replay"), nil })(handler)
+	newApprover(t).decide(pendingID(t, gate, "go-replay"), pb.Decision_DECISION_APPROVE)
+	request := httptest.NewRequest("DELETE", "/", nil)
+	for _, w := range []http.ResponseWriter{
+		ginWriter{httptest.NewRecorder()}, chiWriter{httptest.NewRecorder()}, wrappingWriter{ginWriter{httptest.NewRecorder()}},
+	} {
+		w.Write([]byte("replayed"))
+		gated.ServeHTTP(w, request)
+	}
+	// http.TimeoutHandler cancels the context when it responds.
+	timedOut, cancel := context.WithCancel(ctx)
+	cancel()
+	gated.ServeHTTP(httptest.NewRecorder(), request.WithContext(timedOut))
+	if executed != 0 {
+		t.Fatal("the handler ran after the response")
+	}
+	if gated.ServeHTTP(ginWriter{httptest.NewRecorder()}, request); executed != 1 {
+		t.Fatal("the approval was consumed after the response")
+	}
+}
+
 func TestInterceptor(t *testing.T) {
 	interceptor := approvals.UnaryServerInterceptor(scripted(t), func(_ context.Context, request any, method string) (approvals.Operation, error) {
 		if method != "/workspaces.v1.Workspaces/Delete" {

@@ -12,8 +12,9 @@ from typing import Annotated, Any
 
 import models
 import pytest
-from approval_client import AsyncGate, AsyncPermit, Gate, Held, Operation, tools
-from approval_client.fastapi import gated, respond
+from approval_client import AsyncGate, AsyncPermit, Gate, Operation, tools
+from approval_client.asgi import HeldMiddleware
+from approval_client.fastapi import gated
 from fastapi import Depends, FastAPI
 from fastapi.testclient import TestClient
 from pydantic import BaseModel, SecretStr
@@ -21,7 +22,7 @@ from pydantic import BaseModel, SecretStr
 
 def test_endpoints(run):
     app, done = FastAPI(), []
-    app.add_exception_handler(Held, respond)
+    app.add_middleware(HeldMiddleware)
 
     def deletion(workspace_id: str, user: str = "sam@example.com") -> Operation:
         return Operation(workspace_id=workspace_id, action="delete_workspace", on_behalf_of=user, reason="unused")
@@ -80,7 +81,7 @@ def test_tools(run):
     assert "is pending" in as_list("the approval is pending", "p")[0]
     assert tool("the approval is pending", "p").startswith("Not executed: approval ")
     assert "payroll" in tool("another user was denied the same", project="p")
-    assert "mapping" not in tool("UNIMPLEMENTED", {"no", "JSON"}) and done == []
+    assert "mapping" not in tool("UNIMPLEMENTED", object()) and done == []
     assert tool("an approval is consumed", "p") == "deleted"
     assert done == ["p"]
 

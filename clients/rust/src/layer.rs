@@ -31,7 +31,7 @@ use std::{
 };
 
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
-use tokio::task::JoinError;
+use tokio::{sync::oneshot, task::JoinError};
 use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
@@ -131,8 +131,10 @@ where
             }
         };
         let gate = self.layer.gate.clone();
+        let (caller, waiting) = oneshot::channel::<()>();
         let allow_and_execute = async move {
-            let permit = match gate.require(operation).await {
+            let is_abandoned = || caller.is_closed();
+            let permit = match gate.require_unless(operation, "", is_abandoned).await {
                 Outcome::Permitted(permit) => permit,
                 Outcome::Held(held) => return Ok(response(&held)),
             };
@@ -147,10 +149,12 @@ where
             };
             result
         };
-        // The server drops this future when the client disconnects. The task still finishes, so
-        // that the approval is not used for nothing.
-        let task = tokio::spawn(allow_and_execute.in_current_span());
+        // This future is dropped when the client disconnects or an outer layer responds. The task
+        // then starts no new call to the authority, but finishes the one in flight and the handler,
+        // so that the approval is not used for nothing.
         Box::pin(async move {
+            let _waiting = waiting;
+            let task = tokio::spawn(allow_and_execute.in_current_span());
             match task.await.map_err(JoinError::try_into_panic) {
                 Ok(result) => result,
                 Err(Ok(panic)) => resume_unwind(panic),

@@ -211,7 +211,17 @@ impl Gate {
     /// for, and never creates a new request. If the approval is closed, [`Fault::state`] returns
     /// its state.
     pub async fn require_approval(&self, operation: Operation, approval_id: &str) -> Outcome {
-        match self.ask(&operation, approval_id).await {
+        self.require_unless(operation, approval_id, || false).await
+    }
+
+    /// Like [`Gate::require_approval`], but makes no further attempt once `is_abandoned` is true.
+    async fn require_unless(
+        &self,
+        operation: Operation,
+        approval_id: &str,
+        is_abandoned: impl Fn() -> bool,
+    ) -> Outcome {
+        match self.ask(&operation, approval_id, is_abandoned).await {
             Ok(Answer::Through(approval)) => {
                 Outcome::Permitted(Permit { servers: self.0.clone(), operation, approval })
             }
@@ -221,10 +231,16 @@ impl Gate {
         }
     }
 
-    async fn ask(&self, operation: &Operation, approval_id: &str) -> Result<Answer, Fault> {
+    async fn ask(
+        &self,
+        operation: &Operation,
+        approval_id: &str,
+        is_abandoned: impl Fn() -> bool,
+    ) -> Result<Answer, Fault> {
         let mut validated = operation.ask()?;
         approval_id.clone_into(&mut validated.message.approval_id);
-        let answer = self.request(&validated, &Uuid::new_v4().to_string()).await;
+        let answer =
+            self.request_unless(&validated, &Uuid::new_v4().to_string(), is_abandoned).await;
         answer::read(&validated, answer.map_err(invalid)?)
     }
 
@@ -237,14 +253,29 @@ impl Gate {
         operation: &ValidOperation,
         idempotency_key: &str,
     ) -> Result<RequireApprovalResponse, Fault> {
+        self.request_unless(operation, idempotency_key, || false).await
+    }
+
+    async fn request_unless(
+        &self,
+        operation: &ValidOperation,
+        idempotency_key: &str,
+        is_abandoned: impl Fn() -> bool,
+    ) -> Result<RequireApprovalResponse, Fault> {
         let message = |wait: Duration| RequireApprovalRequest {
             idempotency_key: idempotency_key.to_owned(),
             // At most a minute, so the conversion cannot fail.
             wait: (!wait.is_zero()).then(|| wait.try_into().unwrap_or_default()),
             ..operation.message.clone()
         };
-        let answer = self.0.call(self.0.wait, message, |mut approvals, request| async move {
-            approvals.require_approval(request).await
+        let answer = self.0.call(self.0.wait, message, |mut approvals, request| {
+            let is_abandoned = is_abandoned();
+            async move {
+                if is_abandoned {
+                    return Err(Status::aborted("nobody is waiting for the response"));
+                }
+                approvals.require_approval(request).await
+            }
         });
         answer.await
     }

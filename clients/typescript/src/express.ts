@@ -1,9 +1,8 @@
 /** Gates the routes of an Express application. */
 
 import { type NextFunction, type Request, type RequestHandler, type Response } from "express";
-import { type Gate } from "./gate.js";
-import { Held } from "./held.js";
-import { errorOf, permitted, responseTo } from "./http.js";
+import { type Gate, Permit } from "./gate.js";
+import { authorize, responseTo } from "./http.js";
 import { type Operation } from "./operation.js";
 
 export { permitOf } from "./http.js";
@@ -13,18 +12,17 @@ export { permitOf } from "./http.js";
  * a request.
  *
  * Authenticate, authorise and parse the body before it. The status of the response becomes the
- * reported result.
+ * reported result. If a response has already been sent, it asks nobody and skips the handler.
  */
 export function gated(gate: Gate, operation: (request: Request) => Operation | Promise<Operation>): RequestHandler {
-  return async (request: Request, response: Response, next: NextFunction) => {
-    try {
-      permitted(request, response, await gate.require(await operation(request)));
-    } catch (error) {
-      if (!(error instanceof Held)) return next(errorOf(error));
-      const { status, headers, body } = responseTo(error);
-      response.status(status).set(headers).json(body);
-      return;
-    }
-    next();
+  return (request: Request, response: Response, next: NextFunction) => {
+    authorize(gate, request, response, () => operation(request))
+      .then((outcome) => {
+        if (outcome instanceof Permit) return next();
+        if (!outcome) return;
+        const { status, headers, body } = responseTo(outcome);
+        response.status(status).set(headers).json(body);
+      })
+      .catch(next);
   };
 }

@@ -91,14 +91,17 @@ export class Gate {
    * After a pause, pass the approval that you waited for as `approvalId`. The call then consumes
    * only that approval, and never creates a new request. If it is closed, `Unavailable` carries its
    * state.
+   *
+   * If `signal` aborts the call, the approval may be consumed even though nothing was executed.
    */
-  async require(operation: Operation, approvalId = ""): Promise<Permit> {
+  async require(operation: Operation, approvalId = "", signal?: AbortSignal): Promise<Permit> {
     const { request, hash } = ask(operation);
     Object.assign(request, { approvalId, idempotencyKey: randomUUID() });
-    const answer = await this.#servers.call(this.#servers.wait, (approvals, options, wait) => {
-      const waits = wait > 0 ? { wait: durationFromMs(wait) } : {};
-      return approvals.requireApproval({ ...request, ...waits }, options);
-    });
+    const answer = await this.#servers.call(
+      this.#servers.wait,
+      (approvals, options, wait) => approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
+      signal,
+    );
     return new Permit(this, operation, read({ request, hash }, answer));
   }
 

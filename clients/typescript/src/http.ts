@@ -2,8 +2,9 @@
 // responds to a held request.
 
 import { type ServerResponse } from "node:http";
-import { type Permit } from "./gate.js";
-import { Denied, type Held, Pending, Unavailable } from "./held.js";
+import { type Gate, type Permit } from "./gate.js";
+import { Denied, Held, Pending, Unavailable } from "./held.js";
+import { type Operation } from "./operation.js";
 
 const permits = new WeakMap<object, Permit>();
 
@@ -14,8 +15,41 @@ export function permitOf(request: object): Permit {
   return permit;
 }
 
+/**
+ * Asks the authority about a request, and returns its permit or why it is held.
+ *
+ * Returns undefined if another middleware has responded, such as an idempotency layer that replays
+ * a response and still continues the chain. The handler must not run then.
+ */
+export async function authorize(
+  gate: Gate,
+  request: object,
+  response: ServerResponse,
+  operation: () => Operation | Promise<Operation>,
+): Promise<Permit | Held | undefined> {
+  if (response.headersSent) return undefined;
+  // A timeout middleware can respond at any time.
+  const sent = new AbortController();
+  response.once("finish", () => sent.abort());
+  try {
+    const resolved = await operation();
+    if (response.headersSent) return undefined;
+    const permit = await gate.require(resolved, "", sent.signal);
+    if (response.headersSent) {
+      void permit.tryReport("failed");
+      return undefined;
+    }
+    attachPermit(request, response, permit);
+    return permit;
+  } catch (error) {
+    if (error instanceof Held) return response.headersSent ? undefined : error;
+    // Given anything but an `Error`, such as `undefined`, the frameworks continue to the handler.
+    throw error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
+  }
+}
+
 /** Remembers the permit of a request, and reports the result when its handler ends the response. */
-export function permitted(request: object, response: ServerResponse, permit: Permit): void {
+function attachPermit(request: object, response: ServerResponse, permit: Permit): void {
   permits.set(request, permit);
   const end = response.end;
   // Wrap `end` instead of listening for an event: none fires if the client has disconnected, but
@@ -25,14 +59,6 @@ export function permitted(request: object, response: ServerResponse, permit: Per
     void permit.tryReport(became(response.statusCode));
     return Reflect.apply(end, this, content);
   } as typeof end;
-}
-
-/**
- * Ensures that the framework gets an `Error`. Given anything else, such as `undefined`, it would
- * continue to the handler.
- */
-export function errorOf(error: unknown): Error {
-  return error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
 }
 
 function became(status: number): "succeeded" | "failed" | "unknown" {

@@ -94,17 +94,20 @@ export class Servers {
   /**
    * Retries a call until it gets a response, hits a permanent error or runs out of time.
    *
-   * `call` gets the milliseconds that the authority may still wait for a decision.
+   * `call` gets the milliseconds that the authority may still wait for a decision. `signal`
+   * cancels the call and its retries.
    */
   async call<Answer>(
     wait: number,
     call: (approvals: Client<typeof ApprovalService>, options: CallOptions, wait: number) => Promise<Answer>,
+    signal?: AbortSignal,
   ): Promise<Answer> {
     const begun = performance.now();
     const end = begun + this.#deadline;
     const backoff = new Backoff();
     let server = this.#answering;
     for (let failures = 1; ; ) {
+      if (signal?.aborted) throw new Unavailable("unreachable", "the call was cancelled");
       const now = performance.now();
       const waits = Math.max(begun + wait - now, 0);
       const left = Math.max(end - now, 0);
@@ -115,7 +118,8 @@ export class Servers {
       let error: ConnectError;
       try {
         const { approvals } = this.#connections[server]!;
-        const answer = await within(timeoutMs, call(approvals, { headers, timeoutMs }, Math.floor(waits)));
+        const options = { headers, timeoutMs, ...(signal && { signal }) };
+        const answer = await within(timeoutMs, call(approvals, options, Math.floor(waits)));
         this.#answering = server;
         return answer;
       } catch (cause) {

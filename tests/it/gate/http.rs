@@ -177,6 +177,34 @@ async fn handlers_finish_without_their_client_and_a_clearance_works_once() {
     assert_eq!(taken, Some([true, false]));
 }
 
+/// An outer layer that responds itself, after a timeout or with a replay, drops the future.
+#[tokio::test]
+async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
+    let asked = Arc::new(Notify::new());
+    let is_asked = asked.clone();
+    let fake = Fake::new(move |_| {
+        is_asked.notify_one();
+        Err(tonic::Status::unavailable("try again"))
+    })
+    .await;
+    let (sender, mut executed) = mpsc::unbounded_channel();
+    let handler = service_fn(move |_: Request<String>| {
+        sender.send(()).expect("sent");
+        ready(Ok::<_, Infallible>(Response::new(String::new())))
+    });
+    let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
+    let never_polled = gated.call(Request::default());
+    tokio::select! {
+        biased;
+        () = asked.notified() => {}
+        response = gated.call(Request::default()) => panic!("too early: {response:?}"),
+    }
+    drop((never_polled, gated));
+    // The channel closes when the layer's tasks have dropped their handlers.
+    assert_eq!(executed.recv().await, None);
+    assert_eq!(fake.keys().len(), 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_result_is_reported() {
     let (_database, server) = crate::harness::TestServer::new().await;

@@ -42,8 +42,8 @@ def gated(
 
     `operation` takes the tool's arguments by name and returns the operation. If it sets no
     context, all arguments that the model chose become the context, so that approvers see them.
-    Dates, enums, models and the like are serialised as Pydantic does; the tool is held if two
-    different values would look the same. The tool keeps its name, signature and description.
+    Decimals, dates and the like become strings, and models are serialised by Pydantic. The tool is
+    held if two different values would look the same. It keeps its name, signature and description.
     With an AsyncGate it is async.
 
     `held_result` builds the result of a held call, for tools whose result is not text.

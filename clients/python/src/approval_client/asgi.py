@@ -1,0 +1,78 @@
+"""Responds to held requests in an ASGI application, such as FastAPI or Starlette."""
+
+import json
+import logging
+import math
+from collections.abc import Awaitable, Callable, MutableMapping
+from typing import Any
+
+from . import proto
+from .held import Denied, Held, Pending, Unavailable
+
+log = logging.getLogger(__package__)
+
+_Scope = MutableMapping[str, Any]
+_Message = MutableMapping[str, Any]
+_Receive = Callable[[], Awaitable[_Message]]
+_Send = Callable[[_Message], Awaitable[None]]
+
+_SCOPE_KEY = "approval_client.response_started"
+
+
+class HeldMiddleware:
+    """Turns `Held` into an HTTP response: 202 if the operation is pending, 403 if it was denied,
+    400 if it is invalid, and otherwise 503.
+
+    Put it outside any idempotency middleware, which then sees an exception and releases its key.
+    It would store the response of an exception handler, and replay it after the approval.
+    """
+
+    def __init__(self, app: Callable[[_Scope, _Receive, _Send], Awaitable[None]]) -> None:
+        self.app = app
+
+    async def __call__(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+        if scope["type"] != "http":
+            return await self.app(scope, receive, send)
+        started = False
+
+        async def send_and_record(message: _Message) -> None:
+            nonlocal started
+            started = started or message["type"] == "http.response.start"
+            await send(message)
+
+        # A function, because inner middlewares may copy the scope.
+        scope[_SCOPE_KEY] = lambda: started
+        try:
+            await self.app(scope, receive, send_and_record)
+        except Held as held:
+            if started:
+                raise
+            status, fields = _status_and_fields(held)
+            body = json.dumps(fields).encode()
+            headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
+            if isinstance(held, Denied):
+                # Rounded up, because a client that returns too early is refused again.
+                headers.append((b"retry-after", b"%d" % math.ceil(held.retry_after)))
+            await send({"type": "http.response.start", "status": status, "headers": headers})
+            await send({"type": "http.response.body", "body": body})
+
+
+def response_started(scope: _Scope) -> bool:
+    """Whether `HeldMiddleware` has seen the start of the response to this request."""
+    return _SCOPE_KEY in scope and bool(scope[_SCOPE_KEY]())
+
+
+def _status_and_fields(held: Held) -> tuple[int, dict[str, str]]:
+    match held:
+        case Pending():
+            return 202, _approval_fields("pending_approval", held.approval, held.approval.reason)
+        case Denied():
+            return 403, _approval_fields("denied", held.approval, held.reason)
+        case Unavailable(fault="invalid"):
+            return 400, {"status": "invalid", "reason": str(held)}
+    log.warning("an operation is held: %s", held)
+    return 503, {"status": "unavailable", "reason": "the approval authority gave no valid answer"}
+
+
+def _approval_fields(status: str, approval: proto.Approval, reason: str) -> dict[str, str]:
+    return {"status": status, "approval_id": approval.id, "action": approval.action, "reason": reason}

@@ -1,0 +1,64 @@
+"""Gated endpoints behind real idempotency middlewares, against the real authority."""
+
+import asyncio
+from typing import Annotated
+
+import fastapi_idempotency
+import fastapi_idempotency_key
+import pytest
+from approval_client import AsyncGate, AsyncPermit, Held, Operation, proto
+from approval_client.asgi import HeldMiddleware
+from approval_client.fastapi import gated
+from fastapi import Depends, FastAPI
+from fastapi.responses import JSONResponse
+from fastapi.testclient import TestClient
+
+
+def application(run, middleware, executed):
+    app, gate = FastAPI(), AsyncGate(run["authority"], run["tokens"]["backend"])
+    app.add_middleware(middleware)
+    app.add_middleware(HeldMiddleware)
+
+    def deletion(workspace: str) -> Operation:
+        return Operation(workspace_id=workspace, action="delete_workspace", on_behalf_of="sam")
+
+    @app.post("/{workspace}")
+    async def delete(permit: Annotated[AsyncPermit, Depends(gated(gate, deletion))]) -> str:
+        executed.append(permit.operation.workspace_id)
+        return "deleted"
+
+    return app
+
+
+# The first is a BaseHTTPMiddleware, which passes exceptions between tasks. The second is plain ASGI.
+@pytest.mark.parametrize("package", [fastapi_idempotency, fastapi_idempotency_key], ids=lambda package: package.__name__)
+def test_approved_operation_runs_once_with_the_same_key(run, approver, package):
+    workspace, executed = package.__name__, []
+    with TestClient(application(run, package.IdempotencyMiddleware, executed), headers={"idempotency-key": "k1"}) as client:
+        assert [client.post(f"/{workspace}").status_code for _ in range(2)] == [202, 202]
+        approver.decide(workspace)
+        assert [client.post(f"/{workspace}").json() for _ in range(2)] == ["deleted", "deleted"]
+    assert executed == [workspace]
+    assert approver.results(workspace) == [proto.RESULT_SUCCEEDED], "the replay requests no approval"
+
+
+def test_authority_is_not_asked_after_the_response(run, approver):
+    def replaying(app):
+        async def replay_and_continue(scope, receive, send):
+            await JSONResponse("replayed")(scope, receive, send)
+            await app(dict(scope), receive, send)
+
+        return replay_and_continue
+
+    executed = []
+    with pytest.raises(Held, match="already been sent"):
+        TestClient(application(run, replaying, executed)).post("/replayed")
+    assert not executed and not approver.approvals("replayed")
+
+
+def test_other_exceptions_pass_through():
+    async def failing(*_):
+        raise KeyError("a bug")
+
+    with pytest.raises(KeyError):
+        asyncio.run(HeldMiddleware(failing)({"type": "http"}, None, None))
