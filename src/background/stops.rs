@@ -7,10 +7,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::names::{Namespace, OnBehalfOf, WorkspaceId};
+use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::{
     approval::{
-        Approval, State,
+        Approval, Operation, State,
         people::{Actor, People},
         stop::Stop,
         transition::Command,
@@ -162,7 +162,7 @@ impl Stops {
     pub async fn check(
         &self,
         namespace: &Namespace,
-        workspace: &WorkspaceId,
+        operation: &Operation,
         subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
         loop {
@@ -174,7 +174,7 @@ impl Stops {
             if let Some(stop) = everywhere.first() {
                 return Err(Error::stopped(stop));
             }
-            if !below.is_empty() {
+            for workspace in operation.workspaces().filter(|_| !below.is_empty()) {
                 let path = self.store.path(namespace, workspace).await?;
                 if let Some(stop) = below.iter().find(|stop| path.contains(&stop.workspace_id)) {
                     return Err(Error::stopped(stop));

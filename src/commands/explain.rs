@@ -12,7 +12,7 @@ use approval_api::{escape::Sentence, names::Principal};
 use approval_core::policy::{
     Policy, Requirement,
     file::{self, BUILT_IN},
-    routes::{GatedRequest, HttpRequest, Refusal, Treatment},
+    routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
 };
 use aws_lc_rs::hmac;
 use serde_json::Value;
@@ -79,7 +79,7 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
     };
     let mut headers: HashMap<String, String> = HashMap::new();
     for (name, value) in arguments.headers {
-        let joined = headers.remove(&name).map(|first| format!("{first},{value}"));
+        let joined = headers.remove(&name).map(|first| format!("{first}{HEADER_SEPARATOR}{value}"));
         headers.insert(name, joined.unwrap_or(value));
     }
     // Clients send it with each body.
@@ -115,6 +115,10 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         print_line!("pass: the backend is only observed. If it were enforced:");
     }
     print_line!("{}", describe(&policy, &decision.treatment, &budgets).await?);
+    if request.header("upgrade").is_some() {
+        let verb = if decision.may_upgrade { "may" } else { "may not" };
+        print_line!("It {verb} open a WebSocket.");
+    }
     Ok(())
 }
 

@@ -168,7 +168,12 @@ fn requests(routes: &Routes) -> String {
     let mut table =
         Table::new(["REQUEST", "ACTION", "NAMESPACE", "WORKSPACE", "CONTEXT", "OPTIONS"]);
     for route in &routes.routes {
-        table.row(request_row(route.request.to_string(), route.gate.as_ref()));
+        let mut row = request_row(route.request.to_string(), route.gate.as_ref());
+        if route.websocket {
+            let [.., options] = &mut row;
+            "websocket".clone_into(options);
+        }
+        table.row(row);
     }
     for tool in &routes.tools {
         table.row(request_row(format!("tool {}", name(&tool.tool)), tool.gate.as_ref()));

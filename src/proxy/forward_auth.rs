@@ -13,7 +13,7 @@ use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 use tower::{Service, service_fn};
 
 use super::{
-    AuthorizationService, ProxyCheck,
+    AuthorizationService, IDEMPOTENCY_KEY_HEADER, ProxyCheck,
     extensions::Extensions,
     response::{Rejection, ResponseFormat},
     text,
@@ -81,9 +81,11 @@ async fn serve(
     let decide = |authenticated, headers, body| async move {
         let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
         check.extensions.backend = backend.map(|NamedBackend(name)| name);
-        service.decide(authenticated, check).await.map(write)
+        let decided = service.decide(authenticated, check).await?;
+        Ok(write(decided.into_check_response()))
     };
-    Ok(auth.serve_http(request, decide, failure).await)
+    let has_key = request.headers().contains_key(IDEMPOTENCY_KEY_HEADER);
+    Ok(auth.serve_http(request, decide, |error| failure(error, has_key)).await)
 }
 
 /// The client's request. `request_id` is the header with the proxy's id for it.
@@ -122,7 +124,14 @@ fn read(
     let attributes = AttributeContext { request, ..Default::default() };
     let metadata = MetadataMap::from_headers(headers);
     let extensions = Extensions { request_id, ..Extensions::default() };
-    Ok(ProxyCheck { attributes, metadata, deadline: None, sent, extensions })
+    Ok(ProxyCheck {
+        attributes,
+        metadata,
+        deadline: None,
+        sent,
+        removes_headers: false,
+        extensions,
+    })
 }
 
 /// Removes a header of the proxy. If it occurs twice, one of them may be the client's.
@@ -158,10 +167,11 @@ fn write(response: CheckResponse) -> Response<Body> {
 
 /// The response for cases in which `Check` would return an error. Metrics count it with that
 /// error's code.
-fn failure(error: Error) -> Response<Body> {
+fn failure(error: Error, has_key: bool) -> Response<Body> {
     let code = to_status(error.clone()).code();
-    let mut response =
-        write(Rejection::from(error).response(&ResponseFormat::Http(PendingStatus::default())));
+    let rejection = Rejection::from(error);
+    let rejection = if has_key { rejection.of_possible_retry() } else { rejection };
+    let mut response = write(rejection.response(&ResponseFormat::Http(PendingStatus::default())));
     response.extensions_mut().insert(code);
     response
 }

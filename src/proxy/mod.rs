@@ -13,19 +13,15 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{
-    digest::sha256_hex,
-    names::{IdempotencyKey, Namespace},
-    proto::{Namespaced, Outcome},
-};
+use approval_api::{digest::sha256_hex, names::IdempotencyKey, proto::Namespaced};
 use approval_core::{
-    approval::{Operation, gate::Consumes, stop::Stop},
+    approval::{gate::Consumes, stop::Stop},
     error::Error,
     policy::{
         backend::Backend,
         routes::{
-            BodySent, GatedRequest, HttpRequest, Refusal, Settings, Template, Transport, Treatment,
-            Wait,
+            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Template,
+            Transport, Treatment, Wait,
             observe::{Decision, Outcome as Counted},
         },
     },
@@ -33,10 +29,10 @@ use approval_core::{
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
+    ask::Ask,
     extensions::Extensions,
-    observe::{CountOnDrop, Observed, gate_outcome},
-    other_headers::other_headers,
-    response::{Hints, Rejection, ResponseFormat},
+    observe::Observed,
+    response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
     user::user,
     wait::Waiters,
 };
@@ -58,6 +54,7 @@ use crate::{
     },
 };
 
+mod ask;
 pub(crate) mod extensions;
 pub(crate) mod forward_auth;
 mod observe;
@@ -107,26 +104,43 @@ struct ProxyCheck {
     metadata: MetadataMap,
     deadline: Option<Duration>,
     sent: BodySent,
+    /// Whether the proxy removes the headers that the response names.
+    removes_headers: bool,
     extensions: Extensions,
 }
 
 /// What to do after a request was matched against the policy.
 enum Step {
-    Respond(CheckResponse),
+    Respond(Result<Pass, Rejection>),
     /// Let it pass although it is gated or refused, unless it is stopped.
     Observe(Box<Observed>),
-    /// Ask the gate for an approval.
-    Ask {
-        call: Box<ParsedRequire>,
-        wait: Wait,
-        idempotent: bool,
-        /// Whether the key is the proxy's id of the request, and not the sender's.
-        has_proxy_key: bool,
-        format: ResponseFormat,
-        removed: Vec<String>,
-        /// The values of the request that its route does not name.
-        unnamed: Vec<String>,
-    },
+    Ask(Box<Ask>),
+}
+
+/// What a response needs to know about its request.
+struct Reply {
+    format: ResponseFormat,
+    /// The headers to strip if the request passes.
+    removed: Vec<String>,
+    /// Whether the sender has set an `Idempotency-Key`.
+    has_key: bool,
+}
+
+/// The decision about a request. Each protocol only formats it.
+struct Decided {
+    outcome: Result<Pass, Rejection>,
+    reply: Reply,
+}
+
+impl Decided {
+    fn into_check_response(self) -> CheckResponse {
+        let Reply { format, removed, has_key } = self.reply;
+        match self.outcome {
+            Ok(pass) => pass.response(removed),
+            Err(rejection) if has_key => rejection.of_possible_retry().response(&format),
+            Err(rejection) => rejection.response(&format),
+        }
+    }
 }
 
 /// The route of a request determines its namespace.
@@ -150,8 +164,11 @@ impl authorization_server::Authorization for AuthorizationService {
         let (metadata, _, request) = call.into_parts();
         let attributes = request.attributes.unwrap_or_default();
         let extensions = Extensions::parse(&attributes.context_extensions).map_err(to_status)?;
-        let check = ProxyCheck { attributes, metadata, deadline, sent: BodySent::Body, extensions };
-        Ok(Response::new(self.decide(authenticated, check).await.map_err(to_status)?))
+        let (sent, removes_headers) = (BodySent::Body, true);
+        let check =
+            ProxyCheck { attributes, metadata, deadline, sent, removes_headers, extensions };
+        let decided = self.decide(authenticated, check).await.map_err(to_status)?;
+        Ok(Response::new(decided.into_check_response()))
     }
 }
 
@@ -164,74 +181,26 @@ impl AuthorizationService {
         &self,
         authenticated: AuthenticatedCall,
         check: ProxyCheck,
-    ) -> Result<CheckResponse, Error> {
+    ) -> Result<Decided, Error> {
         let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
         self.approvals.store.use_aliases(&caller.actor());
         let stops = self.approvals.stops.in_force().await;
-        let (step, mut counted) = self.first_step(&check, &caller, stops)?;
+        let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
         // The body can be large, and the database slow.
         drop(check);
-        let response = match step {
-            Step::Respond(response) => response,
+        // Boxed, so that other requests need no memory for these futures.
+        let outcome = match step {
+            Step::Respond(outcome) => outcome,
             Step::Observe(observed) => {
                 Box::pin(self.observe(*observed, &caller, counted.as_mut())).await?
             }
-            Step::Ask { call, wait, idempotent, has_proxy_key, format, removed, unnamed } => {
-                let policy = caller.policy.clone();
-                let (namespace, held) = (call.namespace.clone(), call.operation.clone());
-                let (consumes, may_consume) = (call.consumes, call.consumes.may_consume());
-                let request = counted.take_if(|_| wait != Wait::default());
-                let mut waiting = CountOnDrop { traffic: &self.approvals.traffic, request };
-                let answer =
-                    self.waiters.ask(&self.approvals, wait, deadline, &slot, caller, *call);
-                // Boxed, so that other requests need no memory for it.
-                let answer = Box::pin(answer).await;
-                counted = waiting.request.take().or(counted);
-                let outcome = gate_outcome(&answer, consumes, idempotent || has_proxy_key);
-                counted = counted.zip(outcome).map(|(mut counted, (outcome, rule))| {
-                    counted.set_outcome(outcome, rule);
-                    counted
-                });
-                match answer {
-                    Ok(answer) if !may_consume && response::would_pass(&answer) => {
-                        Rejection::ready(&answer).response(&format)
-                    }
-                    Ok(answer) => {
-                        let hints = match answer.outcome() {
-                            Outcome::Pending => Hints {
-                                other_headers: self.other_headers(&namespace, &held).await,
-                                unnamed_values: policy.unread_values(&held, &unnamed),
-                            },
-                            _ => Hints::default(),
-                        };
-                        response::of(&answer, idempotent || has_proxy_key, removed, hints, &format)
-                    }
-                    // The proxy checks one request twice, so the backend has not received it yet.
-                    Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
-                        Rejection::from(Error::Stopped { by, reason }).response(&format)
-                    }
-                    Err(Error::NotApproved(state)) if consumes.named().is_none() => {
-                        wait::ended(state).response(&format)
-                    }
-                    Err(error) => Rejection::from(error).response(&format),
-                }
-            }
+            Step::Ask(ask) => Box::pin(self.ask(*ask, caller, deadline, &slot, &mut counted)).await,
         };
         if let Some(counted) = counted {
             self.approvals.traffic.count(counted);
         }
         slot.complete();
-        Ok(response)
-    }
-
-    /// The differing headers, if a held request differs from an open approval only in its headers.
-    async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
-        let names = Box::pin(other_headers(&self.approvals.store, namespace, held)).await;
-        if !names.is_empty() {
-            let (workspace, headers) = (&held.workspace_id, names.join(", "));
-            tracing::info!(%workspace, %headers, "a held request differs from an open approval only in its headers");
-        }
-        names
+        Ok(Decided { outcome, reply })
     }
 
     /// Also returns the request for counting, unless the proxy may not use the backend.
@@ -240,22 +209,27 @@ impl AuthorizationService {
         check: &ProxyCheck,
         caller: &Caller,
         stops: Result<Arc<[Stop]>, Error>,
-    ) -> Result<(Step, Option<CheckedRequest>), Error> {
+    ) -> Result<(Step, Reply, Option<CheckedRequest>), Error> {
         let ProxyCheck { attributes, metadata, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
         let http = http.ok_or_else(|| Error::invalid("attributes.request.http", "is missing"))?;
         let headers = headers(http);
-        let headers: Vec<(&str, &str)> =
+        let mut headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let removed = response::removed(&headers);
+        // Some clients offer HTTP/2 with every request. If the backend never gets that offer, it
+        // must not end a case.
+        headers.retain(|header| !(check.removes_headers && *header == (UPGRADE_HEADER, "h2c")));
         let request = match extensions.transport {
             Transport::Http => self.request(http, &headers, *sent),
             Transport::McpStdio => HttpRequest::stdio(&http.raw_body),
         };
+        let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
         let backend = match extensions.backend(caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
             Err(refusal) => {
-                let format = self.format(&request);
-                return Ok((Step::Respond(Rejection::from(refusal).response(&format)), None));
+                let reply = Reply { format: self.format(&request), removed, has_key };
+                return Ok((Step::Respond(Err(refusal.into())), reply, None));
             }
         };
         let mut settings = Cow::Borrowed(&self.proxy.requests);
@@ -266,19 +240,19 @@ impl AuthorizationService {
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
-        let Decision { treatment, client, is_waived, group } = backend.decide(&request, &settings);
+        let Decision { treatment, client, is_waived, may_upgrade, group } =
+            backend.decide(&request, &settings);
         let mut counted = CheckedRequest::new(backend, group, &request);
         let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
         let consumes = Consumes::new(named, extensions.consumes.may_consume());
         let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
-        let removed = || response::removed(&request);
         // An approval that the check names must not stay unused, because it could permit the same
         // operation later.
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
                 let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
-                let observed = Observed::new(backend, &treatment, stops, format, removed());
+                let observed = Observed::new(backend, &treatment, stops, may_upgrade);
                 let call = match treatment {
                     Treatment::Gated(gated) => {
                         Some(self.gate_call(backend, *gated, &request, check, caller))
@@ -293,14 +267,12 @@ impl AuthorizationService {
                 let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
                 if stops.iter().any(Stop::is_everywhere) {
                     counted.set_outcome(Counted::Stopped, None);
-                    Step::Respond(Rejection::stopped().response(&format))
+                    Step::Respond(Err(Rejection::stopped()))
                 } else {
-                    Step::Respond(response::allow(None, removed()))
+                    Step::Respond(Ok(Pass { approval: None, may_upgrade }))
                 }
             }
-            Treatment::Refused(refusal) => {
-                Step::Respond(Rejection::from(refusal).response(&format))
-            }
+            Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
             Treatment::Gated(gated) => {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
                 let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
@@ -319,31 +291,23 @@ impl AuthorizationService {
                         }
                         // A key could replay an approval, and so let the request pass.
                         let key = call.key.take().filter(|_| consumes.may_consume());
-                        let call = Box::new(ParsedRequire { key, consumes, ..call });
-                        Step::Ask {
-                            call,
-                            wait,
-                            idempotent,
-                            has_proxy_key,
-                            format,
-                            removed: removed(),
-                            unnamed,
-                        }
+                        let call = ParsedRequire { key, consumes, ..call };
+                        Step::Ask(Box::new(Ask { call, wait, idempotent, has_proxy_key, unnamed }))
                     }
                     Err(refused) => {
                         counted.set_outcome(Counted::Refused, Some(refused.rule()));
-                        Step::Respond(refused.response(&format))
+                        Step::Respond(Err(refused))
                     }
                 }
             }
         };
-        Ok((step, Some(counted)))
+        Ok((step, Reply { format, removed, has_key }, Some(counted)))
     }
 
     /// The format of a response to anything but a tool call.
     fn format(&self, request: &HttpRequest<'_>) -> ResponseFormat {
         match request.header("content-type").filter(|_| request.is_grpc()) {
-            Some(content_type) => ResponseFormat::Grpc(content_type.to_owned()),
+            Some(types) => ResponseFormat::Grpc(types.replace(HEADER_SEPARATOR, ",")),
             None => ResponseFormat::Http(self.proxy.pending_status),
         }
     }
@@ -428,7 +392,7 @@ fn headers(http: &envoy::HttpRequest) -> Vec<(Cow<'_, str>, Cow<'_, str>)> {
     let raw = http.header_map.iter().flat_map(|map| &map.headers);
     for HeaderValue { key, value, raw_value } in raw {
         let value = if raw_value.is_empty() { Cow::from(value) } else { text(raw_value) };
-        let separator = if key == "cookie" { "; " } else { "," };
+        let separator = if key == "cookie" { "; " } else { HEADER_SEPARATOR };
         match headers.iter_mut().find(|(name, _)| name == key) {
             Some((_, values)) => *values = format!("{values}{separator}{value}").into(),
             None => headers.push((key.into(), value)),

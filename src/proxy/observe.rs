@@ -22,12 +22,11 @@ use approval_core::{
 
 use super::{
     AuthorizationService,
-    response::{self, Rejection, ResponseFormat},
+    response::{self, Pass, Rejection},
 };
 use crate::{
     auth::Caller,
     background::traffic::{CheckedRequest, Traffic},
-    proto::envoy::CheckResponse,
     rpc::require::{ParsedRequire, requirement},
 };
 
@@ -46,8 +45,7 @@ pub(super) struct Observed {
     /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
     /// Otherwise a sender could evade a stop with a spelling that would be refused, such as `//`.
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
-    pub(super) format: ResponseFormat,
-    pub(super) removed: Vec<String>,
+    pub(super) may_upgrade: bool,
 }
 
 impl Observed {
@@ -55,8 +53,7 @@ impl Observed {
         backend: &Backend,
         treatment: &Treatment,
         mut stops: Vec<Stop>,
-        format: ResponseFormat,
-        removed: Vec<String>,
+        may_upgrade: bool,
     ) -> Self {
         let workspaces = match treatment {
             _ if stops.is_empty() => None,
@@ -71,7 +68,7 @@ impl Observed {
                 backend.only_workspace().map(|workspace| vec![workspace])
             }
         };
-        Self { call: None, stops, workspaces, format, removed }
+        Self { call: None, stops, workspaces, may_upgrade }
     }
 }
 
@@ -79,10 +76,10 @@ impl AuthorizationService {
     /// Responds without the gate, so it creates no approval and uses no budget.
     pub(super) async fn observe(
         &self,
-        Observed { call, stops, workspaces, format, removed }: Observed,
+        Observed { call, stops, workspaces, may_upgrade }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
-    ) -> Result<CheckResponse, Error> {
+    ) -> Result<Result<Pass, Rejection>, Error> {
         let is_stopped = self.is_any_over(&stops, workspaces.as_deref()).await?;
         let outcome = match call {
             _ if is_stopped => Some((Outcome::Stopped, None)),
@@ -95,8 +92,8 @@ impl AuthorizationService {
         }
         caller.check_again()?;
         Ok(match is_stopped {
-            true => Rejection::stopped().response(&format),
-            false => response::allow(None, removed),
+            true => Err(Rejection::stopped()),
+            false => Ok(Pass { approval: None, may_upgrade }),
         })
     }
 

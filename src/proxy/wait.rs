@@ -88,10 +88,7 @@ impl Waiters {
 /// The rejection of a request whose approval was closed while it waited.
 pub(super) fn ended(state: State) -> Rejection {
     if state == State::Consumed {
-        return Rejection::plain(
-            RejectionKind::Repeated,
-            "an identical request has used the approval",
-        );
+        return Rejection::repeated("an identical request has used the approval", None);
     }
     let state = state.as_str().to_ascii_lowercase();
     Rejection::plain(RejectionKind::Refused, format!("the request for approval is {state}"))

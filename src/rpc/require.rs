@@ -9,7 +9,7 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Operation, Terms,
+        Approval, Operation, Terms,
         gate::{Consumes, Permission, Require},
     },
     error::Error,
@@ -174,6 +174,19 @@ impl ApprovalService {
         with_deadline(deadline, wait, slot.clone(), Error::OutcomeUnknown, work).await
     }
 
+    /// The approval that the call's key has consumed, or else the one that the call names. It only
+    /// explains a refusal, so a failed read returns `None`.
+    pub(crate) async fn earlier_approval(
+        &self,
+        caller: &Caller,
+        parsed: &ParsedRequire,
+    ) -> Option<Approval> {
+        let call = parsed.call(caller, caller.policy.terms_of(&parsed.operation));
+        let (inputs, _) = self.store.look_up(&[&call]).await.ok()?.pop()?;
+        let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
+        inputs.consumed_with_key.or(inputs.named.filter(is_own))
+    }
+
     /// Applies the policy, then calls the gate. If `until` is set, a pending call waits for a
     /// decision until then.
     async fn require(
@@ -259,7 +272,7 @@ impl ApprovalService {
             on_behalf_of: operation.on_behalf_of.as_ref(),
             people: caller.policy.people(),
         };
-        self.stops.check(namespace, &operation.workspace_id, &subject).await?;
+        self.stops.check(namespace, operation, &subject).await?;
         // Nothing may wait between these two checks and the response.
         caller.check_again()?;
         count.inc();

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::{
     Lease, Store, StoreError, approvals,
+    batch::lookup::ordinal_to_index,
     client::{rows::Columns, transaction::Transaction},
     log::append::LockedLog,
 };
@@ -259,12 +260,25 @@ impl Store {
     }
 }
 
-/// The stops that apply to some calls, each preceded by the ordinal of its call.
-pub(super) async fn of_calls(on: &Lease, calls: &[&Require]) -> Result<Vec<Row>, StoreError> {
-    let namespaces: Vec<&str> = calls.iter().map(|call| call.namespace.as_str()).collect();
-    let workspaces: Vec<&str> =
-        calls.iter().map(|call| call.operation.workspace_id.as_str()).collect();
-    on.rows(OF_CALLS, &[&namespaces, &workspaces]).await
+/// The stops that apply to some calls, each with the index of its call.
+pub(super) async fn of_calls(
+    on: &Lease,
+    calls: &[&Require],
+) -> Result<Vec<(usize, Stop)>, StoreError> {
+    let (mut indexes, mut namespaces, mut workspaces) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, call) in calls.iter().enumerate() {
+        for workspace in call.operation.workspaces() {
+            indexes.push(index);
+            namespaces.push(call.namespace.as_str());
+            workspaces.push(workspace.as_str());
+        }
+    }
+    let read = |row: &Row| {
+        let mut columns = Columns::of(row);
+        let index = indexes[ordinal_to_index(columns.next()?, indexes.len())?];
+        Ok((index, stop(&mut columns)?))
+    };
+    on.rows(OF_CALLS, &[&namespaces, &workspaces]).await?.iter().map(read).collect()
 }
 
 /// The stops of each approval's workspace that are not over.
@@ -305,9 +319,9 @@ pub(super) async fn add_stops_of_retries(
         Some((call, time, &mut inputs.stops))
     });
     for (call, time, stops) in attempts {
-        let (namespace, workspace) =
-            ([call.namespace.as_str()], [call.operation.workspace_id.as_str()]);
-        let rows = on.rows(SINCE, &[&&namespace[..], &&workspace[..], &time]).await?;
+        let workspaces: Vec<&str> = call.operation.workspaces().map(WorkspaceId::as_str).collect();
+        let namespaces = vec![call.namespace.as_str(); workspaces.len()];
+        let rows = on.rows(SINCE, &[&namespaces, &workspaces, &time]).await?;
         for row in &rows {
             stops.push(stop(&mut Columns::after(row, 1))?);
         }

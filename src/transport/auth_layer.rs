@@ -68,7 +68,7 @@ impl AuthLayer {
         &self,
         request: http::Request<Body>,
         respond: impl FnOnce(AuthenticatedCall, http::HeaderMap, Bytes) -> F,
-        refuse: fn(Error) -> http::Response<Body>,
+        refuse: impl Fn(Error) -> http::Response<Body>,
     ) -> http::Response<Body> {
         let (head, body) = request.into_parts();
         let mut authenticated = match self.authenticate(&head).await {

@@ -2,16 +2,26 @@
 //!
 //! A result can hold a large file, so no line is ever held in memory.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::{
+    collections::HashMap,
+    fmt,
+    io::{self, BufRead, BufReader, Read, Write},
+};
 
-use approval_api::proto;
-use serde::{Deserialize, de::IgnoredAny};
-use serde_json::Value;
+use approval_api::{json, proto};
+use serde::{
+    Deserializer,
+    de::{DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor},
+};
+use serde_json::{Value, value::RawValue};
 
 use super::schemas::Tool;
 
 /// The errors of JSON-RPC 2.0 (section 5.1) with which a server refuses a request before it runs.
 const REFUSAL_CODES: [i64; 3] = [-32600, -32601, -32602];
+
+/// The fields of a result or an error that are read. All others are skipped as they pass.
+const KEPT_FIELDS: [&str; 5] = ["code", "isError", "resultType", "task", "tools"];
 
 /// The relevant parts of a server response.
 pub(super) struct Response {
@@ -22,50 +32,133 @@ pub(super) struct Response {
     pub(super) tools: Vec<Tool>,
 }
 
-#[derive(Deserialize)]
+/// The fields of a message that matter, as far as it was parsed. Their values are interpreted only
+/// afterwards, so that an unexpected one cannot hide the id.
+#[derive(Default)]
 struct Message {
-    id: Value,
-    result: Option<ResultFields>,
-    error: Option<ErrorFields>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ResultFields {
-    is_error: Option<bool>,
-    /// Since MCP 2026-07-28. With `input_required`, the tool has not finished.
-    result_type: Option<String>,
-    /// The tool continues in the background (MCP 2025-11-25).
-    task: Option<IgnoredAny>,
-    tools: Option<Vec<Tool>>,
-}
-
-#[derive(Deserialize)]
-struct ErrorFields {
-    code: i64,
+    id: Option<Value>,
+    result: Option<Fields>,
+    error: Option<Fields>,
+    /// Whether the line is valid JSON.
+    is_complete: bool,
 }
 
 impl Message {
     /// `None` for a request of the server, whose id may equal one of the client's.
     fn response(self) -> Option<Response> {
-        let (result, tools) = match (self.result, self.error) {
-            (_, Some(error)) if REFUSAL_CODES.contains(&error.code) => {
-                (proto::Result::Failed, None)
-            }
-            (_, Some(_)) => (proto::Result::Unknown, None),
-            (Some(ResultFields { is_error, result_type, task, tools }), None) => {
-                let is_final = task.is_none() && result_type.is_none_or(|kind| kind == "complete");
-                let result = match is_error {
-                    _ if !is_final => proto::Result::Unknown,
-                    Some(true) => proto::Result::Failed,
-                    Some(false) | None => proto::Result::Succeeded,
-                };
-                (result, tools)
-            }
+        let result = match (&self.result, &self.error) {
             (None, None) => return None,
+            _ if !self.is_complete => proto::Result::Unknown,
+            (_, Some(Fields::Object(error))) => match field(error, "code") {
+                Some(Ok(code)) if REFUSAL_CODES.contains(&code) => proto::Result::Failed,
+                _ => proto::Result::Unknown,
+            },
+            (Some(Fields::Object(result)), None | Some(Fields::Null)) => tool_result(result),
+            _ => proto::Result::Unknown,
         };
-        Some(Response { id: self.id, result, tools: tools.unwrap_or_default() })
+        let tools = match &self.result {
+            Some(Fields::Object(result)) => result.get("tools").and_then(|all| json::items(all)),
+            _ => None,
+        };
+        let tools = tools.into_iter().flatten();
+        let tools = tools.filter_map(|tool| serde_json::from_str(tool.get()).ok()).collect();
+        Some(Response { id: self.id?, result, tools })
     }
+}
+
+fn tool_result(result: &Object) -> proto::Result {
+    // A task continues in the background (MCP 2025-11-25). With the type `input_required`, the tool
+    // has not finished (MCP 2026-07-28).
+    let is_final = !result.contains_key("task")
+        && field::<String>(result, "resultType").is_none_or(|r| r.is_ok_and(|r| r == "complete"));
+    match field(result, "isError") {
+        Some(Ok(true)) if is_final => proto::Result::Failed,
+        Some(Ok(false)) | None if is_final => proto::Result::Succeeded,
+        _ => proto::Result::Unknown,
+    }
+}
+
+fn field<T: DeserializeOwned>(object: &Object, name: &str) -> Option<serde_json::Result<T>> {
+    object.get(name).map(|value| serde_json::from_str(value.get()))
+}
+
+impl<'de> Visitor<'de> for &mut Message {
+    type Value = ();
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a JSON-RPC message")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(name) = map.next_key::<String>()? {
+            match name.as_str() {
+                "id" => self.id = Some(map.next_value()?),
+                "result" => map.next_value_seed(self.result.insert(Fields::Other))?,
+                "error" => map.next_value_seed(self.error.insert(Fields::Other))?,
+                _ => drop(map.next_value::<IgnoredAny>()?),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The [`KEPT_FIELDS`] of an object that are not null.
+type Object = HashMap<String, Box<RawValue>>;
+
+/// A result or an error, of any type.
+enum Fields {
+    Object(Object),
+    Null,
+    Other,
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Fields {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        *self = deserializer.deserialize_any(FieldsVisitor)?;
+        Ok(())
+    }
+}
+
+struct FieldsVisitor;
+
+macro_rules! visit_scalars {
+    ($($method:ident: $type:ty),+) => {$(
+        fn $method<E>(self, _: $type) -> Result<Fields, E> {
+            Ok(Fields::Other)
+        }
+    )+};
+}
+
+impl<'de> Visitor<'de> for FieldsVisitor {
+    type Value = Fields;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("any value")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
+        let mut kept = Object::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if !KEPT_FIELDS.contains(&name.as_str()) {
+                map.next_value::<IgnoredAny>()?;
+            } else if let Some(value) = map.next_value::<Option<Box<RawValue>>>()? {
+                kept.insert(name, value);
+            }
+        }
+        Ok(Fields::Object(kept))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Fields, A::Error> {
+        IgnoredAny.visit_seq(items).map(|_| Fields::Other)
+    }
+
+    fn visit_unit<E>(self) -> Result<Fields, E> {
+        Ok(Fields::Null)
+    }
+
+    visit_scalars!(visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str);
 }
 
 /// Copies lines until the server closes its output. `lock` locks the client's stream for one line.
@@ -80,11 +173,13 @@ pub(super) fn copy<W: Write>(
     while !server.fill_buf()?.is_empty() {
         let mut client = lock();
         let mut line = BufReader::new(CopiedLine { from: &mut server, to: &mut client });
-        let message = serde_json::from_reader::<_, Message>(&mut line);
+        let mut message = Message::default();
+        let parsed = serde_json::Deserializer::from_reader(&mut line).deserialize_map(&mut message);
+        message.is_complete = parsed.is_ok();
         // The rest of a line that is not a response.
         io::copy(&mut line, &mut io::sink())?;
         drop(line);
-        if let Some(response) = message.ok().and_then(Message::response) {
+        if let Some(response) = message.response() {
             observe(response);
         }
         server.skip_until(b'\n')?;
@@ -134,6 +229,16 @@ mod tests {
             (r#"{"id":1,"result":{"task":{"status":"working"}}}"#, Some(Unknown)),
             (r#"{"id":1,"error":{"code":-32602}}"#, Some(Failed)),
             (r#"{"id":1,"error":{"code":-32603}}"#, Some(Unknown)),
+            (r#"{"result":{"tools":3,"content":[]},"id":1}"#, Some(Succeeded)),
+            (r#"{"result":{"tools":[{"name":1}],"task":null},"id":1}"#, Some(Succeeded)),
+            (r#"{"result":{},"error":null,"id":1}"#, Some(Succeeded)),
+            (r#"{"result":{"isError":"no"},"id":1}"#, Some(Unknown)),
+            (r#"{"result":{"resultType":1},"id":1}"#, Some(Unknown)),
+            (r#"{"result":null,"id":1}"#, Some(Unknown)),
+            (r#"{"result":["done"],"id":1}"#, Some(Unknown)),
+            (r#"{"error":"failed","id":1}"#, Some(Unknown)),
+            (r#"{"error":{"code":"E1"},"id":1}"#, Some(Unknown)),
+            (r#"{"id":1,"result":{"mean":NaN}}"#, Some(Unknown)),
         ];
         let output: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
         let (mut client, mut results) = (tempfile::tempfile().expect("a file"), Vec::new());

@@ -1,17 +1,16 @@
 //! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, or JSON-RPC
 //! for a tool call.
 
-use std::{collections::HashMap, time::Duration};
-
-use approval_api::{
-    escape::Sentence,
-    proto::{self, Outcome, RequireApprovalResponse},
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
 };
+
+use approval_api::proto::{self, Outcome, RequireApprovalResponse};
 use approval_core::{
+    approval::{Approval, OperationResult},
     error::Error,
-    policy::routes::{
-        ClientRequest, ELICITATION_KEY_PREFIX, HttpRequest, Refusal, observe::RefusalRule,
-    },
+    policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, Refusal, observe::RefusalRule},
 };
 use serde_json::{Map, Value, json};
 use tonic::Code;
@@ -29,6 +28,8 @@ use crate::{
     },
 };
 
+mod message;
+
 /// The header that tells the backend which approval was used. Senders cannot set it.
 pub(crate) const APPROVAL_ID_HEADER: &str = "x-approval-id";
 
@@ -37,6 +38,11 @@ pub(crate) const STATUS_HEADER: &str = "x-approval-status";
 
 /// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
 pub(crate) const NAMESPACE_FIELD: &str = "namespace";
+
+/// The field of a response's `dynamic_metadata` that is true if the request may open a WebSocket.
+pub(crate) const WEBSOCKET_FIELD: &str = "websocket";
+
+pub(super) const UPGRADE_HEADER: &str = "upgrade";
 
 /// Headers with which some senders can make Envoy send a request twice. It asks about the request
 /// only once.
@@ -55,8 +61,6 @@ const PENDING_RETRY_SECONDS: u64 = 10;
 
 /// When to try again after a transient failure, in seconds.
 const FAILURE_RETRY_SECONDS: u64 = 1;
-
-const REPEATED_MESSAGE: &str = "a request with this Idempotency-Key was already allowed";
 
 /// The response format that a sender understands.
 pub(super) enum ResponseFormat {
@@ -105,8 +109,8 @@ impl RejectionKind {
 }
 
 /// The approval that a response is about.
-#[derive(Debug, PartialEq)]
-struct ApprovalSummary {
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ApprovalSummary {
     id: String,
     namespace: String,
     action: String,
@@ -141,6 +145,18 @@ pub(super) struct Rejection {
     obstacle: String,
     hints: Box<Hints>,
     retry_after: Option<u64>,
+    earlier: Earlier,
+}
+
+/// What is known about earlier attempts of a rejected request.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Earlier {
+    /// None has passed, or nothing marks the request as a retry.
+    Nothing,
+    /// One may have passed.
+    Unknown,
+    /// One has passed, with this result if it was reported.
+    Passed(Option<OperationResult>),
 }
 
 /// Why a request is pending although its sender may expect it to pass.
@@ -152,43 +168,43 @@ pub(super) struct Hints {
     pub(super) unnamed_values: Vec<String>,
 }
 
-impl Hints {
-    /// Each sentence begins with a space.
-    fn sentences(&self) -> String {
-        let hints = [
-            ("It differs from an open approval only in these headers", &self.other_headers),
-            (
-                "The policy cannot allow it automatically because of these values",
-                &self.unnamed_values,
-            ),
-        ];
-        let hints = hints.into_iter().filter(|(_, names)| !names.is_empty());
-        hints.map(|(why, names)| format!(" {why}: {}.", Sentence(&names.join(", ")))).collect()
-    }
+/// Permission to forward a request now, once.
+#[derive(Debug, Default)]
+pub(super) struct Pass {
+    /// The approval that it has consumed.
+    pub(super) approval: Option<Box<ApprovalSummary>>,
+    pub(super) may_upgrade: bool,
 }
 
-/// The headers to strip from an allowed request. Some make Envoy retry it, and a backend could
-/// mistake one for ours.
-pub(super) fn removed(request: &HttpRequest<'_>) -> Vec<String> {
-    let names = request.headers.iter().map(|(name, _)| *name);
-    let removed = names.filter(|name| RETRY_HEADERS.contains(name) || *name == APPROVAL_ID_HEADER);
-    removed.map(str::to_owned).collect()
-}
-
-/// Lets a request pass without some of its headers.
-pub(super) fn allow(approval_id: Option<&str>, mut removed: Vec<String>) -> CheckResponse {
-    if approval_id.is_some() {
-        // Ours replaces it. Envoy removes headers after it has set others.
-        removed.retain(|name| name != APPROVAL_ID_HEADER);
-    }
-    let changes = OkHttpResponse {
-        headers: approval_id.map(|id| header(APPROVAL_ID_HEADER, id)).into_iter().collect(),
-        headers_to_remove: removed,
+/// The headers to strip from an allowed request. Some make Envoy retry it, a backend could mistake
+/// one for ours, and `Upgrade` opens a channel that the gate cannot see.
+pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
+    let is_removed = |name: &&str| {
+        RETRY_HEADERS.contains(name) || [APPROVAL_ID_HEADER, UPGRADE_HEADER].contains(name)
     };
-    CheckResponse {
-        status: Some(Status { code: Code::Ok.into() }),
-        http_response: Some(HttpResponse::OkResponse(changes)),
-        dynamic_metadata: None,
+    headers.iter().map(|(name, _)| *name).filter(is_removed).map(str::to_owned).collect()
+}
+
+impl Pass {
+    /// Lets a request pass without some of its headers.
+    pub(super) fn response(self, mut removed: Vec<String>) -> CheckResponse {
+        let (mut headers, mut fields) = (Vec::new(), BTreeMap::new());
+        if let Some(approval) = self.approval {
+            // Ours replaces it. Envoy removes headers after it has set others.
+            removed.retain(|name| name != APPROVAL_ID_HEADER);
+            headers.push(header(APPROVAL_ID_HEADER, &approval.id));
+            fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
+        }
+        if self.may_upgrade {
+            removed.retain(|name| name != UPGRADE_HEADER);
+            fields.insert(WEBSOCKET_FIELD.to_owned(), true.into());
+        }
+        let changes = OkHttpResponse { headers, headers_to_remove: removed };
+        CheckResponse {
+            status: Some(Status { code: Code::Ok.into() }),
+            http_response: Some(HttpResponse::OkResponse(changes)),
+            dynamic_metadata: (!fields.is_empty()).then(|| prost_types::Struct { fields }.into()),
+        }
     }
 }
 
@@ -198,43 +214,28 @@ pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
     answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
 }
 
-/// The response for the gate's answer. `idempotent` means that the backend deduplicates requests
-/// itself.
-pub(super) fn of(
-    answer: &RequireApprovalResponse,
-    idempotent: bool,
-    removed: Vec<String>,
-    hints: Hints,
-    format: &ResponseFormat,
-) -> CheckResponse {
+/// What the gate's answer means for a request. A replayed answer passes too, so the caller must
+/// refuse it first unless the request may pass again.
+pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass, Rejection> {
     let outcome = answer.outcome();
     let Some(approval) = &answer.approval else {
         // A case of the policy allows the operation.
         if outcome == Outcome::NotRequired {
-            // A budget has already counted this key.
-            if answer.replayed && !idempotent {
-                return Rejection::plain(RejectionKind::Repeated, REPEATED_MESSAGE)
-                    .response(format);
-            }
-            return allow(None, removed);
+            return Ok(Pass::default());
         }
-        return Rejection::unavailable("the authority gave no valid answer").response(format);
+        return Err(Rejection::unavailable("the authority gave no valid answer"));
     };
     let about = |kind, reason: &str, retry_after| Rejection {
-        kind,
-        reason: reason.to_owned(),
         approval: ApprovalSummary::of(answer),
         obstacle: answer.obstacle.clone(),
-        hints: Box::new(hints.clone()),
+        hints: Box::new(hints),
         retry_after,
+        ..Rejection::plain(kind, reason)
     };
-    let answer = match outcome {
-        Outcome::Approved if !answer.replayed || idempotent => {
-            let namespace = (NAMESPACE_FIELD.to_owned(), approval.namespace.clone().into());
-            let dynamic_metadata = Some(prost_types::Struct { fields: [namespace].into() }.into());
-            return CheckResponse { dynamic_metadata, ..allow(Some(&approval.id), removed) };
+    Err(match outcome {
+        Outcome::Approved => {
+            return Ok(Pass { approval: ApprovalSummary::of(answer), may_upgrade: false });
         }
-        Outcome::Approved => about(RejectionKind::Repeated, REPEATED_MESSAGE, None),
         Outcome::Pending => {
             about(RejectionKind::Pending, &approval.reason, Some(PENDING_RETRY_SECONDS))
         }
@@ -253,14 +254,44 @@ pub(super) fn of(
         Outcome::NotRequired | Outcome::Unspecified => {
             Rejection::unavailable("the authority gave no valid answer")
         }
-    };
-    answer.response(format)
+    })
 }
 
 impl Rejection {
     pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
-        let (reason, obstacle) = (reason.to_string(), String::new());
-        Self { kind, reason, approval: None, obstacle, hints: Box::default(), retry_after: None }
+        Self {
+            kind,
+            reason: reason.to_string(),
+            approval: None,
+            obstacle: String::new(),
+            hints: Box::default(),
+            retry_after: None,
+            earlier: Earlier::Nothing,
+        }
+    }
+
+    /// For a request that does not pass because another one has, with this approval if it is known.
+    pub(super) fn repeated(reason: impl ToString, approval: Option<&Approval>) -> Self {
+        let summary = approval.map(|approval| {
+            let (id, request) = (approval.id().to_string(), &approval.request);
+            let action = request.operation.action.to_string();
+            Box::new(ApprovalSummary { id, action, ..ApprovalSummary::default() })
+        });
+        Self {
+            approval: summary,
+            earlier: Earlier::Passed(approval.and_then(|approval| approval.status.result)),
+            ..Self::plain(RejectionKind::Repeated, reason)
+        }
+    }
+
+    /// For a request with an `Idempotency-Key`, which may be a retry. A pending or denied one has
+    /// reached the gate, which has found the key unused.
+    pub(super) fn of_possible_retry(mut self) -> Self {
+        let is_first = matches!(self.kind, RejectionKind::Pending | RejectionKind::Denied);
+        if self.earlier == Earlier::Nothing && !is_first {
+            self.earlier = Earlier::Unknown;
+        }
+        self
     }
 
     fn unavailable(reason: impl ToString) -> Self {
@@ -309,6 +340,9 @@ impl Rejection {
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
+                }
+                if let Earlier::Passed(Some(result)) = self.earlier {
+                    body["result"] = result.as_str().to_ascii_lowercase().into();
                 }
                 if !self.hints.other_headers.is_empty() {
                     body["other_headers"] = self.hints.other_headers.clone().into();
@@ -378,57 +412,6 @@ impl Rejection {
             headers.filter_map(|(name, value)| Some(header(name.as_str(), value.to_str().ok()?)));
         headers.chain([header("content-type", content_type)]).collect()
     }
-
-    /// The message in an HTTP body, for people and models.
-    fn http_message(&self) -> String {
-        let can_be_given = self.kind == RejectionKind::Pending && self.obstacle.is_empty();
-        let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
-            return self.message();
-        };
-        let ApprovalSummary { id, namespace, url, previous_denial, .. } = approval;
-        let place = match namespace.as_str() {
-            _ if !url.is_empty() => format!("at {url}"),
-            "default" => format!("with `approval-authority approve {id}`"),
-            _ => format!("with `approval-authority approve {id} --namespace {namespace}`"),
-        };
-        format!(
-            "Nothing was executed, because this request needs an approval.{previous_denial}{} Repeat the same \
-             request once a person has approved it {place}",
-            self.hints.sentences()
-        )
-    }
-
-    /// The message for a model.
-    fn message(&self) -> String {
-        let Self { reason, .. } = self;
-        let id = self.approval.as_ref().map_or("", |about| &about.id);
-        let wait = match self.retry_after {
-            Some(0) | None => String::new(),
-            Some(seconds) => format!(" Do not call again within {seconds} seconds."),
-        };
-        let denial = self.approval.as_ref().map_or("", |about| &about.previous_denial);
-        let others = denial.to_owned() + &self.hints.sentences();
-        match self.kind {
-            RejectionKind::Pending if !self.obstacle.is_empty() => format!(
-                "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
-                self.obstacle
-            ),
-            RejectionKind::Pending => format!(
-                "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \
-                 approved it.{others}"
-            ),
-            RejectionKind::Denied => {
-                format!("A person denied this call: {reason}. Nothing was executed.{wait}")
-            }
-            RejectionKind::Ready
-            | RejectionKind::Refused
-            | RejectionKind::Repeated
-            | RejectionKind::Invalid
-            | RejectionKind::Incomplete
-            | RejectionKind::TooMany
-            | RejectionKind::Unavailable => format!("Nothing was executed: {reason}.{wait}"),
-        }
-    }
 }
 
 impl From<Refusal> for Rejection {
@@ -449,14 +432,10 @@ impl From<Error> for Rejection {
             Error::RoleMissing | Error::ActionUnknown | Error::Stopped { .. } => {
                 Self::plain(RejectionKind::Refused, why)
             }
-            // Its sender must not conclude that the first request never ran.
-            Error::StoppedAfterUse { .. } => Self::plain(RejectionKind::Repeated, REPEATED_MESSAGE),
-            // The last three concern a call that is repeated after its approval's page was shown.
-            Error::IdempotencyKeyReused
-            | Error::IdempotencyKeySpent
-            | Error::NotApproved(_)
-            | Error::ApprovalNotFound
-            | Error::OtherOperation => Self::plain(RejectionKind::Repeated, why),
+            // These concern a call that is repeated after its approval's page was shown.
+            Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {
+                Self::plain(RejectionKind::Repeated, why)
+            }
             Error::TooManyPending { .. } => Self {
                 retry_after: Some(PENDING_RETRY_SECONDS),
                 ..Self::plain(RejectionKind::TooMany, why)

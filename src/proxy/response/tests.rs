@@ -4,11 +4,9 @@ use super::*;
 fn a_request_that_passes_loses_the_headers_that_could_change_it() {
     let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
     let headers = headers.map(|name| (name, "x"));
-    let request = HttpRequest { headers: &headers, ..HttpRequest::default() };
-    for (approval, forged) in [(None, &["x-approval-id"][..]), (Some("id"), &[])] {
-        let Some(HttpResponse::OkResponse(changes)) =
-            allow(approval, removed(&request)).http_response
-        else {
+    for (approval, forged) in [(None, &["x-approval-id"][..]), (Some(Box::default()), &[])] {
+        let response = Pass { approval, may_upgrade: false }.response(removed(&headers));
+        let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
             panic!("it passes");
         };
         let expected = ["x-envoy-retry-on"].iter().chain(forged);

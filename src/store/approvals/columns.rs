@@ -210,6 +210,8 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
         // It needed an approval.
         is_named_whole: false,
         is_ambiguous: false,
+        other_workspaces: Vec::new(),
+        other_denial_hashes: Vec::new(),
         requested_by: columns.name(Principal::parse)?,
         on_behalf_of: match columns.next()? {
             "" => None,

@@ -8,16 +8,17 @@ use approval_core::approval::{
     Operation,
     budget::EarlierUse,
     gate::{self, Require, RequireInputs},
+    stop::Stop,
 };
 use jiff::Timestamp;
 use tokio_postgres::{Row, Statement, types::ToSql};
 use uuid::Uuid;
 
 use crate::store::{
-    Connection, Store, StoreError,
+    Connection, Lease, Store, StoreError,
     approvals::columns::{approval, request, status},
     client::rows::Columns,
-    stops::{self, stop},
+    stops,
 };
 
 /// Up to six index lookups for each call. Each part names all columns of its index, so that the
@@ -129,9 +130,8 @@ impl Store {
             fill(&mut found[index].0, row)?;
         }
         if is_stopped {
-            for row in &stops::of_calls(&lease, calls).await? {
-                let index = call_index(row, calls.len())?;
-                found[index].0.stops.push(stop(&mut Columns::after(row, 1))?);
+            for (index, stop) in stops::of_calls(&lease, calls).await? {
+                found[index].0.stops.push(stop);
             }
         }
         let has_standby = match rows.first() {
@@ -172,6 +172,37 @@ pub(super) async fn look_up(
     let parameters: [&(dyn ToSql + Sync); 8] =
         [&namespaces, &workspaces, &hashes, &requesters, &on_behalf_of, &keys, &denials, &named];
     Ok(connection.query(statement, &parameters).await?)
+}
+
+/// Adds the denials and blocks of their other spellings to the inputs of calls with a budget.
+pub(super) async fn add_other_spellings(
+    tx: &Lease,
+    calls: &[&Require],
+    inputs: &mut [RequireInputs],
+) -> Result<(), StoreError> {
+    let (mut indexes, mut others) = (Vec::new(), Vec::new());
+    for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
+        for &denial_hash in &call.operation.other_denial_hashes {
+            let mut other = call.clone();
+            other.operation.denial_hash = denial_hash;
+            indexes.push(index);
+            others.push(other);
+        }
+    }
+    if others.is_empty() {
+        return Ok(());
+    }
+    let others: Vec<&Require> = others.iter().collect();
+    let rows = async { look_up(tx, &tx.prepare_cached(LOOKUP).await?, &others).await };
+    for row in &tx.with_timeout(rows).await? {
+        let mut found = RequireInputs::default();
+        fill(&mut found, row)?;
+        let inputs = &mut inputs[indexes[call_index(row, others.len())?]];
+        let cooldown_end = found.denial.and_then(|denial| denial.status.cooldown_end);
+        inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
+        inputs.other_block_start = inputs.other_block_start.max(found.block_start);
+    }
+    Ok(())
 }
 
 /// Runs `FACTS`. The facts of each call, in order.
@@ -237,7 +268,7 @@ pub(in crate::store) struct Facts {
 /// The inputs of some calls. `facts` are those of all calls but the ones at the indexes in `using`.
 pub(in crate::store) fn inputs(
     looked_up: &[Row],
-    stops: &[Row],
+    stops: Vec<(usize, Stop)>,
     facts: Vec<Facts>,
     calls: usize,
     using: &BTreeSet<usize>,
@@ -258,9 +289,8 @@ pub(in crate::store) fn inputs(
         let index = call_index(row, found.len())?;
         fill(&mut found[index], row)?;
     }
-    for row in stops {
-        let index = call_index(row, found.len())?;
-        found[index].stops.push(stop(&mut Columns::after(row, 1))?);
+    for (index, stop) in stops {
+        found[index].stops.push(stop);
     }
     Ok(found)
 }
@@ -289,7 +319,7 @@ fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
 }
 
 /// Converts a 1-based SQL ordinal to an index into `calls`.
-fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
+pub(in crate::store) fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
     match usize::try_from(ordinal) {
         Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),
         _ => Err(StoreError::corrupt(format!("ordinal {ordinal}"))),

@@ -78,6 +78,8 @@ impl Subjects<'_> {
         for call in self.calls.iter().filter(|call| call.reads_other_approvals()) {
             if is_locked(&call.namespace) {
                 relations.insert(Relation::same_operation(&call.namespace, &call.operation));
+                let others = call.operation.other_denial_hashes.iter();
+                relations.extend(others.map(|hash| Relation::denied_with(&call.namespace, *hash)));
                 let series = call.terms.series.as_ref().map(|membership| membership.series);
                 relations.extend(series.map(|hash| Relation::in_series(&call.namespace, hash)));
             }
@@ -164,6 +166,7 @@ impl Store {
             *paths = due::paths(&tx, &subjects.with_path).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
+            lookup::add_other_spellings(&tx, &subjects.calls, inputs).await?;
             stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
             return Ok((tx, found));
         }
@@ -215,7 +218,7 @@ impl Store {
             false => Vec::new(),
         };
         let (calls, using) = (subjects.calls.len(), &subjects.using);
-        let inputs = lookup::inputs(&looked_up, &stops, facts, calls, using)?;
+        let inputs = lookup::inputs(&looked_up, stops, facts, calls, using)?;
         let mut snapshot =
             Snapshot { approvals, series: BTreeMap::new(), stops: BTreeMap::new(), now };
         if is_stopped {

@@ -47,6 +47,11 @@ impl<'a> Relation<'a> {
         }
     }
 
+    /// The proxied requests with this denial hash.
+    pub(super) fn denied_with(namespace: &'a Namespace, hash: RequestHash) -> Self {
+        Self { namespace, workspace: "", request_hash: None, denial_hash: Some(hash), series: None }
+    }
+
     pub(super) fn in_series(namespace: &'a Namespace, series: RequestHash) -> Self {
         Self {
             namespace,

@@ -2,11 +2,12 @@
 
 use serde_json::json;
 
-use super::{Backend, Envoy, HELD};
+use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
 use crate::{
     database::Database,
+    guarantees::fail_closed::stops::{resume, stop},
     harness::TestServer,
-    server::{Process, policy_text},
+    server::{Process, policy_text, tokens_text},
 };
 
 const REFUNDS: &str = r#"
@@ -163,3 +164,80 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     assert_eq!(refund("?dry_run=true").await.status, 200);
     assert_eq!(refund("").await.outcome(), HELD);
 }
+
+const SPELLINGS: [&str; 4] = ["w1", "W1", "w1.json", "w1%20"];
+
+async fn refund(scene: &Scene, target: &str) -> super::Answer {
+    let headers = [("content-type", "application/json")];
+    scene.envoy.send(&format!("POST /refunds/{target}"), &headers, r#"{"amount":10}"#).await
+}
+
+fn with_budget(calls: u32) -> String {
+    let budget = format!("allow = true\nbudget = {{ name = 'b', calls = {calls}, within = '5m' }}");
+    policy_text() + &REFUNDS.replace("allow = true", &budget)
+}
+
+async fn stop_refuses_other_spellings_of_its_workspace(front: Front) {
+    let scene = Scene::behind(front).await;
+    let admin = scene.server.caller("admin").await;
+    admin.put_workspace("w1", "").await.expect("a workspace");
+    stop(&scene.alice, "w1", "").await.expect("stopped");
+    for policy in [with_budget(9), policy_text() + REFUNDS] {
+        scene.server.reload(&policy, &tokens_text()).await;
+        for workspace in SPELLINGS {
+            assert_eq!(refund(&scene, workspace).await.outcome(), "403 refused", "{workspace}");
+        }
+        assert_eq!(refund(&scene, "W2.json").await.status, 200);
+    }
+}
+
+async fn budget_allows_no_other_spelling_of_a_held_or_denied_request(front: Front) {
+    let scene = Scene::behind(front).await;
+    scene.server.reload(&with_budget(1), &tokens_text()).await;
+    assert_eq!(refund(&scene, "w1").await.status, 200);
+    let held = refund(&scene, "w1").await.id();
+    scene.server.reload(&with_budget(9), &tokens_text()).await;
+    assert_eq!(refund(&scene, "w1.xml").await.outcome(), HELD, "a request is open");
+
+    scene.alice.deny(&held).await;
+    for (workspace, outcome) in SPELLINGS.iter().zip(["403 denied", "403 denied", HELD, HELD]) {
+        assert_eq!(refund(&scene, workspace).await.outcome(), outcome, "{workspace}");
+    }
+    scene.database.move_clock("12 hours").await;
+    assert_eq!(refund(&scene, "w1.csv").await.outcome(), HELD, "the block outlasts the cooldown");
+    assert_eq!(refund(&scene, "w2.json").await.status, 200);
+}
+
+/// An approved variant of the request ends the block, but not the denial.
+#[tokio::test]
+async fn denial_holds_other_spellings_after_its_block_has_ended() {
+    let scene = Scene::new().await;
+    scene.server.reload(&with_budget(1), &tokens_text()).await;
+    assert_eq!(refund(&scene, "w2").await.status, 200);
+    let (denied, approved) = (refund(&scene, "w1").await.id(), refund(&scene, "W1").await.id());
+    scene.alice.deny(&denied).await;
+    scene.alice.approve(&approved).await;
+    assert_eq!(refund(&scene, "W1").await.status, 200);
+    scene.server.reload(&with_budget(9), &tokens_text()).await;
+    assert_eq!(refund(&scene, "w1.json").await.outcome(), HELD);
+}
+
+#[tokio::test]
+async fn key_of_another_spelling_is_not_replayed_after_a_stop() {
+    let scene = Scene::new().await;
+    scene.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
+    scene.server.caller("admin").await.put_workspace("w1", "").await.expect("a workspace");
+    let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
+    let refund = async || scene.envoy.send("POST /refunds/W1", &headers, r#"{"amount":10}"#).await;
+    assert_eq!(refund().await.status, 200);
+    let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
+    resume(&scene.alice, &stop_id).await.expect("resumed");
+    let repeated = refund().await;
+    assert_eq!(repeated.outcome(), "409 repeated");
+    assert!(repeated.body.contains("was let through. Its result is unknown"), "{repeated:?}");
+}
+
+with_each_front!(
+    stop_refuses_other_spellings_of_its_workspace,
+    budget_allows_no_other_spelling_of_a_held_or_denied_request,
+);

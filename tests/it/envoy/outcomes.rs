@@ -1,5 +1,6 @@
 //! The response to each outcome, and the requests that reach the backend.
 
+use approval_client::proto::{self, ReportResultRequest};
 use serde_json::json;
 
 use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
@@ -223,7 +224,52 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
     assert_eq!(scene.backend.lines().len(), 2);
 }
 
+async fn approval_for_one_header_with_a_comma_does_not_pass_two_headers(front: Front) {
+    let scene = Scene::behind(front).await;
+    let send = async |headers: &[(&str, &str)]| {
+        scene.envoy.send("DELETE /workspaces/w1", headers, "").await
+    };
+    scene.alice.approve(&send(&[("X-Only", "a,b")]).await.id()).await;
+    let two = send(&[("X-Only", "a"), ("X-Only", "b")]).await;
+    assert_eq!((&*two.outcome(), &two.json()["other_headers"]), (HELD, &json!(["x-only"])));
+    assert_eq!(send(&[("X-Only", "a,b")]).await.status, 200);
+}
+
+#[tokio::test]
+async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
+    let scene = Scene::new().await;
+    let send = async |workspace: &str, key| {
+        let line = format!("DELETE /workspaces/{workspace}");
+        scene.envoy.send(&line, &[("Idempotency-Key", key)], "").await.json()
+    };
+    let held = send("w1", "a").await;
+    let id = scene.alice.approve(held["approval_id"].as_str().expect("an id")).await.id;
+    scene.envoy.send("DELETE /workspaces/w1", &[("Idempotency-Key", "a")], "").await;
+    let message = |which: &str, result: &str| {
+        format!(
+            "This request was not forwarded, because {which} request with this Idempotency-Key \
+             was let through with approval {id}. {result}."
+        )
+    };
+    let unknown = "Its result is unknown, so check whether it took effect";
+    assert_eq!(send("w1", "a").await["message"], message("an earlier", unknown));
+
+    let result = proto::Result::Succeeded.into();
+    let report = ReportResultRequest { approval_id: id.clone(), result, ..Default::default() };
+    scene.server.caller("backend").await.approvals.report_result(report).await.expect("reported");
+    let repeated = send("w1", "a").await;
+    assert_eq!(repeated["message"], message("an earlier", "It succeeded"));
+    assert_eq!((&repeated["approval_id"], &repeated["result"]), (&json!(id), &json!("succeeded")));
+    assert_eq!(send("w2", "a").await["message"], message("a different", "It succeeded"));
+
+    stop(&scene.alice, "", "").await.expect("stopped");
+    assert_eq!(send("w1", "a").await["message"], message("an earlier", "It succeeded"));
+    let stopped = scene.envoy.send("POST /uploads/a", &[("Idempotency-Key", "b")], "").await;
+    assert!(stopped.body.contains("may have been executed"), "{stopped:?}");
+}
+
 with_each_front!(
+    approval_for_one_header_with_a_comma_does_not_pass_two_headers,
     an_approved_request_reaches_the_backend_once,
     other_requests_pass_without_a_forged_approval,
     no_other_spelling_gets_around_a_denial,

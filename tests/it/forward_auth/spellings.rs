@@ -1,8 +1,30 @@
 //! nginx and Caddy decode paths for their own routing, but must report them as they were sent.
 
 use super::{DELETE, ProxyKind, Scene, with_each_proxy};
+use crate::guarantees::fail_closed::stops::stop;
 
-with_each_proxy!(escapes_pass_except_on_the_way_to_a_gated_route);
+with_each_proxy!(
+    escapes_pass_except_on_the_way_to_a_gated_route,
+    two_headers_differ_from_one_with_a_comma,
+    stop_refuses_another_spelling_of_its_workspace,
+);
+
+async fn two_headers_differ_from_one_with_a_comma(kind: ProxyKind) {
+    let (_database, scene) = Scene::new().await;
+    let proxy = scene.proxy(kind, &[]).await;
+    let (one, two) = ([("x-only", "a,b")], [("x-only", "a"), ("x-only", "b")]);
+    scene.approve(&proxy, DELETE, &one).await;
+    assert_eq!(proxy.send(DELETE, &two, "").await.outcome(), "403 pending_approval");
+    assert_eq!(proxy.send(DELETE, &one, "").await.status, 200);
+}
+
+async fn stop_refuses_another_spelling_of_its_workspace(kind: ProxyKind) {
+    let (_database, scene) = Scene::new().await;
+    let proxy = scene.proxy(kind, &[]).await;
+    scene.approve(&proxy, DELETE, &[]).await;
+    stop(&scene.alice, "w1", "").await.expect("stopped");
+    assert_eq!(proxy.send("DELETE /workspaces/W1.json", &[], "").await.outcome(), "403 refused");
+}
 
 async fn escapes_pass_except_on_the_way_to_a_gated_route(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;

@@ -99,7 +99,7 @@ async fn of_two_equal_waiting_calls_one_runs_and_nobody_is_asked_again() {
         replies.push(reply.to_string());
     }
     let count = |words: &str| replies.iter().filter(|reply| reply.contains(words)).count();
-    assert_eq!((count("tools/call"), count("it is CONSUMED")), (1, 1), "{replies:?}");
+    assert_eq!((count("tools/call"), count("was let through")), (1, 1), "{replies:?}");
     assert_eq!(scene.approvals().await.len(), 1);
 }
 

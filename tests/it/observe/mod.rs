@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use approval_authority::proto::envoy::{
-    AttributeContext, CheckRequest, Header, HttpRequest, Request, check_response::HttpResponse,
+    AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
+    check_response::HttpResponse,
 };
 use approval_client::proto::{BackendTraffic, GetTrafficRequest};
 use tokio::net::TcpStream;
@@ -17,6 +18,7 @@ use crate::{
 
 mod counts;
 mod mode;
+mod websockets;
 
 const SHOP: &str = r#"
 [actions.refund]
@@ -79,6 +81,15 @@ async fn check_with(
     headers: &[(&str, &str)],
     extensions: &[(&str, &str)],
 ) -> HttpResponse {
+    response(proxy, line, headers, extensions).await.http_response.expect("a decision")
+}
+
+async fn response(
+    proxy: &Caller,
+    line: &str,
+    headers: &[(&str, &str)],
+    extensions: &[(&str, &str)],
+) -> CheckResponse {
     let (method, path) = line.split_once(' ').expect("a method and a path");
     let header = |(key, value): &(&str, &str)| Header {
         key: (*key).to_owned().into(),
@@ -98,7 +109,7 @@ async fn check_with(
     };
     let request = CheckRequest { attributes: Some(attributes) };
     let response = proxy.authorization.clone().check(request).await.expect("a response");
-    response.into_inner().http_response.expect("a decision")
+    response.into_inner()
 }
 
 /// `pass`, `stopped`, or the status in the body of a refusal.

@@ -36,6 +36,7 @@ pub struct Snapshot {
     /// Every approval that a step names or may change, and these open ones:
     ///
     /// - for a denial, and for a call with a budget or a series: all with the same denial hash;
+    /// - for a call with a budget: all with one of its other denial hashes;
     /// - for a call in a series: all of that series.
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
@@ -184,8 +185,7 @@ impl Batch {
         }
         let others = open_approvals(&self.state.approvals, &call.namespace).filter(|open| {
             let operation = &open.request.operation;
-            operation.denial_hash == call.operation.denial_hash
-                && !operation.is_same_as(&call.operation)
+            call.operation.may_be(&operation.denial_hash) && !operation.is_same_as(&call.operation)
         });
         let ended = others.flat_map(|open| end_if_stopped(open, stops, people, self.state.now));
         let ended = ended.collect();
@@ -209,9 +209,13 @@ impl Batch {
         if !call.reads_other_approvals() {
             return;
         }
+        for hash in &operation.other_denial_hashes {
+            let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
+            inputs.other_block_start = inputs.other_block_start.max(started.copied());
+        }
         let now = self.state.now;
-        let same: Vec<&Approval> = open_approvals(&self.state.approvals, namespace)
-            .filter(|open| open.request.operation.denial_hash == operation.denial_hash)
+        let mut same: Vec<&Approval> = open_approvals(&self.state.approvals, namespace)
+            .filter(|open| operation.may_be(&open.request.operation.denial_hash))
             .collect();
         inputs.has_other_request_over_budget = same.iter().any(|other| {
             let request = &other.request;
@@ -220,6 +224,7 @@ impl Batch {
                 && !request.operation.is_same_as(operation)
                 && !other.has_expired(now)
         });
+        same.retain(|open| open.request.operation.denial_hash == operation.denial_hash);
         inputs.continuation = terms.series.as_ref().and_then(|membership| {
             let series = self.state.series.get(&(namespace.clone(), membership.series));
             series.unwrap_or(&Series::default()).continuation(

@@ -136,6 +136,12 @@ pub struct Operation {
     /// For a proxied request: whether the backend could interpret its path as a different operation
     /// than the context describes. If so, no case applies, not even one with a smaller quorum.
     pub is_ambiguous: bool,
+    /// For a proxied request: other workspaces that the backend may act on, such as `w1` for `W1`
+    /// or `w1.json`. Not stored.
+    pub other_workspaces: Vec<WorkspaceId>,
+    /// The denial hashes of such other spellings. No budget allows the operation while one of them
+    /// is denied or blocked. Not stored.
+    pub other_denial_hashes: Vec<RequestHash>,
     /// The calling principal.
     pub requested_by: Principal,
     /// The person or agent it acts for.
@@ -161,9 +167,21 @@ impl Operation {
             denial_hash,
             is_named_whole: false,
             is_ambiguous: false,
+            other_workspaces: Vec::new(),
+            other_denial_hashes: Vec::new(),
             requested_by,
             on_behalf_of,
         }
+    }
+
+    /// The workspaces whose stops refuse it: its own first, then the other spellings.
+    pub fn workspaces(&self) -> impl Iterator<Item = &WorkspaceId> {
+        [&self.workspace_id].into_iter().chain(&self.other_workspaces)
+    }
+
+    /// Whether the backend may take it for an operation with this denial hash.
+    pub fn may_be(&self, denial_hash: &RequestHash) -> bool {
+        self.denial_hash == *denial_hash || self.other_denial_hashes.contains(denial_hash)
     }
 
     /// The denial hash, if it differs from the request hash.

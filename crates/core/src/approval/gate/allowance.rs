@@ -33,9 +33,14 @@ fn obstacle(
     events: &[Event],
     now: Timestamp,
 ) -> Option<Limit> {
-    let block = events.iter().filter_map(block_start).chain(inputs.block_start).max();
+    let stored = inputs.block_start.max(inputs.other_block_start);
+    let block = events.iter().filter_map(block_start).chain(stored).max();
     let mut charges = call.terms.charges.iter();
-    if block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now))) {
+    // `a.txt` may really be another thing than `a`, so a person decides instead of the denial.
+    let is_other_denied = inputs.other_cooldown_end.is_some_and(|end| now < end);
+    if is_other_denied
+        || block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now)))
+    {
         Some(Limit::Blocked)
     } else if inputs.replace_time().is_some() {
         Some(Limit::Stale)

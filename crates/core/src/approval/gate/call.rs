@@ -89,8 +89,8 @@ pub struct RequireInputs {
     pub open: Option<Approval>,
     /// The approval that the call names.
     pub named: Option<Approval>,
-    /// The stops that cover the workspace, including resumed ones if `consumed_with_key` predates
-    /// them.
+    /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
+    /// `consumed_with_key` predates them.
     pub stops: Vec<Stop>,
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
@@ -109,8 +109,12 @@ pub struct RequireInputs {
     /// The [start of the block](crate::approval::budget) that keeps budgets from allowing the
     /// operation. The block may have expired.
     pub block_start: Option<Timestamp>,
-    /// Whether the principal has an open over-budget request with the same denial hash, other than
-    /// `open`. The batch derives this from its approvals.
+    /// For a call with a budget: the latest such start among [`Operation::other_denial_hashes`].
+    pub other_block_start: Option<Timestamp>,
+    /// For a call with a budget: the latest end of a denial's cooldown among these hashes.
+    pub other_cooldown_end: Option<Timestamp>,
+    /// Whether the principal has an open over-budget request for any spelling of the operation,
+    /// other than `open`. The batch derives this from its approvals.
     pub has_other_request_over_budget: bool,
     /// The earlier request of the series that a new one would continue. The batch derives this,
     /// too.

@@ -44,6 +44,8 @@ pub(super) struct GateTable {
     idempotent: bool,
     #[serde(default)]
     enforce: bool,
+    #[serde(default)]
+    websocket: bool,
 }
 
 /// The rules of the policy that a route's action needs.
@@ -93,8 +95,14 @@ pub(super) fn routes(
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
         table.wait.get_or_insert(defaults.wait);
+        let websocket = table.websocket;
+        if websocket && !(table.allow && request.is_for("GET")) {
+            let message = "websocket = true needs a GET route with allow = true, because the gate \
+                 sees no message on a socket";
+            errors.add(&span, message);
+        }
         let gate = table.rule(Some(&request), defaults, actions, &span, errors);
-        read.add_route(Route { request, gate });
+        read.add_route(Route { request, gate, websocket });
     }
     for table in tools {
         let span = table.span();
@@ -108,6 +116,9 @@ pub(super) fn routes(
             let message = "this tool is unreachable: an earlier entry matches all its calls, so move this \
                  one up";
             errors.add(&span, message);
+        }
+        if table.websocket {
+            errors.add(&span, "only a route can set websocket");
         }
         if table.wait.is_some() {
             // The call could run after the client has told its model that it failed.

@@ -5,7 +5,7 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{
-    credentials,
+    HEADER_SEPARATOR, credentials,
     form_fields::{is_field, matches_pattern, pairs},
     volatile::is_volatile_header,
 };
@@ -79,7 +79,8 @@ impl Covered<'_> {
     }
 
     /// The headers that an approval covers. `user_header` is never hidden, because approvers see
-    /// the user's name anyway.
+    /// the user's name anyway. A repeated header becomes a list, because some backends read only
+    /// its first or last value.
     pub(super) fn headers(
         &self,
         headers: &[(&str, &str)],
@@ -96,16 +97,20 @@ impl Covered<'_> {
         let shown = covered.map(|(name, value)| {
             let is_secret = SECRET_HEADER_WORDS.iter().any(|word| name.contains(word));
             let is_user = user_header == Some(*name);
-            let value = match !is_user && (is_secret || has(&self.hidden, name)) {
+            let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
+            if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(format!("has a header {name} that is not UTF-8"));
+            }
+            let show = |value: &str| match is_hidden {
                 true => self.hide(value),
-                false if value.contains(char::REPLACEMENT_CHARACTER) => {
-                    return Err(format!("has a header {name} that is not UTF-8"));
-                }
-                false if is_user => Ok((*value).to_owned()),
+                false if is_user => Ok(value.to_owned()),
                 false => self.hide_jwts(value),
             };
-            let value = value.map_err(|why| format!("{why}: the header {name}"))?;
-            Ok(((*name).to_owned(), value.into()))
+            let shown: Result<Value, String> = match value.contains(HEADER_SEPARATOR) {
+                true => value.split(HEADER_SEPARATOR).map(show).collect(),
+                false => show(value).map(Value::from),
+            };
+            Ok(((*name).to_owned(), shown.map_err(|why| format!("{why}: the header {name}"))?))
         });
         shown.collect()
     }

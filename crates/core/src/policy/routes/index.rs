@@ -191,7 +191,11 @@ mod fuzz_tests {
         (routes, tools).prop_map(move |(routes, tools)| {
             let mut indexed = Routes::default();
             for (request, is_gated) in routes {
-                indexed.add_route(Route { request, gate: gate.clone().filter(|_| is_gated) });
+                indexed.add_route(Route {
+                    request,
+                    gate: gate.clone().filter(|_| is_gated),
+                    websocket: false,
+                });
             }
             for (tool, is_gated) in tools {
                 let gate = gate.clone().filter(|_| is_gated);
@@ -199,7 +203,7 @@ mod fuzz_tests {
             }
             for method in ["GET", "POST"] {
                 let request = Template::try_from(format!("{method} /{{rest...}}")).unwrap();
-                indexed.add_route(Route { request, gate: None });
+                indexed.add_route(Route { request, gate: None, websocket: false });
             }
             let gated = indexed.routes.iter().filter(|route| route.gate.is_some());
             let index = RouteIndex {

@@ -31,7 +31,7 @@ use self::{
 };
 pub use self::{
     closed::ClosedPath,
-    request::{BodySent, HttpRequest, Transport, is_cgi_alias},
+    request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, is_cgi_alias},
     source::Source,
     stdio::StdioMessage,
     template::Template,
@@ -54,6 +54,7 @@ mod operation;
 mod path;
 mod request;
 mod source;
+mod spellings;
 mod stdio;
 mod template;
 #[cfg(test)]
@@ -63,6 +64,7 @@ mod tool_meta;
 mod unnamed;
 mod volatile;
 mod wait;
+mod websocket;
 
 /// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.
@@ -100,6 +102,9 @@ pub struct Route {
     pub request: Template,
     /// `None`: its requests are allowed without approval.
     pub gate: Option<GateRule>,
+    /// Whether its requests may open a WebSocket. Never set together with `gate`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub websocket: bool,
 }
 
 /// A tool of an MCP server.
@@ -162,13 +167,15 @@ pub enum Treatment {
 pub struct GatedRequest {
     pub namespace: Namespace,
     pub workspace_id: WorkspaceId,
-    /// Other workspaces that a backend may find in the path, such as `w1` in `w1.json`.
+    /// As in [`Operation::other_workspaces`].
     pub other_workspaces: Vec<WorkspaceId>,
     pub action: Action,
     /// Everything that the approval is bound to.
     pub context: Context,
     /// A denial applies to all requests with this hash.
     pub denial_hash: RequestHash,
+    /// As in [`Operation::other_denial_hashes`].
+    pub other_denial_hashes: Vec<RequestHash>,
     /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
     /// a request that has any. The sender chose their names, so escape them.
     pub unnamed: Vec<String>,
@@ -188,8 +195,14 @@ impl GatedRequest {
         let (workspace_id, action) = (self.workspace_id.clone(), self.action.clone());
         let operation =
             Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
-        let (denial_hash, is_named_whole) = (self.denial_hash, self.unnamed.is_empty());
-        Operation { denial_hash, is_named_whole, is_ambiguous: self.is_ambiguous, ..operation }
+        Operation {
+            denial_hash: self.denial_hash,
+            is_named_whole: self.unnamed.is_empty(),
+            is_ambiguous: self.is_ambiguous,
+            other_workspaces: self.other_workspaces.clone(),
+            other_denial_hashes: self.other_denial_hashes.clone(),
+            ..operation
+        }
     }
 }
 
@@ -394,7 +407,7 @@ impl ParsedRequest<'_> {
     /// slashes.
     fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let route = self.find(path)?;
-        let Route { request: template, gate } = route;
+        let Route { request: template, gate, .. } = route;
         let agrees = |plain: Path<'_>| {
             self.find(&plain).is_ok_and(|found| {
                 (found == route || found.extends(route))

@@ -12,11 +12,12 @@ use aws_lc_rs::hmac;
 use serde_json::{Map, Value, json};
 
 use super::{
-    GateRule, GatedRequest, REQUEST_FIELD, Settings, Template, Transport,
+    GateRule, GatedRequest, HEADER_SEPARATOR, REQUEST_FIELD, Settings, Template, Transport,
     body::BodyKind,
     covered::Covered,
     form_fields::{Field, pairs},
     source::{Location, RequestParts, Source, decimal},
+    spellings::other_workspaces,
     tool_call::ToolCall,
     unnamed,
     volatile::volatile_query_fields,
@@ -94,47 +95,43 @@ impl GateRule {
                      twice or truncate it at #"
                 ));
             }
-            named.extend(
-                source.text(path).map(|text| (name.clone(), self.typed(name, text.into()))),
-            );
         }
-        let denied = json!([workspace_id, self.action, path, named, tool, plain]);
+        let denial_hash = |workspace: &str, path: &[Field]| {
+            let mut named = named.clone();
+            for (name, source) in &self.context {
+                let value = source.text(path).map(|text| self.typed(name, text.into()));
+                named.extend(value.map(|value| (name.clone(), value)));
+            }
+            let denied = json!([workspace, self.action, path, named, tool, plain]);
+            RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))
+        };
+        let own_hash = denial_hash(&workspace_id, path)?;
+        let spellings = self.other_spellings(&workspace_id, parts.path);
+        let other_hashes = spellings.iter().map(|other| denial_hash(&other.workspace, &other.path));
+        let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
+        other_hashes.remove(&own_hash);
+        let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
         let ambiguous = resolved.map(|_| "the other interpretations of the path".to_owned());
         let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
         let is_ambiguous = ambiguous.is_some();
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
+        let unnamed =
+            unnamed.chain(unnamed_content).chain(unread_body.then(|| "the body".to_owned()));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
-            other_workspaces: self.other_workspaces(&workspace_id, parts.path),
+            other_workspaces: other_workspaces(&workspace_id, &spellings),
             workspace_id: WorkspaceId::parse(workspace_id)
                 .map_err(|why| format!("the workspace {why}"))?,
             action: self.action.clone(),
             context,
-            denial_hash: RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))?,
-            unnamed: unnamed::shortened(unnamed.chain(unnamed_content)),
+            denial_hash: own_hash,
+            other_denial_hashes: other_hashes.into_iter().collect(),
+            unnamed: unnamed::shortened(unnamed),
             is_ambiguous,
             reason: self.reason(parts, call)?,
             wait: self.wait,
             idempotent: self.idempotent,
         })
-    }
-
-    /// The workspace on backends that ignore case, or that drop white space or a format such as
-    /// `.json` from the path's last field. Excludes `written`, the workspace as it was sent.
-    fn other_workspaces(&self, written: &str, path: &[Field]) -> Vec<WorkspaceId> {
-        let last = path.split_last().filter(|_| self.workspace_id.constant().is_none());
-        let Some(((name, value), earlier)) = last else { return Vec::new() };
-        let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
-        let mut spellings = BTreeSet::<String>::new();
-        for stem in stems.map(|(stem, _)| stem).chain([value.as_str()]) {
-            let mut fields = earlier.to_vec();
-            fields.push((name.clone(), stem.trim().to_owned()));
-            if let Some(spelling) = self.workspace_id.text(&fields) {
-                spellings.extend([spelling.to_lowercase(), spelling]);
-            }
-        }
-        spellings.remove(written);
-        spellings.into_iter().filter_map(|spelling| WorkspaceId::parse(spelling).ok()).collect()
     }
 
     /// The value of a context field. Forms and queries have only strings, and many APIs send
@@ -233,6 +230,9 @@ impl GateRule {
         }
         let covered = self.covered(Location::Body, key);
         let content_type = request.header("content-type").unwrap_or_default();
+        if content_type.contains(HEADER_SEPARATOR) {
+            return Err("has two Content-Type headers".to_owned());
+        }
         // Clients choose a new boundary for each attempt.
         let form = content_type
             .strip_prefix("multipart/form-data; boundary=")

@@ -13,6 +13,10 @@ const PATH_HEADERS: [&str; 6] =
 const GATE_HEADERS: [&str; 5] =
     ["content-encoding", "content-length", "content-type", "idempotency-key", "x-approval-id"];
 
+/// Joins the values of a repeated header. No value contains a line feed, so the headers `a` and `b`
+/// differ from the single header `a,b`.
+pub const HEADER_SEPARATOR: &str = ",\n";
+
 /// A request as a proxy received it. It is deliberately not printable, because its headers hold
 /// credentials.
 #[derive(Clone, Copy, Default)]
@@ -21,7 +25,8 @@ pub struct HttpRequest<'a> {
     pub host: &'a str,
     /// The path and the query.
     pub target: &'a str,
-    /// The headers with their names in lower case. Values of one name are joined with commas.
+    /// The headers with their names in lower case. Values of one name are joined with
+    /// [`HEADER_SEPARATOR`].
     pub headers: &'a [(&'a str, &'a str)],
     /// The body, or its beginning.
     pub body: &'a [u8],

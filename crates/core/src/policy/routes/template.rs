@@ -61,7 +61,7 @@ enum SegmentKind {
 
 impl Template {
     /// Whether the template is for a method.
-    pub(super) fn is_for(&self, method: &str) -> bool {
+    pub(in crate::policy) fn is_for(&self, method: &str) -> bool {
         // Frameworks route HEAD to the GET handler.
         let method = if method.eq_ignore_ascii_case("HEAD") { "GET" } else { method };
         self.method.eq_ignore_ascii_case(method)

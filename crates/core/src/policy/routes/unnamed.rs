@@ -75,6 +75,16 @@ impl GateRule {
         }
     }
 
+    /// Whether the request has a body in which the rule finds no value. Even `{}` has an effect:
+    /// with it, Kubernetes 1.34 ignores `?dryRun=All` in a `DELETE`.
+    pub(super) fn skips_body(&self, parts: &RequestParts<'_>) -> bool {
+        let has_value = |source: &Source| {
+            source.pointer().is_some_and(|(location, _)| location == Location::Body)
+                && matches!(source.value(parts), Ok(Some(_)))
+        };
+        !parts.body.bytes.is_empty() && !self.read_sources().chain(&self.reason).any(has_value)
+    }
+
     /// A field that the rule reads counts as unnamed if its name occurs again at any depth.
     fn unnamed_json(&self, json: &RawValue, location: Location, part: &str) -> Vec<String> {
         let unnamed = uncovered(json, &self.known_pointers(location)).into_iter();

@@ -68,6 +68,16 @@ impl<'a> Adviser<'a> {
                 self.for_path(backend, routes, group)
             }
             Some(RefusalRule::UnlistedTool) => self.for_tool(backend, routes, &group.target),
+            Some(RefusalRule::UnlistedWebsocket)
+                if backend.routes.lists_websocket(&example_path(&group.target)) =>
+            {
+                Advice::text(NOW_LISTED)
+            }
+            // No TOML, because a socket can carry writes that nobody could hold.
+            Some(RefusalRule::UnlistedWebsocket) => Advice::text(
+                "This is a WebSocket. To pass it, set websocket = true on an allow route for its \
+                 path, above any wildcard. Neither the gate nor a stop sees its messages.",
+            ),
             Some(RefusalRule::AmbiguousPath) if ["GET", "HEAD"].contains(&&*group.method) => {
                 Advice::text(
                     "Backends disagree about this path. Only \"GET /{rest...}\" can allow it, and \
@@ -156,7 +166,7 @@ impl<'a> Adviser<'a> {
         }
         let is_encoded = group.target.contains('%');
         // `allow` could open a gated read under another spelling, and `{+name}` can hold any path.
-        let may_be_gated = backend.routes.routes.iter().any(|Route { request, gate }| {
+        let may_be_gated = backend.routes.routes.iter().any(|Route { request, gate, .. }| {
             gate.is_some() && request.is_for(method) && (is_encoded || request.is_in(&path))
         });
         let is_read = READS.contains(&method);
@@ -171,7 +181,7 @@ impl<'a> Adviser<'a> {
                 Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
             }
         };
-        let route = Route { request, gate };
+        let route = Route { request, gate, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
             return Advice::text(match is_encoded {
                 true => {
@@ -295,7 +305,7 @@ fn longer_route<'r>(
         // A copy of an `allow` route must allow neither more writes nor every path.
         let is_safe =
             route.gate.is_some() || READS.contains(&method) && !request.matches(&Path::read("/"));
-        let longer = Route { request, gate: route.gate.clone() };
+        let longer = Route { request, gate: route.gate.clone(), websocket: false };
         (has_field && is_safe && routes.is_leaf(&route.request)).then_some((&route.request, longer))
     })
 }

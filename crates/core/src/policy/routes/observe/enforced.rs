@@ -14,8 +14,12 @@ impl Routes {
     pub(in crate::policy) fn only_enforced(&self) -> Option<Self> {
         let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
         let mut copy = Self::default();
-        for Route { request, gate } in &self.routes {
-            copy.add_route(Route { request: request.clone(), gate: enforced(gate) });
+        for Route { request, gate, .. } in &self.routes {
+            copy.add_route(Route {
+                request: request.clone(),
+                gate: enforced(gate),
+                websocket: false,
+            });
         }
         // Tools restrict every JSON body, which only an enforced tool needs.
         if self.tools.iter().any(|tool| enforced(&tool.gate).is_some()) {

@@ -91,6 +91,8 @@ labels! {
     RefusalRule {
         UnlistedRoute: "unlisted_route",
         UnlistedTool: "unlisted_tool",
+        /// No route with `websocket = true` matches a handshake.
+        UnlistedWebsocket: "unlisted_websocket",
         /// The path has an escape that its route does not accept.
         EncodedPath: "encoded_path",
         /// The refusal depends on a segment that the template leaves out.
@@ -186,6 +188,12 @@ impl Routes {
             (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
         self.parse(&request, &settings).route().is_ok()
     }
+
+    /// Whether a route would let a handshake with this path upgrade.
+    pub(super) fn lists_websocket(&self, target: &str) -> bool {
+        let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
+        self.parse(&request, &Settings::default()).has_websocket_route()
+    }
 }
 
 impl ParsedRequest<'_> {
@@ -237,6 +245,15 @@ impl ParsedRequest<'_> {
             group.rule = Some(RefusalRule::LookalikePath);
         }
         group
+    }
+
+    /// Changes the group of a handshake that no route upgrades, unless it is gated or has another
+    /// problem.
+    pub(super) fn count_as_unlisted_websocket(&self, group: &mut Group) {
+        if group.outcome == Outcome::Allowed || group.rule == Some(RefusalRule::UnlistedRoute) {
+            (group.outcome, group.rule) = (Outcome::Refused, Some(RefusalRule::UnlistedWebsocket));
+            group.target = self.policy.path_template(&self.path);
+        }
     }
 
     fn method(&self) -> String {

@@ -32,6 +32,9 @@ pub struct Decision {
     pub client: Option<ClientRequest>,
     /// Whether the request is allowed even though it is gated or refused, unless a stop applies.
     pub is_waived: bool,
+    /// Whether it is a WebSocket handshake whose upgrade is allowed, unless a stop applies.
+    /// Otherwise an allowed request passes as a plain one.
+    pub may_upgrade: bool,
     /// Its outcome is that of the treatment, until the gate or a stop changes it.
     pub group: Group,
 }
@@ -50,10 +53,20 @@ impl Backend {
             }
         };
         let mut group = parsed.group(&treatment, route, call.as_ref());
-        if is_waived {
+        let mut may_upgrade = false;
+        if request.is_websocket_handshake() {
+            let is_listed = treatment == Treatment::Ungated && parsed.has_websocket_route();
+            // Messages on a socket could reach any route, also an enforced one.
+            may_upgrade = is_listed || self.mode == Mode::Observe && self.enforced.is_none();
+            if !is_listed {
+                parsed.count_as_unlisted_websocket(&mut group);
+            }
+        }
+        if is_waived || may_upgrade {
             group.outcome = group.outcome.waived();
         }
-        Decision { treatment, client: call.map(|call| call.client), is_waived, group }
+        let client = call.map(|call| call.client);
+        Decision { treatment, client, is_waived, may_upgrade, group }
     }
 
     /// The warning for the operator about a backend in observe mode.

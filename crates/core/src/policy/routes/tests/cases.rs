@@ -175,3 +175,44 @@ fn values_that_keep_a_case_from_matching_are_named() {
         assert_eq!(unread(sent), expected, "{sent:?}");
     }
 }
+
+#[test]
+fn body_in_which_the_route_finds_no_value_ends_the_case() {
+    assert!(!is_allowed(("POST /restarts/sandbox", &[JSON], "{}")));
+    assert!(!is_allowed(("POST /restarts/sandbox", &[FORM], "&")));
+    assert!(!is_allowed(("PUT /refunds/w1?amount=5", &[JSON], "{}")));
+    let policy = policy(REFUNDS);
+    let [empty, none] = ["{}", ""].map(|body| {
+        gated(
+            &policy,
+            (
+                "PUT /refunds/w1?amount=5",
+                &[("content-length", &body.len().to_string()), JSON],
+                body,
+            ),
+        )
+    });
+    assert_eq!((empty.unnamed, empty.denial_hash), (vec!["the body".to_owned()], none.denial_hash));
+}
+
+#[test]
+fn other_spellings_have_the_workspace_and_the_denial_hash_of_the_plain_request() {
+    let policy = policy(REFUNDS);
+    let refund = |path: &str| {
+        let gated = gated(&policy, (&format!("POST {path}"), &[JSON], r#"{"amount":10}"#));
+        gated.operation(Principal::parse("tokens:proxy").unwrap(), None)
+    };
+    let plain = refund("/a/refunds/w1");
+    assert!(plain.other_workspaces.is_empty() && plain.other_denial_hashes.is_empty());
+    for path in ["a/refunds/W1", "a/refunds/w1.json", "a/refunds/W1%20.x.json", "a%20/refunds/w1"] {
+        let other = refund(&format!("/{path}"));
+        assert!(other.workspaces().any(|one| *one == plain.workspace_id), "{path}");
+        assert!(other.may_be(&plain.denial_hash), "{path}");
+    }
+    assert!(!refund("/a/refunds/w2.json").may_be(&plain.denial_hash));
+
+    let params = json!({ "name": "refund", "arguments": { "shop": "W1 ", "amount": 10 } });
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    let others = gated(&policy, ("POST /mcp", &[JSON], &call.to_string())).other_workspaces;
+    assert!(others.contains(&plain.workspace_id), "{others:?}");
+}

@@ -1,0 +1,104 @@
+//! Asks the gate about a gated request, and turns its answer into a decision.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{names::Namespace, proto::Outcome};
+use approval_core::{
+    approval::{Operation, State},
+    error::Error,
+    policy::routes::Wait,
+};
+
+use super::{
+    AuthorizationService,
+    observe::{CountOnDrop, gate_outcome},
+    other_headers::other_headers,
+    response::{self, Hints, Pass, Rejection},
+    wait,
+};
+use crate::{
+    auth::Caller, background::traffic::CheckedRequest, rpc::require::ParsedRequire,
+    transport::limits::CallSlot,
+};
+
+/// A request that needs the gate's permission.
+pub(super) struct Ask {
+    pub(super) call: ParsedRequire,
+    pub(super) wait: Wait,
+    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
+    pub(super) idempotent: bool,
+    /// Whether the key is the proxy's id of the request, and not the sender's.
+    pub(super) has_proxy_key: bool,
+    /// The values of the request that its route does not name.
+    pub(super) unnamed: Vec<String>,
+}
+
+impl AuthorizationService {
+    /// Also sets the outcome of `counted`, or clears it if another check counts the request.
+    pub(super) async fn ask(
+        &self,
+        Ask { call, wait, idempotent, has_proxy_key, unnamed }: Ask,
+        caller: Caller,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        counted: &mut Option<CheckedRequest>,
+    ) -> Result<Pass, Rejection> {
+        let request = counted.take_if(|_| wait != Wait::default());
+        let mut waiting = CountOnDrop { traffic: &self.approvals.traffic, request };
+        let answer =
+            self.waiters.ask(&self.approvals, wait, deadline, slot, caller.clone(), call.clone());
+        let answer = answer.await;
+        let may_replay = idempotent || has_proxy_key;
+        let request = waiting.request.take().or(counted.take());
+        let outcome = gate_outcome(&answer, call.consumes, may_replay);
+        *counted = request.zip(outcome).map(|(mut request, (outcome, rule))| {
+            request.set_outcome(outcome, rule);
+            request
+        });
+        let key = if has_proxy_key { "request id" } else { "Idempotency-Key" };
+        let let_through = |which: &str| format!("{which} request with this {key} was let through");
+        let why = match answer {
+            Ok(answer) if !call.consumes.may_consume() && response::would_pass(&answer) => {
+                return Err(Rejection::ready(&answer));
+            }
+            Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
+            Ok(answer) => {
+                let hints = match answer.outcome() {
+                    Outcome::Pending => Hints {
+                        other_headers: self.other_headers(&call.namespace, &call.operation).await,
+                        unnamed_values: caller.policy.unread_values(&call.operation, &unnamed),
+                    },
+                    _ => Hints::default(),
+                };
+                return response::of(&answer, hints);
+            }
+            // The proxy checks one request twice, so the backend has not received it yet.
+            Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
+                return Err(Error::Stopped { by, reason }.into());
+            }
+            Err(Error::StoppedAfterUse { .. } | Error::IdempotencyKeySpent) => {
+                let_through("an earlier")
+            }
+            Err(Error::IdempotencyKeyReused) => let_through("a different"),
+            Err(Error::NotApproved(state)) if call.consumes.named().is_none() => {
+                return Err(wait::ended(state));
+            }
+            Err(Error::NotApproved(State::Consumed)) => {
+                "an identical request was let through".to_owned()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let earlier = self.approvals.earlier_approval(&caller, &call).await;
+        Err(Rejection::repeated(why, earlier.as_ref()))
+    }
+
+    /// The differing headers, if a held request differs from an open approval only in its headers.
+    async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
+        let names = other_headers(&self.approvals.store, namespace, held).await;
+        if !names.is_empty() {
+            let (workspace, headers) = (&held.workspace_id, names.join(", "));
+            tracing::info!(%workspace, %headers, "a held request differs from an open approval only in its headers");
+        }
+        names
+    }
+}

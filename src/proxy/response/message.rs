@@ -1,0 +1,96 @@
+//! The sentences of a rejection. Many clients show nothing else, so they must not suggest that an
+//! operation never ran if an earlier attempt may have passed.
+
+use approval_api::escape::Sentence;
+use approval_core::approval::OperationResult;
+
+use super::{ApprovalSummary, Earlier, Hints, Rejection, RejectionKind};
+
+impl Hints {
+    /// Each sentence begins with a space.
+    fn sentences(&self) -> String {
+        let hints = [
+            ("It differs from an open approval only in these headers", &self.other_headers),
+            (
+                "The policy cannot allow it automatically because of these values",
+                &self.unnamed_values,
+            ),
+        ];
+        let hints = hints.into_iter().filter(|(_, names)| !names.is_empty());
+        hints.map(|(why, names)| format!(" {why}: {}.", Sentence(&names.join(", ")))).collect()
+    }
+}
+
+impl Rejection {
+    /// The message in an HTTP body, for people and models.
+    pub(super) fn http_message(&self) -> String {
+        let can_be_given = self.kind == RejectionKind::Pending && self.obstacle.is_empty();
+        let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
+            return self.message();
+        };
+        let ApprovalSummary { id, namespace, url, previous_denial, .. } = approval;
+        let place = match namespace.as_str() {
+            _ if !url.is_empty() => format!("at {url}"),
+            "default" => format!("with `approval-authority approve {id}`"),
+            _ => format!("with `approval-authority approve {id} --namespace {namespace}`"),
+        };
+        format!(
+            "Nothing was executed, because this request needs an approval.{previous_denial}{} Repeat the same \
+             request once a person has approved it {place}",
+            self.hints.sentences()
+        )
+    }
+
+    /// The message for a model.
+    pub(in crate::proxy) fn message(&self) -> String {
+        let Self { reason, .. } = self;
+        let id = self.approval.as_ref().map_or("", |about| &about.id);
+        let wait = match self.retry_after {
+            Some(0) | None => String::new(),
+            Some(seconds) => format!(" Do not call again within {seconds} seconds."),
+        };
+        let denial = self.approval.as_ref().map_or("", |about| &about.previous_denial);
+        let others = denial.to_owned() + &self.hints.sentences();
+        match self.kind {
+            RejectionKind::Pending if !self.obstacle.is_empty() => format!(
+                "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
+                self.obstacle
+            ),
+            RejectionKind::Pending => format!(
+                "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \
+                 approved it.{others}"
+            ),
+            RejectionKind::Denied => {
+                format!("A person denied this call: {reason}. Nothing was executed.{wait}")
+            }
+            RejectionKind::Ready
+            | RejectionKind::Refused
+            | RejectionKind::Repeated
+            | RejectionKind::Invalid
+            | RejectionKind::Incomplete
+            | RejectionKind::TooMany
+            | RejectionKind::Unavailable => self.refusal() + &wait,
+        }
+    }
+
+    fn refusal(&self) -> String {
+        let Self { reason, .. } = self;
+        let result = match self.earlier {
+            Earlier::Nothing => return format!("Nothing was executed: {reason}."),
+            Earlier::Unknown => {
+                return format!(
+                    "This request was not forwarded: {reason}. An earlier request with this \
+                     Idempotency-Key may have been executed."
+                );
+            }
+            Earlier::Passed(Some(OperationResult::Succeeded)) => "It succeeded",
+            Earlier::Passed(Some(OperationResult::Failed)) => "It failed",
+            Earlier::Passed(Some(OperationResult::Unknown) | None) => {
+                "Its result is unknown, so check whether it took effect"
+            }
+        };
+        let approval = self.approval.as_ref().map(|about| format!(" with approval {}", about.id));
+        let approval = approval.unwrap_or_default();
+        format!("This request was not forwarded, because {reason}{approval}. {result}.")
+    }
+}

@@ -1,0 +1,48 @@
+//! What `Check` says about upgrades.
+
+use approval_authority::proto::envoy::check_response::HttpResponse;
+use prost::Message;
+
+use super::{check_with, enforcing, observing, outcome, outcomes, response, start, traffic};
+use crate::{guarantees::fail_closed::stops::stop, harness::Caller, server::tokens_text};
+
+const EVENTS: &str = r#"
+[[backends.shop.routes]]
+request = "GET /events"
+allow = true
+websocket = true
+"#;
+
+const UPGRADE: [(&str, &str); 1] = [("upgrade", "websocket")];
+
+/// Whether an allowed handshake may upgrade. If not, it must lose its header.
+async fn may_upgrade(proxy: &Caller, line: &str) -> bool {
+    let response = response(proxy, line, &UPGRADE, &[]).await;
+    let Some(HttpResponse::OkResponse(changes)) = response.http_response else { panic!("{line}") };
+    let metadata = response.dynamic_metadata.unwrap_or_default();
+    let metadata = prost_types::Struct::decode(metadata.as_encoded()).expect("metadata");
+    let may_upgrade = metadata.fields.get("websocket") == Some(&true.into());
+    assert_eq!(changes.headers_to_remove == ["upgrade"], !may_upgrade, "{line}");
+    may_upgrade
+}
+
+#[tokio::test]
+async fn upgrade_passes_on_its_route_or_while_observed_and_others_are_counted() {
+    let (_database, server, proxy) = start(&(observing() + EVENTS)).await;
+    for line in ["GET /events", "GET /workspaces/w1", "GET /unlisted"] {
+        assert!(may_upgrade(&proxy, line).await, "{line}");
+    }
+    server.reload(&(enforcing() + EVENTS), &tokens_text()).await;
+    assert!(may_upgrade(&proxy, "GET /events").await);
+    assert!(!may_upgrade(&proxy, "GET /workspaces/w1").await);
+    let observed = "1 would_refuse unlisted_websocket";
+    let expected = ["1 refused unlisted_websocket", observed, observed, "2 allowed"];
+    assert_eq!(outcomes(&traffic(&server.caller("viewer").await).await), expected);
+
+    let offers_http2 = [("upgrade", "h2c")];
+    let refund = check_with(&proxy, "POST /refunds/w1?amount=1", &offers_http2, &[]).await;
+    assert_eq!(outcome(&refund), "pass");
+
+    stop(&server.caller("alice").await, "", "").await.expect("stopped");
+    assert_eq!(outcome(&check_with(&proxy, "GET /events", &UPGRADE, &[]).await), "stopped");
+}
