@@ -18,8 +18,10 @@ use uuid::Uuid;
 
 use super::{
     Lease, Store, StoreError, approvals,
-    batch::lookup::ordinal_to_index,
-    client::{rows::Columns, transaction::Transaction},
+    client::{
+        rows::{Columns, ordinal_to_index},
+        transaction::Transaction,
+    },
     log::append::LockedLog,
 };
 

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::store::{
     Connection, Lease, Store, StoreError,
     approvals::columns::{approval, request, status},
-    client::rows::Columns,
+    client::rows::{Columns, ordinal_to_index},
     stops,
 };
 
@@ -316,14 +316,6 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
 
 fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
     ordinal_to_index(Columns::of(row).next()?, calls)
-}
-
-/// Converts a 1-based SQL ordinal to an index into `calls`.
-pub(in crate::store) fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
-    match usize::try_from(ordinal) {
-        Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),
-        _ => Err(StoreError::corrupt(format!("ordinal {ordinal}"))),
-    }
 }
 
 fn count(count: i64) -> Result<u32, StoreError> {

@@ -1,0 +1,58 @@
+use super::*;
+
+const SOCKETS: &str = r#"
+[[backends.git.routes]]
+request = "GET /events/{+topic}"
+allow = true
+websocket = true
+
+[[backends.git.routes]]
+request = "GET /{rest...}"
+allow = true
+"#;
+
+#[test]
+fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
+    let observed = POLICY.to_owned() + SOCKETS;
+    let enforced = observed.replace("observe", "enforce");
+    let [route, tool] = ["#delete", "#tool"].map(|at| observed.replace(at, "enforce = true"));
+    for (text, passes_all) in [(observed, true), (enforced, false), (route, false), (tool, false)] {
+        let policy = policy(&text);
+        let upgrade = |line, protocol, body| {
+            decide_with(&policy, line, &[("upgrade", protocol)], body).may_upgrade
+        };
+        assert!(upgrade("GET /events/a", "WebSocket", ""));
+        assert_eq!(upgrade("GET /other", "websocket", ""), passes_all);
+        assert_eq!(upgrade("GET /events/%23a", "websocket", ""), passes_all);
+        assert!(!upgrade("GET /events/a", "websocket", "x"));
+        assert!(!upgrade("GET /events/a", "websocket, h2c", ""));
+        assert!(!upgrade("HEAD /events/a", "websocket", ""));
+        assert!(!upgrade("PUT /Uploads2/a", "websocket", ""));
+        assert!(!decide(&policy, "GET /events/a").may_upgrade);
+    }
+}
+
+#[test]
+fn report_names_websockets_until_a_route_passes_them() {
+    let observed = policy(POLICY);
+    let group = decide_with(&observed, "GET /events/a", &[("upgrade", "websocket")], "").group;
+    assert_eq!(group.outcome, Outcome::WouldRefuse);
+    for (policy, expected) in
+        [(observed, "websocket = true"), (policy(&(POLICY.to_owned() + SOCKETS)), "now lists")]
+    {
+        let counts = vec![(group.clone(), once())];
+        let report = reports(&policy, vec![(backend(&policy), counts)]).remove(0);
+        assert!(report.refusals[0].2.text.contains(expected), "{report:?}");
+    }
+}
+
+#[test]
+fn only_an_allowed_get_route_can_pass_websockets() {
+    for text in [
+        POLICY.replace("#delete", "websocket = true"),
+        POLICY.replace("#tool", "websocket = true"),
+        POLICY.to_owned() + &SOCKETS.replace("GET /events", "POST /events"),
+    ] {
+        assert!(format!("{:?}", file::parse(&text).err()).contains("websocket"), "{text}");
+    }
+}
