@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 mod bench;
 
 use bench::{
-    Bench, Caller, all_selected, calls, is_selected,
+    Bench, CURRENT_BINARY, Caller, Deployment, all_selected, calls, is_selected,
     measure::{Figures, head, measure},
     place::Place,
     simple,
@@ -38,6 +38,12 @@ const PREPARED_APPROVALS: usize = 24_000;
 
 /// How often the two builds take turns.
 const ROUNDS: usize = 5;
+
+const BUDGET: &str = r#"
+[actions.refund]
+members = { n = "number" }
+cases = [{ when = "true", allow = true, budget = { name = "refunds", calls = 10000, within = "24h" } }]
+"#;
 
 #[tokio::main]
 async fn main() {
@@ -90,13 +96,17 @@ async fn main() {
 /// Measures this build and another one by turns, so that a busy machine slows both. Each has its
 /// own database.
 async fn compare(baseline: &Path) {
-    let (ours, other) = (Bench::start().await, Bench::start_build(baseline).await);
+    let mut files = Deployment::default();
+    files.policy += BUDGET;
+    let ours = Bench::deploy(Path::new(CURRENT_BINARY), &files).await;
+    let other = Bench::deploy(baseline, &files).await;
     println!("{}", head());
     let mut ratios = Vec::new();
     let parts = [
         ("create", DEFAULT_CALLERS),
         ("cycle", DEFAULT_CALLERS),
         ("join", DEFAULT_CALLERS),
+        ("budget", DEFAULT_CALLERS),
         ("create", 1),
         ("cycle", 1),
     ];
@@ -108,6 +118,7 @@ async fn compare(baseline: &Path) {
                 let figures = match what {
                     "create" => create(bench, &name, count, 1).await,
                     "join" => bench.with_costs(join(bench, &name, count)).await,
+                    "budget" => budget(bench, &name, count).await,
                     _ => cycle(bench, &name, count, 1).await,
                 };
                 println!("{}", figures.line());
@@ -171,6 +182,25 @@ async fn create(bench: &Bench, what: &str, count: usize, namespaces: usize) -> F
 async fn join(bench: &Bench, what: &str, count: usize) -> Figures {
     let place = Place::new(bench, what, count, 1).await;
     calls::join(what, place, callers(bench, "backend", count).await).await
+}
+
+/// Identical calls that a budget allows. They move to the next namespace before it is used up.
+async fn budget(bench: &Bench, what: &str, count: usize) -> Figures {
+    const NAMESPACES: usize = 16;
+    const CALLS_PER_NAMESPACE: usize = 10_000;
+    let place = Place::new(bench, what, count, NAMESPACES).await;
+    let callers = callers(bench, "backend", count).await;
+    let measuring =
+        measure(what, callers, NAMESPACES * CALLS_PER_NAMESPACE, move |caller, number| {
+            let operation = place.operation(number / CALLS_PER_NAMESPACE);
+            async move {
+                assert_eq!(
+                    caller.ask_for("refund", &operation).await.outcome(),
+                    Outcome::NotRequired
+                );
+            }
+        });
+    bench.with_costs(measuring).await
 }
 
 /// A new operation, approved and let through.

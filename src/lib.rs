@@ -21,6 +21,7 @@
 //! | [`store`] | all SQL |
 //! | [`config`] | the configuration file |
 //! | [`auth`] | tokens, certificates and JWTs: who is calling, and what they may do |
+//! | [`call_state`] | whether a call that times out has a commit in progress |
 //! | [`telemetry`] | metrics, traces and outages |
 //! | [`restart`], [`pem`] | restarts background tasks that panic; reads certificates |
 //!
@@ -32,12 +33,13 @@
 //!   lock of the namespace's log. So revisions have no gaps and follow the order of commits.
 //! - The service says that something is approved, decided or consumed only after PostgreSQL has
 //!   confirmed the COMMIT without a warning. If the confirmation is lost, the executor looks for
-//!   the events. If it cannot, the caller gets `UNAVAILABLE`.
+//!   the events. If it cannot, the caller gets `OUTCOME_UNKNOWN`.
 //! - Servers on one database do not talk to each other. A unique index on open approvals, row locks
 //!   and the log's lock keep them consistent.
 
 pub mod auth;
 pub mod background;
+pub mod call_state;
 pub mod commands;
 pub mod config;
 pub mod executor;

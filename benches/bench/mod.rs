@@ -325,12 +325,16 @@ impl Caller {
     }
 
     pub async fn ask_about(&self, operation: &Operation) -> RequireApprovalResponse {
+        self.ask_for("delete_workspace", operation).await
+    }
+
+    pub async fn ask_for(&self, action: &str, operation: &Operation) -> RequireApprovalResponse {
         let number = Value { kind: Some(Kind::NumberValue(operation.number as f64)) };
         let fields = [("n".to_owned(), number)].into_iter().collect();
         let request = RequireApprovalRequest {
             namespace: operation.namespace.clone(),
             workspace_id: operation.workspace.clone(),
-            action: "delete_workspace".to_owned(),
+            action: action.to_owned(),
             reason: "nobody has used it since May".to_owned(),
             context: Some(Struct { fields }.into()),
             ..Default::default()

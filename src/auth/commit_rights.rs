@@ -11,6 +11,8 @@ use approval_core::{
 use jiff::Timestamp;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use crate::call_state::CallState;
+
 /// A commit in progress. A reload of the policy waits until it is dropped.
 pub type Commit = TaskTrackerToken;
 
@@ -71,14 +73,23 @@ pub struct CommitRights {
     pub expires: Option<Timestamp>,
     /// Checks the rights to the command's approval. `None` if they apply to every approval.
     pub scope_check: Option<ScopeCheck>,
+    /// The call that the command belongs to.
+    pub call: CallState,
 }
 
 impl CommitRights {
-    /// Begins a commit.
+    /// Begins a commit. Fails as [`check`](Self::check) does, or if the call has timed out.
+    pub fn begin_commit(&self) -> Result<Commit, Error> {
+        let commit = self.check()?;
+        self.call.begin_commit()?;
+        Ok(commit)
+    }
+
+    /// Checks that the rights are still current.
     ///
     /// [`Error::RightsChanged`] if the policy and tokens were reloaded, [`Error::Unauthenticated`]
     /// if the credential has expired.
-    pub fn begin_commit(&self) -> Result<Commit, Error> {
+    pub fn check(&self) -> Result<Commit, Error> {
         // Take the token first: `close` then either waits for it or has already closed the tracker.
         let commit = self.commits.0.token();
         if self.commits.0.is_closed() {

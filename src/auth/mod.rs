@@ -18,7 +18,10 @@ use self::{
     permissions::{Grant, GrantedFor, Rpc},
     tokens::{TokenHash, Tokens},
 };
-use crate::auth::commit_rights::{CommitRights, Commits};
+use crate::{
+    auth::commit_rights::{CommitRights, Commits},
+    call_state::CallState,
+};
 
 pub mod commit_rights;
 pub mod http_client;
@@ -200,6 +203,7 @@ impl Access {
             grants,
             policy,
             commits,
+            call: CallState::default(),
         }
     }
 }
@@ -234,6 +238,8 @@ pub struct Caller {
     pub policy: Arc<Policy>,
     /// Commits under that policy.
     pub commits: Commits,
+    /// The state of its call.
+    pub call: CallState,
     /// Its bindings in that policy, looked up once for the call.
     bindings: Vec<usize>,
 }
@@ -283,6 +289,7 @@ impl Caller {
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
         let renewed = access.caller(self.credential.clone(), identity, self.grants);
+        let renewed = Self { call: self.call.clone(), ..renewed };
         if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
     }
 
@@ -370,13 +377,13 @@ impl Caller {
     pub fn commit_rights(&self) -> CommitRights {
         let people = self.policy.people().clone();
         let (commits, expires) = (self.commits.clone(), self.expires);
-        CommitRights { people, commits, expires, scope_check: None }
+        CommitRights { people, commits, expires, scope_check: None, call: self.call.clone() }
     }
 
     /// Checks after a possibly slow read that the policy is unchanged and the credential is still
     /// valid. Fails with [`Error::RightsChanged`] or [`Error::Unauthenticated`].
     pub fn check_again(&self) -> Result<(), Error> {
-        self.commit_rights().begin_commit().map(drop)
+        self.commit_rights().check().map(drop)
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

@@ -18,6 +18,7 @@ use approval_core::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use jiff::Timestamp;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{
@@ -63,7 +64,11 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
         let work = attempt(shared, &mut jobs, locks);
-        match traces::batch("executor.commit", calls.iter(), work).await {
+        let result = traces::batch("executor.commit", calls.iter(), work).await;
+        if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
+            jobs.iter().for_each(|job| job.rights.call.roll_back());
+        }
+        match result {
             Ok(changed) => {
                 reply(shared, jobs);
                 if !changed.is_empty() {
@@ -80,6 +85,18 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
             }
             Err(failure @ StoreError::Unavailable(_)) if attempts < MAX_ATTEMPTS => {
                 failure.log("retrying a batch");
+            }
+            Err(StoreError::Unknown) => {
+                // The others were refused or postponed, so the commit has no effect on them.
+                for job in jobs {
+                    let is_in_doubt = job.needs_commit();
+                    job.fail(if is_in_doubt {
+                        Error::OutcomeUnknown
+                    } else {
+                        Error::StoreUnavailable
+                    });
+                }
+                return Vec::new();
             }
             Err(failure) => {
                 fail(jobs, failure);
@@ -134,9 +151,10 @@ async fn attempt(
         return Ok(BTreeSet::new());
     }
     let new = NewEvents::new(&tx, events, heads.clone())?;
+    let start = Instant::now();
     match batch::write_and_commit(tx, &new, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
-            let outcome = find_outcome(store, &new).await;
+            let outcome = find_outcome(store, &new, start).await;
             let found = match &outcome {
                 Ok(()) => &METRICS.unknown_commit_committed,
                 Err(StoreError::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,

@@ -5,24 +5,28 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::store::{Store, StoreError, log::append::NewEvents};
-
-/// How long the executor tries to find the outcome.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
+use crate::{
+    call_state::IN_DOUBT_TIMEOUT,
+    store::{Store, StoreError, log::append::NewEvents},
+};
 
 /// The time between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Finds out whether a batch was committed. A batch without events leaves no trace to check.
+/// Finds out whether the commit that began at `start` has succeeded. A batch without events leaves
+/// no trace to check.
 ///
 /// Fails with [`StoreError::Unavailable`] if it was rolled back, or [`StoreError::Unknown`] if the
 /// outcome cannot be determined.
-pub(super) async fn find_outcome(store: &Store, events: &NewEvents<'_>) -> Result<(), StoreError> {
+pub(super) async fn find_outcome(
+    store: &Store,
+    events: &NewEvents<'_>,
+    start: Instant,
+) -> Result<(), StoreError> {
     if events.is_empty() {
         return Err(StoreError::Unknown);
     }
-    let until = Instant::now() + RESOLVE_TIMEOUT;
-    while Instant::now() < until {
+    while start.elapsed() < IN_DOUBT_TIMEOUT {
         match store.is_committed(events).await {
             Ok(true) => return Ok(()),
             Ok(false) => {

@@ -1,9 +1,9 @@
 //! A command on its way through the executor, and the reply to its caller.
 
-use approval_api::names::{IdempotencyKey, Namespace, Principal};
+use approval_api::names::Namespace;
 use approval_core::{
     approval::{
-        Approval, ApprovalKey, Decision, OperationKey,
+        Approval, ApprovalKey, Decision,
         batch::Answer,
         gate::{Permission, Require},
         transition::Command,
@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     auth::commit_rights::{Commit, CommitRights},
+    call_state::CallState,
     telemetry::traces::Trace,
 };
 
@@ -61,14 +62,6 @@ pub(super) enum Effect {
     Blocked,
 }
 
-/// Two commands of one batch never share one of these.
-#[derive(PartialEq, Eq, Hash)]
-pub(super) enum Claim {
-    Operation(Namespace, OperationKey),
-    Approval(ApprovalKey),
-    Attempt(Namespace, Principal, IdempotencyKey),
-}
-
 /// The reply channel to a caller. The result is prepared when the command is decided, and sent when
 /// it is durable.
 pub(super) struct Reply<T> {
@@ -99,6 +92,12 @@ impl<T> Reply<T> {
         let result = self.result.take();
         self.send(result.unwrap_or_else(|| Err(Error::internal("a command was not decided"))));
     }
+}
+
+/// The error for a job that is dropped because nobody waits for it. Only a call that has timed out
+/// can still report it.
+pub(super) fn abandoned(call: &CallState) -> Error {
+    call.timeout_error().unwrap_or(Error::TimedOut)
 }
 
 impl Job {
@@ -148,17 +147,9 @@ impl Job {
         matches!(self.task, Task::Deadlines(..))
     }
 
-    pub(super) fn claims(&self) -> Vec<Claim> {
-        let approvals = self.found.iter().cloned().chain(self.named());
-        let mut claims: Vec<Claim> = approvals.map(Claim::Approval).collect();
-        if let Some(Require { namespace, operation, key, .. }) = self.call() {
-            let attempt = key
-                .clone()
-                .map(|key| Claim::Attempt(namespace.clone(), operation.requested_by.clone(), key));
-            claims.push(Claim::Operation(namespace.clone(), operation.key()));
-            claims.extend(attempt);
-        }
-        claims
+    /// The approvals that it is known to concern.
+    pub(super) fn approvals(&self) -> impl Iterator<Item = ApprovalKey> {
+        self.found.iter().cloned().chain(self.named())
     }
 
     /// Whether nobody waits for the reply any more.
@@ -168,14 +159,18 @@ impl Job {
             Task::Command(.., reply) => reply.sender.is_closed(),
             Task::Deadlines(_, reply) => reply.sender.is_closed(),
         };
-        self.cancelled.is_cancelled() || is_closed
+        self.cancelled.is_cancelled() || is_closed || self.rights.call.timeout_error().is_some()
     }
 
-    /// Begins to commit the command, unless its caller has disconnected or the caller's rights have
-    /// changed.
+    /// Begins to commit the command, unless its caller has disconnected or timed out, or the
+    /// caller's rights have changed.
     pub(super) fn begin_commit(&self) -> Result<Commit, Error> {
         // Acquiring the locks may have taken a long time.
-        if self.is_abandoned() { Err(Error::OutcomeUnknown) } else { self.rights.begin_commit() }
+        if self.is_abandoned() {
+            Err(abandoned(&self.rights.call))
+        } else {
+            self.rights.begin_commit()
+        }
     }
 
     /// Sets an error as the reply. The command has no effect.
@@ -197,6 +192,7 @@ impl Job {
                 // The approval from its lookup cannot be used any more.
                 self.needs_facts = true;
                 self.effect = Effect::LookUpAgain;
+                self.rights.call.roll_back();
             }
             (Task::Command(.., reply), Answer::Command(result)) => reply.prepare(result),
             (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),

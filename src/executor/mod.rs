@@ -12,7 +12,7 @@
 //! Batches do not wait for locks. If another transaction has locked a log or an approval, its
 //! commands go into another batch, which belongs to their namespace alone and waits.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use crate::{
     auth::commit_rights::CommitRights,
+    call_state::CallState,
     store::{Store, StoreError, batch::Locks},
     telemetry::traces::{self, Trace},
 };
@@ -41,7 +42,7 @@ mod log_lengths;
 mod queue;
 mod seen_operations;
 
-use job::{Effect, Job, Reply, Task};
+use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
 use seen_operations::SeenOperations;
 
@@ -58,7 +59,7 @@ const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
 const MAX_CONCURRENCY: usize = 4;
 
 /// How often a call to the gate is looked up again because its approvals changed meanwhile, before
-/// the caller has to retry. Waiting for its turn behind identical calls does not count.
+/// the caller has to retry. Waiting for its turn behind a command does not count.
 const MAX_RETRIES: u32 = 50;
 
 /// Applies commands to approvals. Cheap to clone.
@@ -84,9 +85,8 @@ impl Executor {
 
     /// Consumes a matching approval, or joins or creates the pending one.
     ///
-    /// Nothing is consumed once `cancelled` fires: the caller would not act on the approval. The
-    /// result is then [`Error::OutcomeUnknown`]. [`Error::RightsChanged`] if the rights have to be
-    /// checked again.
+    /// Nothing is consumed once `cancelled` fires or the call has timed out: the caller would not
+    /// act on the approval. [`Error::RightsChanged`] if the rights have to be checked again.
     pub async fn require(
         &self,
         require: Require,
@@ -94,7 +94,7 @@ impl Executor {
         cancelled: &CancellationToken,
     ) -> Result<Permission, Error> {
         let (reply, result) = Reply::new();
-        let namespace = require.namespace.clone();
+        let (namespace, call) = (require.namespace.clone(), rights.call.clone());
         // A namespace with its own lane is locked. A lookup does not wait for that lock.
         let is_shared = self.shared.commits.lane_of(&namespace) == Lane::Shared;
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
@@ -107,10 +107,14 @@ impl Executor {
         } else {
             self.shared.look_up(vec![job]);
         }
-        match result.await {
-            Err(_) if cancelled.is_cancelled() => Err(Error::OutcomeUnknown),
-            result => received(result),
+        let permission = match result.await {
+            Err(_) if cancelled.is_cancelled() => Err(abandoned(&call)),
+            result => received(result, &call),
+        };
+        if let Ok(Permission::Pending(_)) = permission {
+            call.hold();
         }
+        permission
     }
 
     /// Runs a command on an approval. [`Error::RightsChanged`] if the caller's rights have to be
@@ -124,21 +128,23 @@ impl Executor {
     ) -> Result<Approval, Error> {
         let (reply, result) = Reply::new();
         let (task, never_cancelled) = (Task::Command(id, command, reply), CancellationToken::new());
+        let call = rights.call.clone();
         self.shared.commit(job(namespace.clone(), task, rights, never_cancelled));
-        received(result.await)
+        received(result.await, &call)
     }
 
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
         let (rights, never_cancelled) = (CommitRights::default(), CancellationToken::new());
+        let call = rights.call.clone();
         self.shared.commit(job(
             namespace.clone(),
             Task::Deadlines(id, reply),
             rights,
             never_cancelled,
         ));
-        received(result.await)
+        received(result.await, &call)
     }
 }
 
@@ -163,8 +169,13 @@ fn job(
     }
 }
 
-fn received<T>(result: Result<Result<T, Error>, oneshot::error::RecvError>) -> Result<T, Error> {
-    result.unwrap_or_else(|_| Err(Error::internal("a batch ended without a reply")))
+fn received<T>(
+    result: Result<Result<T, Error>, oneshot::error::RecvError>,
+    call: &CallState,
+) -> Result<T, Error> {
+    let dropped =
+        || call.timeout_error().unwrap_or_else(|| Error::internal("a batch ended without a reply"));
+    result.unwrap_or_else(|_| Err(dropped()))
 }
 
 impl Shared {
@@ -209,7 +220,7 @@ impl Shared {
                 self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
             }
             let Some(waiting) = self.commits.take(&lane) else { break };
-            let (batch, duplicates, rest) = split_batch(waiting);
+            let (batch, outdated, rest) = split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let (began, answered) = (Instant::now(), batch.len());
             run(&mut running, concurrency, batch::run(self.clone(), batch, locks)).await;
@@ -219,8 +230,7 @@ impl Shared {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }
-            // An identical call has just run, so these calls join its approval.
-            self.look_up(duplicates);
+            self.look_up(outdated);
         }
         running.detach_all();
     }
@@ -248,7 +258,7 @@ impl Shared {
             let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
             // The lookup may have been slow.
-            let answer = answer.map(|permission| job.begin_commit().map(|_| permission));
+            let answer = answer.map(|permission| job.rights.check().map(|_| permission));
             match (answer, &mut job.task) {
                 (Some(answer), Task::Require(_, reply)) => {
                     reply.prepare(answer);
@@ -298,23 +308,28 @@ async fn run(
     }
 }
 
-/// Splits the waiting jobs into three: a batch in which no two commands concern the same approval,
-/// duplicates of calls in that batch, and the rest. Drops the jobs of callers who have
-/// disconnected.
+/// Splits the waiting jobs into three: a batch, the calls whose approval a command in that batch
+/// changes, and the rest. Drops the jobs that nobody waits for.
+///
+/// Calls to the gate share a batch even if they are identical, because each sees the effects of
+/// those before it. Any other command has its approval to itself: the database refuses a row that
+/// skips a state.
 fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
-    let (mut batch, mut duplicates, mut rest) = (Vec::new(), Vec::new(), Vec::new());
-    let mut claimed = HashSet::new();
+    let (mut batch, mut outdated, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+    // The batch's approvals, and whether only calls concern each.
+    let mut claimed = HashMap::new();
     for job in waiting.into_iter().filter(|job| !job.is_abandoned()) {
-        let claims = job.claims();
-        let is_free = claims.iter().all(|claim| !claimed.contains(claim));
+        let is_call = job.call().is_some();
+        let is_free =
+            job.approvals().all(|key| claimed.get(&key).is_none_or(|&calls| calls && is_call));
         if is_free && batch.len() < MAX_BATCH_SIZE {
-            claimed.extend(claims);
+            claimed.extend(job.approvals().map(|key| (key, is_call)));
             batch.push(job);
-        } else if !is_free && job.call().is_some() {
-            duplicates.push(job);
+        } else if !is_free && is_call {
+            outdated.push(job);
         } else {
             rest.push(job);
         }
     }
-    (batch, duplicates, rest)
+    (batch, outdated, rest)
 }

@@ -9,9 +9,15 @@ use tonic::{Request, Response, Status};
 
 use super::{ApprovalService, read, require, watch};
 use crate::{
+    call_state::CallState,
     proto::{approval_service_server, grpc_status::to_status},
-    transport::deadline::run_unary,
+    transport::deadline::{OnTimeout, run_unary, run_unary_with},
 };
+
+/// A stop or resume should take effect even if its caller cannot wait for it.
+fn keep_trying(_: CallState) -> OnTimeout {
+    OnTimeout::Continue(Error::LogLocked)
+}
 
 #[tonic::async_trait]
 impl approval_service_server::ApprovalService for Arc<ApprovalService> {
@@ -36,7 +42,7 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         &self,
         request: Request<proto::DecideRequest>,
     ) -> Result<Response<proto::DecideResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::decide).await
+        run_unary(self, request, ApprovalService::decide).await
     }
 
     async fn watch_approvals(
@@ -52,84 +58,84 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         &self,
         request: Request<proto::GetApprovalRequest>,
     ) -> Result<Response<proto::GetApprovalResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::get).await
+        run_unary(self, request, ApprovalService::get).await
     }
 
     async fn list_approvals(
         &self,
         request: Request<proto::ListApprovalsRequest>,
     ) -> Result<Response<proto::ListApprovalsResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::list).await
+        run_unary(self, request, ApprovalService::list).await
     }
 
     async fn get_stats(
         &self,
         request: Request<proto::GetStatsRequest>,
     ) -> Result<Response<proto::GetStatsResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::stats).await
+        run_unary(self, request, ApprovalService::stats).await
     }
 
     async fn withdraw_approval(
         &self,
         request: Request<proto::WithdrawApprovalRequest>,
     ) -> Result<Response<proto::WithdrawApprovalResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::withdraw).await
+        run_unary(self, request, ApprovalService::withdraw).await
     }
 
     async fn revoke_approval(
         &self,
         request: Request<proto::RevokeApprovalRequest>,
     ) -> Result<Response<proto::RevokeApprovalResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::revoke).await
+        run_unary(self, request, ApprovalService::revoke).await
     }
 
     async fn lift_denial(
         &self,
         request: Request<proto::LiftDenialRequest>,
     ) -> Result<Response<proto::LiftDenialResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::lift_denial).await
+        run_unary(self, request, ApprovalService::lift_denial).await
     }
 
     async fn report_result(
         &self,
         request: Request<proto::ReportResultRequest>,
     ) -> Result<Response<proto::ReportResultResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, ApprovalService::report).await
+        run_unary(self, request, ApprovalService::report).await
     }
 
     async fn stop(
         &self,
         request: Request<proto::StopRequest>,
     ) -> Result<Response<proto::StopResponse>, Status> {
-        run_unary(self, request, Error::LogLocked, ApprovalService::stop).await
+        run_unary_with(self, request, keep_trying, ApprovalService::stop).await
     }
 
     async fn resume(
         &self,
         request: Request<proto::ResumeRequest>,
     ) -> Result<Response<proto::ResumeResponse>, Status> {
-        run_unary(self, request, Error::LogLocked, ApprovalService::resume).await
+        run_unary_with(self, request, keep_trying, ApprovalService::resume).await
     }
 
     async fn list_stops(
         &self,
         request: Request<proto::ListStopsRequest>,
     ) -> Result<Response<proto::ListStopsResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::list_stops).await
+        run_unary(self, request, ApprovalService::list_stops).await
     }
 
     async fn get_status(
         &self,
         request: Request<proto::GetStatusRequest>,
     ) -> Result<Response<proto::GetStatusResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::status).await
+        run_unary(self, request, ApprovalService::status).await
     }
 
     async fn get_traffic(
         &self,
         request: Request<proto::GetTrafficRequest>,
     ) -> Result<Response<proto::GetTrafficResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, ApprovalService::traffic_report).await
+        run_unary(self, request, ApprovalService::traffic_report).await
     }
 
     async fn get_policy(

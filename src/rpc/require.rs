@@ -31,7 +31,7 @@ use crate::{
     telemetry::metrics::METRICS,
     transport::{
         auth_layer::{self, AuthenticatedCall},
-        deadline::{self, with_deadline},
+        deadline::{self, OnTimeout, with_deadline},
         limits::CallSlot,
         timeout_header,
     },
@@ -166,12 +166,13 @@ impl ApprovalService {
         let disconnected = CancellationToken::new();
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
         let (service, until) = (self.clone(), (!wait.is_zero()).then(|| Instant::now() + wait));
+        let on_timeout = OnTimeout::Cancel(caller.call.clone());
         let work = Box::pin(async move {
             let _contexts = contexts;
             let require = |caller| service.require(caller, &call, until, &disconnected);
             service.with_current_rights(caller, require).await
         });
-        with_deadline(deadline, wait, slot.clone(), Error::OutcomeUnknown, work).await
+        with_deadline(deadline, wait, slot.clone(), on_timeout, work).await
     }
 
     /// The approval that the call's key has consumed, or else the one that the call names. It only

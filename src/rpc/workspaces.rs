@@ -25,21 +25,21 @@ impl workspace_service_server::WorkspaceService for WorkspaceService {
         &self,
         request: Request<proto::PutWorkspaceRequest>,
     ) -> Result<Response<proto::PutWorkspaceResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, Self::put).await
+        run_unary(self, request, Self::put).await
     }
 
     async fn list_workspaces(
         &self,
         request: Request<proto::ListWorkspacesRequest>,
     ) -> Result<Response<proto::ListWorkspacesResponse>, Status> {
-        run_unary(self, request, Error::StoreUnavailable, Self::list).await
+        run_unary(self, request, Self::list).await
     }
 
     async fn delete_workspace(
         &self,
         request: Request<proto::DeleteWorkspaceRequest>,
     ) -> Result<Response<proto::DeleteWorkspaceResponse>, Status> {
-        run_unary(self, request, Error::OutcomeUnknown, Self::delete).await
+        run_unary(self, request, Self::delete).await
     }
 }
 

@@ -59,6 +59,7 @@ pub struct Metrics {
     pub unknown_commit_committed: IntCounter,
     pub unknown_commit_rolled_back: IntCounter,
     pub unknown_commit_unresolved: IntCounter,
+    pub unknown_outcomes: IntCounter,
     pub connections_failed: IntCounter,
     pub feed_lag: Gauge,
     pub waiting_checks: IntGauge,
@@ -192,6 +193,10 @@ impl Metrics {
             unknown_commit_committed,
             unknown_commit_rolled_back,
             unknown_commit_unresolved,
+            unknown_outcomes: register_int_counter!(
+                "approval_authority_unknown_outcomes_total",
+                "Calls that failed with OUTCOME_UNKNOWN, because their commit was still in doubt"
+            )?,
             connections_failed: register_int_counter!(
                 "approval_authority_database_connections_failed_total",
                 "Failed attempts to connect to the database"

@@ -12,7 +12,10 @@ use std::{
 use approval_api::{digest::CONTEXT_BYTES, proto::Namespaced};
 use approval_core::error::Error;
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::{runtime::Handle, time::timeout};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout_at},
+};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -20,7 +23,12 @@ use super::{
     limits::CallSlot,
     timeout_header,
 };
-use crate::{auth::Caller, proto::grpc_status::to_status, telemetry::traces::Trace};
+use crate::{
+    auth::Caller,
+    call_state::{CallState, IN_DOUBT_TIMEOUT},
+    proto::grpc_status::to_status,
+    telemetry::{metrics::METRICS, traces::Trace},
+};
 
 /// The longest wait for the database if the client sets no deadline.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,17 +36,40 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The fraction of the client's deadline that remains for the response after a wait for a decision.
 const RESPONSE_SHARE: f64 = 0.2;
 
-/// The fraction of the client's deadline that the response needs to arrive.
-const NETWORK_SHARE: f64 = 0.1;
+/// The fraction of the client's deadline after which no commit begins.
+const COMMIT_CUTOFF_SHARE: f64 = 0.9;
 
-/// Runs a call within the client's deadline, less the time for the response to arrive. It reserves
-/// memory for a context.
-///
-/// After that, the client gets the error `timeout_error`.
+/// The fraction of the client's deadline that the response needs to arrive.
+const NETWORK_SHARE: f64 = 0.05;
+
+/// What becomes of a call's work when the call times out.
+pub(crate) enum OnTimeout {
+    /// It commits nothing more. The call waits for the result of a commit in progress.
+    Cancel(CallState),
+    /// It continues, and the call fails with this error.
+    Continue(Error),
+}
+
+/// Runs a call within the client's deadline, and cancels it on a timeout. It reserves memory for a
+/// context.
 pub(crate) async fn run_unary<S: Clone, Req, Resp, W>(
     service: &S,
+    request: Request<Req>,
+    work: impl FnOnce(S, Caller, Req) -> W,
+) -> Result<Response<Resp>, Status>
+where
+    Req: Namespaced,
+    W: Future<Output = Result<Resp, Error>> + Send + 'static,
+    Resp: Send + 'static,
+{
+    run_unary_with(service, request, OnTimeout::Cancel, work).await
+}
+
+/// Like [`run_unary`], with a choice of what a timeout does.
+pub(crate) async fn run_unary_with<S: Clone, Req, Resp, W>(
+    service: &S,
     mut request: Request<Req>,
-    timeout_error: Error,
+    on_timeout: fn(CallState) -> OnTimeout,
     work: impl FnOnce(S, Caller, Req) -> W,
 ) -> Result<Response<Resp>, Status>
 where
@@ -50,41 +81,56 @@ where
     let AuthenticatedCall { caller, slot } =
         auth_layer::authenticated(&mut request).map_err(to_status)?;
     let context = slot.reserve(CONTEXT_BYTES).map_err(to_status)?;
+    let on_timeout = on_timeout(caller.call.clone());
     let work = work(service.clone(), caller, request.into_inner());
     let work = Box::pin(async move {
         let _context = context;
         work.await
     });
-    let response = with_deadline(deadline, Duration::ZERO, slot.clone(), timeout_error, work)
+    let response = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, work)
         .await
         .map_err(to_status)?;
     slot.complete();
     Ok(Response::new(response))
 }
 
-/// Waits for work until a deadline. The work may also wait for a decision.
+/// Waits for work until a deadline. The work may also wait for a decision, for `wait`.
 ///
-/// Work that has started continues after the deadline.
+/// A commit in progress gets more time: until the client's deadline, and at most
+/// [`IN_DOUBT_TIMEOUT`]. If it is still in doubt then, the result is [`Error::OutcomeUnknown`].
 pub(crate) async fn with_deadline<Resp: Send + 'static>(
     deadline: Option<Duration>,
     wait: Duration,
     slot: Arc<CallSlot>,
-    timeout_error: Error,
+    on_timeout: OnTimeout,
     work: BoxFuture<'static, Result<Resp, Error>>,
 ) -> Result<Resp, Error> {
-    let limit = DEFAULT_TIMEOUT + wait;
-    let limit = match deadline {
-        Some(deadline) => limit.min(deadline.mul_f64(1.0 - NETWORK_SHARE)),
-        None => limit,
+    let start = Instant::now();
+    // `at`, unless this fraction of the client's deadline comes first.
+    let limit = |at: Instant, share: f64| match deadline {
+        Some(deadline) => start + deadline.mul_f64(share).min(at - start),
+        None => at,
     };
     let work = DetachOnDrop(Some(Work { work, slot, trace: Trace::current() }));
-    match timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
-        Ok(Ok(result)) => result,
-        Ok(Err(panic)) => {
-            Err(Error::internal(format!("a call panicked: {}", panic_message(&*panic))))
+    let mut work = AssertUnwindSafe(work).catch_unwind();
+    let cutoff = limit(start + DEFAULT_TIMEOUT + wait, COMMIT_CUTOFF_SHARE);
+    let finished = match (timeout_at(cutoff, &mut work).await, on_timeout) {
+        (Ok(finished), _) => finished,
+        (Err(_), OnTimeout::Continue(error)) => return Err(error),
+        (Err(_), OnTimeout::Cancel(call)) => {
+            let until = limit(call.time_out()? + IN_DOUBT_TIMEOUT, 1.0 - NETWORK_SHARE);
+            let timed_out = |_| Ok(Err(call.timeout_error().unwrap_or(Error::OutcomeUnknown)));
+            timeout_at(until, work).await.unwrap_or_else(timed_out)
         }
-        Err(_) => Err(timeout_error),
+    };
+    let result = finished.unwrap_or_else(|panic| {
+        Err(Error::internal(format!("a call panicked: {}", panic_message(&*panic))))
+    });
+    if let Err(Error::OutcomeUnknown) = result {
+        METRICS.unknown_outcomes.inc();
+        tracing::warn!("a call failed with an unknown outcome: its commit is still in doubt");
     }
+    result
 }
 
 /// The message of a panic. The panic hook has already printed its location.
@@ -160,12 +206,57 @@ mod tests {
         for (deadline, wait, limit) in cases {
             let start = tokio::time::Instant::now();
             let never = Box::pin(std::future::pending());
-            let slot = CallSlot::example();
-            let result =
-                with_deadline::<()>(deadline, wait, slot, Error::OutcomeUnknown, never).await;
-            assert_eq!(result, Err(Error::OutcomeUnknown));
+            let (slot, call) = (CallSlot::example(), CallState::default());
+            let on_timeout = OnTimeout::Cancel(call.clone());
+            let result = with_deadline::<()>(deadline, wait, slot, on_timeout, never).await;
+            assert_eq!(result, Err(Error::TimedOut));
             assert_eq!(start.elapsed(), limit, "{deadline:?} {wait:?}");
+            assert_eq!(call.begin_commit(), Err(Error::TimedOut), "nothing commits afterwards");
         }
+    }
+
+    /// Runs a call that begins a commit after 2 s. After `duration` seconds, `end` finishes the
+    /// commit, and returns whether the call has its result. Returns the time in whole seconds, too.
+    async fn committing(
+        deadline: Option<u64>,
+        duration: u64,
+        end: fn(&CallState) -> bool,
+    ) -> (Result<(), Error>, u64) {
+        let (start, call) = (Instant::now(), CallState::default());
+        let on_timeout = OnTimeout::Cancel(call.clone());
+        let work = Box::pin(async move {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            call.begin_commit()?;
+            tokio::time::sleep(Duration::from_secs(duration)).await;
+            if end(&call) { Ok(()) } else { std::future::pending().await }
+        });
+        let (deadline, slot) = (deadline.map(Duration::from_secs), CallSlot::example());
+        let result = with_deadline(deadline, Duration::ZERO, slot, on_timeout, work).await;
+        (result, start.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_in_progress_gets_until_the_clients_deadline_and_at_most_30_seconds() {
+        assert_eq!(committing(None, 29, |_| true).await, (Ok(()), 31));
+        assert_eq!(committing(None, 31, |_| true).await, (Err(Error::OutcomeUnknown), 32));
+        assert_eq!(committing(Some(99), 31, |_| true).await, (Err(Error::OutcomeUnknown), 32));
+        assert_eq!(committing(Some(20), 16, |_| true).await, (Ok(()), 18));
+        assert_eq!(committing(Some(20), 29, |_| true).await, (Err(Error::OutcomeUnknown), 19));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_after_a_finished_commit_says_what_has_changed() {
+        let rolled_back = |call: &CallState| {
+            call.roll_back();
+            false
+        };
+        assert_eq!(committing(None, 1, rolled_back).await, (Err(Error::TimedOut), 10));
+        assert_eq!(committing(None, 20, rolled_back).await.0, Err(Error::TimedOut));
+        let held = |call: &CallState| {
+            call.hold();
+            false
+        };
+        assert_eq!(committing(None, 1, held).await, (Err(Error::TimedOutAfterRequest), 10));
     }
 
     /// Work that finishes on demand, and the call slot that it holds.
@@ -191,12 +282,12 @@ mod tests {
     async fn abandoned_work_continues_and_keeps_its_slot() {
         for is_cancelled in [true, false] {
             let (slow, work) = SlowWork::begin();
-            let (slot, timeout_error) = (slow.slot.clone(), Error::OutcomeUnknown);
-            let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, timeout_error, work));
+            let (slot, on_timeout) = (slow.slot.clone(), OnTimeout::Continue(Error::LogLocked));
+            let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, on_timeout, work));
             if is_cancelled {
                 assert!(call.as_mut().now_or_never().is_none());
             } else {
-                assert_eq!(call.as_mut().await, Err(Error::OutcomeUnknown), "it takes too long");
+                assert_eq!(call.as_mut().await, Err(Error::LogLocked), "it takes too long");
             }
             drop(call);
             assert_eq!(Arc::strong_count(&slow.slot), 2, "the work has its slot");
@@ -211,9 +302,9 @@ mod tests {
     async fn panic_becomes_an_error_and_releases_the_slot() {
         let slot = CallSlot::example();
         let work = Box::pin(async { panic!("a fault of ours") });
-        let timeout_error = Error::StoreUnavailable;
+        let on_timeout = OnTimeout::Cancel(CallState::default());
         let result =
-            with_deadline::<()>(None, Duration::ZERO, slot.clone(), timeout_error, work).await;
+            with_deadline::<()>(None, Duration::ZERO, slot.clone(), on_timeout, work).await;
         assert!(matches!(result, Err(Error::Internal(_))), "{result:?}");
         assert_eq!(Arc::strong_count(&slot), 1);
         let message = |panic: Box<dyn Any + Send>| panic_message(&*panic).to_owned();

@@ -195,24 +195,29 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
             (Exit::Refused, "check --namespace, or ask the policy's maintainer")
         }
         ErrorReason::NotAnApprover => (Exit::Refused, "someone else has to decide"),
-        ErrorReason::SelfApproval => (Exit::Refused, "someone else has to decide"),
+        ErrorReason::SelfApproval | ErrorReason::OwnStop => {
+            (Exit::Refused, "someone else has to decide")
+        }
         ErrorReason::LoginRequired => {
             (Exit::Credential, "run `approval-authority login --again`, then decide")
         }
         ErrorReason::ApprovalNotFound => {
             (Exit::Failure, "check the id and --namespace, and that your role can see it")
         }
-        ErrorReason::HashMismatch => {
+        ErrorReason::HashMismatch | ErrorReason::ApprovalStale => {
             (Exit::StateChanged, "nothing was decided: review it again with `show`")
         }
         ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
-        ErrorReason::Stopped => (Exit::Refused, "see `approval-authority stops`"),
+        ErrorReason::Stopped | ErrorReason::StoppedAfterUse => {
+            (Exit::Refused, "see `approval-authority stops`")
+        }
         ErrorReason::StopNotFound => (Exit::Failure, "see `approval-authority stops`"),
         ErrorReason::ParentNotFound => (Exit::Failure, ""),
-        ErrorReason::StoreUnavailable => (Exit::TryAgain, "try again"),
+        ErrorReason::StoreUnavailable | ErrorReason::Internal => (Exit::TryAgain, "try again"),
+        ErrorReason::OutcomeUnknown => (Exit::TryAgain, "repeat the same command to find out"),
         _ => match code {
             Code::InvalidArgument => (Exit::Usage, ""),
             Code::PermissionDenied => (Exit::Refused, ""),

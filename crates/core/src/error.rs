@@ -98,10 +98,10 @@ errors! {
     HashMismatch => Aborted, "HASH_MISMATCH";
     /// The request is stale, and the approver has not seen the run that matters.
     #[error("another operation of this series ran; review the request again with its last run")]
-    Stale => Aborted, "HASH_MISMATCH";
+    Stale => Aborted, "APPROVAL_STALE";
     /// The approval that a call to the gate names is for another operation.
     #[error("the approval is for another operation")]
-    OtherOperation => Aborted, "HASH_MISMATCH";
+    OtherOperation => Aborted, "OPERATION_MISMATCH";
     /// Somebody has stopped the operation.
     #[error("stopped by {by}: {reason}")]
     Stopped {
@@ -110,23 +110,23 @@ errors! {
     } => FailedPrecondition, "STOPPED";
     /// The call's idempotency key was allowed once, and a stop prevents it from being replayed. The
     /// operation may have run.
-    #[error("stopped by {by}: {reason}")]
+    #[error("this attempt was allowed before and may have run; stopped by {by}: {reason}")]
     StoppedAfterUse {
         by: Principal,
         reason: Text,
-    } => FailedPrecondition, "STOPPED";
+    } => FailedPrecondition, "STOPPED_AFTER_USE";
     /// The caller is itself the target of a stop.
     #[error("you cannot resume a stop that applies to you")]
-    OwnStop => PermissionDenied, "SELF_APPROVAL";
+    OwnStop => PermissionDenied, "OWN_STOP";
     /// No such stop, or it is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
     /// A stop or resume is still waiting for the log's lock. The server keeps retrying for a while.
     #[error(
-        "still waiting for the namespace's event log, which another server may have locked; \
+        "not confirmed yet, perhaps because another server has locked the namespace's event log; \
          list the stops to check, or retry"
     )]
-    LogLocked => Unavailable, "STORE_UNAVAILABLE";
+    LogLocked => Unavailable, "LOG_LOCKED";
     /// The idempotency key was used for another operation, or under another approval.
     #[error("the idempotency key was used for another operation or approval")]
     IdempotencyKeyReused => Aborted, "IDEMPOTENCY_KEY_REUSED";
@@ -165,30 +165,35 @@ errors! {
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
     #[error("the database is out of disk space; nothing was decided")]
-    StoreFull => Unavailable, "STORE_UNAVAILABLE";
+    StoreFull => Unavailable, "STORE_FULL";
+    /// The call timed out before it began to commit, and never will.
+    #[error("the call timed out waiting for the database; nothing was changed")]
+    TimedOut => Unavailable, "STORE_UNAVAILABLE";
+    /// Like [`Error::TimedOut`], for a waiting call that had already created or joined a request.
+    #[error("the call timed out waiting for the database; its request was recorded, but no approval was used")]
+    TimedOutAfterRequest => Unavailable, "STORE_UNAVAILABLE";
     /// The database did not confirm a COMMIT, and its outcome could not be found.
     #[error("the database did not confirm the change; the outcome is unknown")]
-    OutcomeUnknown => Unavailable, "STORE_UNAVAILABLE";
+    OutcomeUnknown => Unavailable, "OUTCOME_UNKNOWN";
     /// The policy and tokens were reloaded after the caller's rights were checked. Nothing was
     /// changed.
     #[error("the policy was reloaded during the call and nothing was changed; try again")]
-    RightsChanged => Unavailable, "STORE_UNAVAILABLE";
+    RightsChanged => Unavailable, "POLICY_RELOADED";
     /// The server is overloaded.
     #[error("the server is overloaded; try again later, or use another server")]
     Overloaded => Unavailable, "OVERLOADED";
     /// One principal, or one connection without a credential, has too many calls in progress.
     #[error("you have too many calls or streams in progress; wait for some to finish")]
-    TooManyCalls => ResourceExhausted, "OVERLOADED";
+    TooManyCalls => ResourceExhausted, "TOO_MANY_CALLS";
     /// The server is shutting down.
     #[error("the server is shutting down; try another server")]
     Draining => Unavailable, "DRAINING";
     /// The stream was read too slowly.
     #[error("the stream was read too slowly; resume from the last cursor")]
     SubscriberTooSlow => Unavailable, "SUBSCRIBER_TOO_SLOW";
-    /// An internal error, whose details may only be logged. The API has no dedicated reason for it,
-    /// and the one used here also means that nothing was decided.
+    /// An internal error, whose details may only be logged.
     #[error("internal error: {0}")]
-    Internal(String) => Internal, "STORE_UNAVAILABLE";
+    Internal(String) => Internal, "INTERNAL";
 }
 
 impl Error {

@@ -51,9 +51,9 @@ table! {
     Error::RoleMissing, Error::RoleMissing
         => PermissionDenied, "ROLE_MISSING", None, false;
     Error::Stale, Error::Stale
-        => Aborted, "HASH_MISMATCH", None, false;
+        => Aborted, "APPROVAL_STALE", None, false;
     Error::RightsChanged, Error::RightsChanged
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
+        => Unavailable, "POLICY_RELOADED", None, true;
     Error::NotAnApprover, Error::NotAnApprover
         => PermissionDenied, "NOT_AN_APPROVER", None, false;
     Error::SelfApproval, Error::SelfApproval
@@ -79,17 +79,17 @@ table! {
     Error::HashMismatch, Error::HashMismatch
         => Aborted, "HASH_MISMATCH", None, false;
     Error::OtherOperation, Error::OtherOperation
-        => Aborted, "HASH_MISMATCH", None, false;
+        => Aborted, "OPERATION_MISMATCH", None, false;
     Error::Stopped { .. }, Error::Stopped { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
         => FailedPrecondition, "STOPPED", None, false;
     Error::StoppedAfterUse { .. }, Error::StoppedAfterUse { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
-        => FailedPrecondition, "STOPPED", None, false;
+        => FailedPrecondition, "STOPPED_AFTER_USE", None, false;
     Error::OwnStop, Error::OwnStop
-        => PermissionDenied, "SELF_APPROVAL", None, false;
+        => PermissionDenied, "OWN_STOP", None, false;
     Error::StopNotFound, Error::StopNotFound
         => NotFound, "STOP_NOT_FOUND", None, false;
     Error::LogLocked, Error::LogLocked
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
+        => Unavailable, "LOG_LOCKED", None, true;
     Error::IdempotencyKeyReused, Error::IdempotencyKeyReused
         => Aborted, "IDEMPOTENCY_KEY_REUSED", None, false;
     Error::IdempotencyKeySpent, Error::IdempotencyKeySpent
@@ -112,20 +112,24 @@ table! {
         => InvalidArgument, "WORKSPACE_CYCLE", None, false;
     Error::StoreUnavailable, Error::StoreUnavailable
         => Unavailable, "STORE_UNAVAILABLE", None, true;
+    Error::TimedOut, Error::TimedOut
+        => Unavailable, "STORE_UNAVAILABLE", None, true;
+    Error::TimedOutAfterRequest, Error::TimedOutAfterRequest
+        => Unavailable, "STORE_UNAVAILABLE", None, true;
     Error::StoreFull, Error::StoreFull
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
+        => Unavailable, "STORE_FULL", None, true;
     Error::OutcomeUnknown, Error::OutcomeUnknown
-        => Unavailable, "STORE_UNAVAILABLE", None, true;
+        => Unavailable, "OUTCOME_UNKNOWN", None, true;
     Error::Overloaded, Error::Overloaded
         => Unavailable, "OVERLOADED", None, true;
     Error::TooManyCalls, Error::TooManyCalls
-        => ResourceExhausted, "OVERLOADED", None, true;
+        => ResourceExhausted, "TOO_MANY_CALLS", None, true;
     Error::Draining, Error::Draining
         => Unavailable, "DRAINING", None, true;
     Error::SubscriberTooSlow, Error::SubscriberTooSlow
         => Unavailable, "SUBSCRIBER_TOO_SLOW", None, true;
     Error::Internal(_), Error::internal("a fault")
-        => Internal, "STORE_UNAVAILABLE", None, false;
+        => Internal, "INTERNAL", None, false;
 }
 
 fn details(error: &Error) -> ErrorDetails {
@@ -269,12 +273,20 @@ fn unreachable_store_has_a_fixed_message() {
     );
 }
 
-// Both errors have the same reason, so the API distinguishes them by these words.
+/// AIP-193: a client chooses what to do by the reason alone.
 #[test]
-fn only_an_unknown_outcome_is_called_unknown() {
-    for error in examples() {
-        let unknown = error.to_string().contains("the outcome is unknown");
-        assert_eq!(unknown, error == Error::OutcomeUnknown, "{error:?}");
+fn errors_with_different_remedies_have_different_reasons() {
+    let same_remedy = [
+        // Somebody else must decide.
+        [Error::SelfApproval, Error::SamePerson, Error::RequestedForCaller],
+        // Nothing was used or decided, so retry.
+        [Error::StoreUnavailable, Error::TimedOut, Error::TimedOutAfterRequest],
+    ];
+    for one in examples() {
+        for other in examples().into_iter().filter(|other| *other != one) {
+            let is_same = same_remedy.iter().any(|all| all.contains(&one) && all.contains(&other));
+            assert_eq!(reason(&one) == reason(&other), is_same, "{one:?} and {other:?}");
+        }
     }
 }
 

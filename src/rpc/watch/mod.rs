@@ -33,7 +33,7 @@ use crate::{
     },
     transport::{
         auth_layer::{self, AuthenticatedCall},
-        deadline::with_deadline,
+        deadline::{OnTimeout, with_deadline},
         timeout_header,
     },
 };
@@ -54,8 +54,8 @@ pub(super) async fn watch_approvals(
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let (write_timeout, draining) = (service.write_timeout, service.draining.clone());
     let start = Box::pin(async move { start(&service, caller, request.into_inner()).await });
-    let timeout_error = Error::StoreUnavailable;
-    let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), timeout_error, start).await?;
+    let on_timeout = OnTimeout::Continue(Error::TimedOut);
+    let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     Ok(delivery::stream(watch, slot, write_timeout, draining))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::{Approval, ApprovalKey, Decision, Event};
+use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind};
 use serde_json::{Value, json};
 use tokio_postgres::{Row, Statement, types::ToSql};
 use uuid::Uuid;
@@ -157,15 +157,27 @@ pub(super) async fn read(
         .collect()
 }
 
-/// The rows after some events: new ones, and changed ones with the version they had before.
-pub(super) fn rows_after<'a>(
-    events: impl Iterator<Item = &'a Event>,
-) -> (Vec<&'a Approval>, Vec<(u32, &'a Approval)>) {
-    let mut rows: BTreeMap<ApprovalKey, (u32, &Approval)> = BTreeMap::new();
+pub(super) fn rows_after<'a>(events: impl Iterator<Item = &'a Event>) -> Rows<'a> {
+    let mut new: BTreeMap<ApprovalKey, &Approval> = BTreeMap::new();
+    let mut changed: BTreeMap<ApprovalKey, (u32, &Approval)> = BTreeMap::new();
     for event in events {
-        let before = event.approval.status.version - 1;
-        rows.entry(event.approval.key()).or_insert((before, &event.approval)).1 = &event.approval;
+        let (key, approval) = (event.approval.key(), &event.approval);
+        // A request in a workspace with a parent escalates at once.
+        if event.is_request() || event.kind == EventKind::Escalated && new.contains_key(&key) {
+            new.insert(key, approval);
+        } else {
+            changed.entry(key).or_insert((approval.status.version - 1, approval)).1 = approval;
+        }
     }
-    let (new, changed): (Vec<_>, Vec<_>) = rows.into_values().partition(|(before, _)| *before == 0);
-    (new.into_iter().map(|(_, approval)| approval).collect(), changed)
+    let (changed_after_insert, changed): (Vec<_>, Vec<_>) =
+        changed.into_values().partition(|(_, approval)| new.contains_key(&approval.key()));
+    Rows { changed, new: new.into_values().collect(), changed_after_insert }
+}
+
+/// The rows that a batch writes, in this order. Each update has the version that it replaces.
+pub(super) struct Rows<'a> {
+    pub(super) changed: Vec<(u32, &'a Approval)>,
+    pub(super) new: Vec<&'a Approval>,
+    /// New requests that a later call of the batch has changed. An insert cannot set every column.
+    pub(super) changed_after_insert: Vec<(u32, &'a Approval)>,
 }

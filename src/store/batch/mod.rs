@@ -244,7 +244,7 @@ pub async fn write_and_commit(
         prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::RESCHEDULE]).await?;
     let [end_blocks, start_blocks, write_series] =
         prepare(&tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
-    let (new, changed) =
+    let rows =
         approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
     // The events come first: the database compares the approvals with them. An expired approval has
     // to leave the unique index before its successor enters it.
@@ -252,8 +252,9 @@ pub async fn write_and_commit(
         tokio::try_join!(
             biased;
             events.append(&tx, &append),
-            columns::update(&tx, &update, &changed),
-            columns::insert(&tx, &insert, &new),
+            columns::update(&tx, &update, &rows.changed),
+            columns::insert(&tx, &insert, &rows.new),
+            columns::update(&tx, &update, &rows.changed_after_insert),
             due::reschedule(&tx, &reschedule, rescheduled),
             budgets::end_blocks(&tx, &end_blocks, &changes.ended_blocks),
             budgets::start_blocks(&tx, &start_blocks, &changes.started_blocks),

@@ -69,7 +69,7 @@ async fn unread_response_counts_against_the_call_limit() {
     for window in [0, 1] {
         let peer = peer(&server, window).await;
         let refused = list(&viewer).await.expect_err("their places are in use");
-        let too_many = (Code::ResourceExhausted, "OVERLOADED".to_owned());
+        let too_many = (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned());
         assert_eq!(refusal(&refused), too_many, "{window}");
         assert_others_are_served(server.address).await;
         drop(peer);
@@ -157,7 +157,7 @@ async fn unauthenticated_calls_are_limited_per_connection() {
         streams.push(stream);
     }
     let refused = health.watch(HealthCheckRequest::default()).await.expect_err("one more");
-    assert_eq!(refusal(&refused), (Code::ResourceExhausted, "OVERLOADED".to_owned()));
+    assert_eq!(refusal(&refused), (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned()));
     assert_others_are_served(server.address).await;
     drop(streams);
     let mut peer = Peer::new(server.address, &[]).await;

@@ -28,7 +28,8 @@ async fn server(limits: Limits) -> (Database, TestServer) {
 
 /// A refusal because of a limit gives the reason and the time for a retry.
 fn assert_has_retry_delay(status: &Status, code: Code) {
-    assert_eq!(refusal(status), (code, "OVERLOADED".to_owned()), "{status:?}");
+    let reason = if code == Code::Unavailable { "OVERLOADED" } else { "TOO_MANY_CALLS" };
+    assert_eq!(refusal(status), (code, reason.to_owned()), "{status:?}");
     let retry = status.get_error_details().retry_info().and_then(|retry| retry.retry_delay);
     assert!(retry.is_some_and(|delay| !delay.is_zero()), "{status:?}");
 }

@@ -12,8 +12,8 @@ use crate::{
     watch,
 };
 
-/// Reasons that no command can meet, with the explanation.
-const UNREACHABLE_REASONS: [(ErrorReason, &str); 7] = [
+/// The reasons that this test does not cause, and why.
+const OTHER_REASONS: [(ErrorReason, &str); 16] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::WorkspaceNotFound, "no command changes workspaces"),
     (ErrorReason::ParentNotFound, "nor puts them below another"),
@@ -21,6 +21,15 @@ const UNREACHABLE_REASONS: [(ErrorReason, &str); 7] = [
     (ErrorReason::StopNotFound, "`resume` looks for the stop itself"),
     (ErrorReason::Draining, "each run makes a connection, and a server that drains takes none"),
     (ErrorReason::SubscriberTooSlow, "`watch` connects again, and goes on where it was"),
+    (ErrorReason::StoreUnavailable, "the tests of outages have it"),
+    (ErrorReason::StoreFull, "so have those of a full disk"),
+    (ErrorReason::OutcomeUnknown, "it needs a commit in doubt"),
+    (ErrorReason::LogLocked, "it takes a call's complete timeout"),
+    (ErrorReason::PolicyReloaded, "it needs a reload during the call"),
+    (ErrorReason::Overloaded, "it needs the calls of many principals"),
+    (ErrorReason::ApprovalStale, "the tests of series have it"),
+    (ErrorReason::OperationMismatch, "the tests of paused agents have it"),
+    (ErrorReason::OwnStop, "the tests of stops have it"),
 ];
 
 /// A reason, its exit code, the caller, the command and the printed text.
@@ -128,7 +137,7 @@ async fn each_error_reason_has_its_exit_code() {
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
     runs.run_cases(&[
-        (Reason::Overloaded, 7, "alice", &["watch"], "too many calls or streams"),
+        (Reason::TooManyCalls, 7, "alice", &["watch"], "too many calls or streams"),
         (
             Reason::CursorInvalid,
             2,
@@ -156,12 +165,16 @@ async fn each_error_reason_has_its_exit_code() {
     runs.run_cases(&[(Reason::Stopped, 5, "backend", &asked, "tokens:bob: an agent runs wild")])
         .await;
 
+    let stop = ["stop", "--workspace", "w1", "--reason", "here too"];
+    Person::of("bob", server.address).runs(&stop).await;
+    runs.run_cases(&[(Reason::StoppedAfterUse, 5, "backend", &spent, "may have run")]).await;
+
     let broken = "ALTER TABLE approval_authority.approvals RENAME TO lost";
     owner.batch_execute(broken).await.expect("renamed");
     let show = ["show", &own.id];
-    runs.run_cases(&[(Reason::StoreUnavailable, 7, "bob", &show, "internal error")]).await;
+    runs.run_cases(&[(Reason::Internal, 7, "bob", &show, "internal error")]).await;
 
-    runs.met.extend(UNREACHABLE_REASONS.map(|(reason, _)| reason));
+    runs.met.extend(OTHER_REASONS.map(|(reason, _)| reason));
     let all = (0..).map_while(|number| ErrorReason::try_from(number).ok());
     assert_eq!(runs.met, all.collect());
 }

@@ -133,7 +133,7 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
     let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
     let first = watch(&alice).await.expect("one");
     let _second = watch(&alice).await.expect("two");
-    let too_many = (Code::ResourceExhausted, "OVERLOADED".to_owned());
+    let too_many = (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned());
     let too_many_in_all = (Code::Unavailable, "OVERLOADED".to_owned());
     assert_eq!(refusal(&watch(&alice).await.expect_err("three of hers")), too_many);
     let _third = watch(&bob).await.expect("one of his");

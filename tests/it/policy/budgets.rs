@@ -156,7 +156,7 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     while database.count("SELECT count(*) FROM approval_authority.stops WHERE NOT is_over").await
         > 0
     {}
-    assert_eq!(refused(keyed(5.0)).await, "STOPPED");
+    assert_eq!(refused(keyed(5.0)).await, "STOPPED_AFTER_USE");
     assert_eq!(database.count(USES).await, 1);
 }
 

@@ -115,7 +115,7 @@ impl Scene {
 
     async fn assert_refused_as_stale(&self, shown: &Approval) {
         let status = approve_as_shown(&self.bob, shown).await.expect_err("stale");
-        assert_eq!(refusal(&status).1, "HASH_MISMATCH");
+        assert_eq!(refusal(&status).1, "APPROVAL_STALE");
     }
 }
 

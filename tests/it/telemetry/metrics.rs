@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_client::proto::RequireApprovalRequest;
+use approval_client::proto::{Decision, RequireApprovalRequest};
 use tonic::Code;
 
 use super::{SERVICE, numbers, until_page};
@@ -171,10 +171,14 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     proxy.next(&[CommitAction::Lost]);
     backend.require("w2", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 0.0]);
-    // The executor needs a COMMIT to find out, too.
+    // A repeated verdict writes no event, so its commit leaves nothing to find.
+    let (held, alice) =
+        (id(&backend.require("w3", "delete_workspace").await), process.caller("alice").await);
+    alice.approve(&held).await;
     proxy.each(|| CommitAction::Lost);
-    let refused = backend.ask(request("w3", "delete_workspace")).await.expect_err("unknown");
+    let refused = alice.decide(&held, Decision::Approve).await.expect_err("unknown");
     assert_eq!(refused.code(), Code::Unavailable);
+    assert_eq!(numbers(admin).await["approval_authority_unknown_outcomes_total"], 1.0);
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 1.0]);
 }
 

@@ -6,3 +6,4 @@ mod late_answers;
 mod random_requests;
 mod reach_of_stops;
 pub mod stops;
+pub mod timeouts;

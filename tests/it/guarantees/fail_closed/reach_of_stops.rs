@@ -183,7 +183,7 @@ async fn stop_blocks_only_principals_that_its_name_can_match() {
     for name in ["sam", "corp:00u1", "sam (via chat)", "Kim <sam@acme.example>", "agent 7 of Sam"] {
         let stopped = stop(&alice, "", name).await.expect("stopped");
         let refused = resume(&sam, &stopped).await.expect_err(name);
-        assert_eq!(refusal(&refused), (Code::PermissionDenied, "SELF_APPROVAL".to_owned()));
+        assert_eq!(refusal(&refused), (Code::PermissionDenied, "OWN_STOP".to_owned()));
     }
 }
 
@@ -283,8 +283,8 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
     person.batch_execute(lock).await.expect("locked");
     let waits = stop(&alice, "", "").await.expect_err("it is locked");
-    assert_eq!(refusal(&waits), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-    assert!(waits.message().contains("another server may have locked"), "{waits:?}");
+    assert_eq!(refusal(&waits), (Code::Unavailable, "LOG_LOCKED".to_owned()));
+    assert!(waits.message().contains("another server has locked"), "{waits:?}");
     assert_eq!(stops(&alice).await, []);
     person.batch_execute("ROLLBACK").await.expect("free");
     while stops(&alice).await.is_empty() {

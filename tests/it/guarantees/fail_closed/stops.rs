@@ -54,6 +54,11 @@ pub async fn stops(caller: &Caller) -> Vec<proto::Stop> {
     listed.expect("a list").into_inner().stops
 }
 
+fn is_stopped_after_use<T: std::fmt::Debug>(answer: Result<T, Status>) {
+    let refused = answer.expect_err("stopped");
+    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED_AFTER_USE".to_owned()));
+}
+
 pub fn is_stopped<T: std::fmt::Debug>(answer: Result<T, Status>) {
     let refused = answer.expect_err("stopped");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
@@ -114,7 +119,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let stopped = stop(&alice, "", "").await.expect("stopped");
     // The very next call, on the other server.
     is_stopped(backend.ask(request("w1", "delete_workspace")).await);
-    is_stopped(backend.ask(attempt.clone()).await);
+    is_stopped_after_use(backend.ask(attempt.clone()).await);
     is_stopped(waiting.await.expect("no panic"));
     until_stopped(&backend).await;
     let revoked = until_state(&alice, &approved, ApprovalState::Revoked).await;
@@ -136,12 +141,12 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let asked = until_allowed(&backend, "w1").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "what has ended stays ended");
     // So does the attempt, also once nothing is left of the stop.
-    is_stopped(backend.ask(attempt.clone()).await);
+    is_stopped_after_use(backend.ask(attempt.clone()).await);
     let in_effect = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_over";
     while database.count(in_effect).await > 0 {
         crate::poll::pause().await;
     }
-    is_stopped(backend.ask(attempt.clone()).await);
+    is_stopped_after_use(backend.ask(attempt.clone()).await);
     let anew = RequireApprovalRequest { idempotency_key: "anew".to_owned(), ..attempt };
     assert_eq!(backend.ask(anew).await.expect("held").outcome(), Outcome::Pending);
     let twice = resume(&admin, &stopped).await.expect_err("it is lifted");
@@ -239,7 +244,7 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     // Nobody lifts a stop of themselves.
     let own = stop(&bob, "", "tokens:alice").await.expect("stopped");
     let refused = resume(&alice, &own).await.expect_err("her own");
-    assert_eq!(refusal(&refused), (Code::PermissionDenied, "SELF_APPROVAL".to_owned()));
+    assert_eq!(refusal(&refused), (Code::PermissionDenied, "OWN_STOP".to_owned()));
     resume(&bob, &own).await.expect("lifted");
     let mut hasty = alice.approvals.clone();
     let refused = hasty.stop(StopRequest::default()).await.expect_err("no reason");

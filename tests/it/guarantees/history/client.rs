@@ -278,7 +278,7 @@ pub fn seen(approval: Option<&proto::Approval>) -> Seen {
 /// The outcome of a failed call: refused if the service says so, else unknown.
 pub fn failure_answer(status: &Status) -> Answer {
     let (code, reason) = refusal(status);
-    if reason.is_empty() || status.message().contains("unknown") {
+    if reason.is_empty() || matches!(&*reason, "OUTCOME_UNKNOWN" | "LOG_LOCKED") {
         return Answer::Unknown;
     }
     assert_ne!(code, Code::Internal, "a fault of the server's: {status:?}");

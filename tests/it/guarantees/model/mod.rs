@@ -68,7 +68,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "require APPROVED",
     "require APPROVED again",
     "require DENIED",
-    "require HASH_MISMATCH",
+    "require OPERATION_MISMATCH",
     "require NOT_APPROVED",
     "require NOT_REQUIRED",
     "require PENDING",

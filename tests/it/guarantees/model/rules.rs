@@ -180,7 +180,7 @@ impl World {
                 named.filter(|it| self.approvals[*it].operation.requester == operation.requester);
             let own = own.ok_or_else(|| refused(Code::NotFound, "APPROVAL_NOT_FOUND", ""))?;
             if self.approvals[own].operation != *operation {
-                return Err(refused(Code::Aborted, "HASH_MISMATCH", ""));
+                return Err(refused(Code::Aborted, "OPERATION_MISMATCH", ""));
             }
             if self.approvals[own].state == ApprovalState::Denied {
                 let (outcome, about) = (Outcome::Denied, Some(self.about(own)));

@@ -15,10 +15,11 @@ use futures_util::FutureExt;
 use nix::sys::signal::Signal;
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::{
     database::{Database, cluster_dir, connect, deploy, installation, service_url},
+    guarantees::fail_closed::timeouts::{deletion, fails_by_deadline, verdict},
     harness::{id, outcome_and_state, refusal, request},
     notify::{Endpoint, programs::until_followed, receiver::Receiver},
     processes::{FrozenCluster, processes, signal},
@@ -129,10 +130,14 @@ async fn unknown_commits(page: SocketAddr) -> [f64; 3] {
     })
 }
 
-fn assert_unknown<T: std::fmt::Debug>(answer: Result<T, Status>) {
-    let refused = answer.expect_err("not durable, not done");
-    assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-    assert!(refused.message().contains("unknown"), "{refused:?}");
+/// Makes a call whose commit stays in doubt until its deadline. Returns the error's reason.
+fn call_in_doubt(
+    server: SocketAddr,
+    subject: &'static str,
+    call: (&'static str, serde_json::Value),
+) -> JoinHandle<String> {
+    let deadline = Duration::from_secs(8);
+    tokio::spawn(async move { fails_by_deadline(server, subject, call, deadline).await.0 })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -150,25 +155,19 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
 
     let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
-    let consume = tokio::spawn({
-        let backend = backend.clone();
-        async move { backend.ask(request("w1", "delete_workspace")).await }
-    });
+    let consume = call_in_doubt(server.address, "backend", deletion("w1"));
     let decide = DecideRequest {
         namespace: "acme".to_owned(),
         approval_id: pending.clone(),
         decision: Decision::Approve.into(),
         ..Default::default()
     };
-    let deciding = tokio::spawn({
-        let (mut approvals, decide) = (alice.approvals.clone(), decide.clone());
-        async move { approvals.decide(decide).await }
-    });
+    let deciding = call_in_doubt(server.address, "alice", verdict("acme", &pending));
     let (consumed, cancelled) = cancelling(&admin, consume).await;
-    assert_unknown(consumed);
+    assert_eq!(consumed, "OUTCOME_UNKNOWN");
     assert!(cancelled > 0, "a COMMIT was cancelled");
-    assert_unknown(cancelling(&admin, deciding).await.0);
-    assert_eq!(unknown_commits(page).await, [0.0, 0.0, 2.0], "nothing is found out");
+    assert_eq!(cancelling(&admin, deciding).await.0, "OUTCOME_UNKNOWN");
+    assert_eq!(numbers(page).await["approval_authority_unknown_outcomes_total"], 2.0);
     let state = format!(
         "SELECT count(*) FROM approval_authority.approvals
         WHERE id = '{approved}' AND state = 'CONSUMED'"
@@ -248,12 +247,11 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
     let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
     for attempt in ["the first", "a repeated"] {
-        let deny = tokio::spawn({
-            let (alice, held) = (alice.clone(), held.clone());
-            async move { alice.decide(&held, Decision::Deny).await }
-        });
-        let (denied, cancelled) = cancelling(&admin, deny).await;
-        assert_unknown(denied);
+        let (method, mut denial) = verdict("default", &held);
+        (denial["decision"], denial["reason"]) = ("DECISION_DENY".into(), "as discussed".into());
+        let deny = call_in_doubt(server.address, "alice", (method, denial));
+        let (reason, cancelled) = cancelling(&admin, deny).await;
+        assert_eq!(reason, "OUTCOME_UNKNOWN", "{attempt}");
         assert!(cancelled > 0, "{attempt} denial waits for the standby");
     }
     drop(frozen_standby);
@@ -278,14 +276,13 @@ async fn a_call_joins_only_what_survives_a_failover() {
 
     let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
-    for attempt in ["the call that requests", "the call that joins"] {
-        let ask = tokio::spawn({
-            let backend = backend.clone();
-            async move { backend.ask(request("w2", "delete_workspace")).await }
-        });
-        let (answer, cancelled) = cancelling(&admin, ask).await;
-        let refused = answer.expect_err("the standby does not have the request");
-        assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
+    for (attempt, reason) in [
+        ("the call that requests", "OUTCOME_UNKNOWN"),
+        ("the call that joins", "STORE_UNAVAILABLE"),
+    ] {
+        let ask = call_in_doubt(server.address, "backend", deletion("w2"));
+        let (refusal, cancelled) = cancelling(&admin, ask).await;
+        assert_eq!(refusal, reason, "{attempt}");
         assert!(cancelled > 0, "{attempt} waits for the standby");
     }
     drop(frozen_standby);
@@ -313,11 +310,8 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
 
     let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("postgres")).await;
-    let approve = tokio::spawn({
-        let (alice, held) = (alice.clone(), held.clone());
-        async move { alice.decide(&held, Decision::Approve).await }
-    });
-    assert_unknown(cancelling(&admin, approve).await.0);
+    let approve = call_in_doubt(server.address, "alice", verdict("default", &held));
+    assert_eq!(cancelling(&admin, approve).await.0, "OUTCOME_UNKNOWN");
     assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Approved);
     let confirms = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     until_positive(&admin, confirms).await;

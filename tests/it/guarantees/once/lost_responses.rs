@@ -87,6 +87,8 @@ async fn a_repeated_call_gets_the_response_that_a_killed_server_did_not_send() {
 async fn the_executor_finds_out_whether_a_commit_succeeded() {
     let scene = Scene::new().await;
     let backend = scene.behind.caller("backend").await;
+    // The server waits 9 s for the first response, and 100 ms before each further attempt.
+    let late = [&[CommitAction::AnswerHeld][..], &[CommitAction::AnswerLost; 15]].concat();
     let cases: [(&str, &[CommitAction]); 4] = [
         ("the answer is lost", &[CommitAction::AnswerLost]),
         (
@@ -94,7 +96,7 @@ async fn the_executor_finds_out_whether_a_commit_succeeded() {
             &[CommitAction::AnswerLost, CommitAction::AnswerLost],
         ),
         ("COMMIT is lost", &[CommitAction::Lost]),
-        ("the answer does not come", &[CommitAction::AnswerHeld]),
+        ("the commit is in doubt when the call times out", &late),
     ];
     let mut disrupted = 0;
     for (case, fates) in cases {
@@ -135,8 +137,7 @@ async fn a_repeated_response_is_not_sent_without_a_confirmed_commit() {
     for fate in [CommitAction::Lost, CommitAction::AnswerLost] {
         scene.proxy.next(&[fate]);
         let refused = backend.ask(attempt("w1")).await.expect_err("not confirmed");
-        assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-        assert!(refused.message().contains("unknown"), "{refused:?}");
+        assert_eq!(refusal(&refused), (Code::Unavailable, "OUTCOME_UNKNOWN".to_owned()));
     }
     assert_let_through(&backend.ask(attempt("w1")).await.expect("again"), &approved, true);
 }

@@ -1,5 +1,6 @@
 //! Once: one approval lets one operation through, whatever crashes, races or is retried.
 
+mod identical_calls;
 mod lost_responses;
 mod pauses;
 mod races;

@@ -56,7 +56,7 @@ async fn an_agent_that_pauses_asks_once_and_executes_once() {
         assert_eq!((again.state(), &again.id), (ApprovalState::Approved, &asked.id));
     }
     let other = resume_with(&backend, "w2", &asked.id).await;
-    assert_eq!(other, refused(Code::Aborted, "HASH_MISMATCH"));
+    assert_eq!(other, refused(Code::Aborted, "OPERATION_MISMATCH"));
     let stranger = server.caller("backend-2").await;
     let theirs = resume_with(&stranger, "w1", &asked.id).await;
     assert_eq!(theirs, refused(Code::NotFound, "APPROVAL_NOT_FOUND"));
@@ -108,7 +108,7 @@ async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() 
     assert_eq!(resume_with(&backend, "w1", &used).await, ended, "its response may have been lost");
     assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Pending));
     let other = resume_with(&backend, "w3", &open).await;
-    assert_eq!(other, refused(Code::Aborted, "HASH_MISMATCH"));
+    assert_eq!(other, refused(Code::Aborted, "OPERATION_MISMATCH"));
     alice.approve(&open).await;
     assert_eq!(resume_with(&backend, "w2", &open).await, Ok(Outcome::Approved));
     assert_eq!(resume_with(&backend, "w2", &open).await, ended);

@@ -1,11 +1,14 @@
 //! Refunds that are exempt up to a budget, with keys, named approvals, a stop and a sliding window.
 //! The model checker tries every short sequence of steps, and a fuzz test long ones.
 
+use std::sync::LazyLock;
+
 use approval_api::digest::Context;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::*;
 use crate::approval::{
+    batch::Answer,
     budget::{Amount, Budget, Charge},
     gate::Allowance,
 };
@@ -190,7 +193,96 @@ fn no_path_allows_more_than_the_budget() {
     explored.assert_properties();
 }
 
+/// Calls for one refund, in all the forms that can share a batch.
+static IDENTICAL_CALLS: LazyLock<Vec<Require>> = LazyLock::new(|| {
+    let call = |key, consumes| refund(2, key, consumes);
+    let mut without_budget = call(Some("k"), Consumes::Any);
+    without_budget.terms.charges.clear();
+    vec![
+        call(None, Consumes::Any),
+        call(Some("k"), Consumes::Any),
+        call(None, Consumes::Nothing),
+        call(Some("k"), Consumes::Only(Uuid::from_u128(1))),
+        Require { reason: Text::parse("again").unwrap(), ..call(None, Consumes::Any) },
+        without_budget,
+    ]
+});
+
+/// Whether one batch gives the same answers, log and state as a batch for each call. The other
+/// properties then hold for batches, too.
+fn is_serial(world: &World, calls: &[&Require]) -> bool {
+    let permissions = |answers: Vec<Answer>| {
+        answers.into_iter().map(|answer| match answer {
+            Answer::Gate(permission) => permission,
+            Answer::Command(_) | Answer::NeedsCounts => unreachable!("a call's answer"),
+        })
+    };
+    let inputs: Vec<Input<'_>> = calls.iter().map(|call| Input::Require(call)).collect();
+    let (mut batched, mut serial) = (world.clone(), world.clone());
+    let (answers, log) = batched.commit(&inputs);
+    let (mut serial_answers, mut serial_log) = (Vec::new(), Vec::new());
+    for (input, id) in inputs.into_iter().zip(world.next_id()..) {
+        let (answers, log) = serial.commit_with_ids(&[input], id);
+        serial_answers.extend(answers);
+        serial_log.extend(log);
+    }
+    permissions(answers).eq(permissions(serial_answers)) && log == serial_log && batched == serial
+}
+
+/// The states of [`Refunds`], each with every batch of two identical calls.
+struct IdenticalCalls;
+
+impl Model for IdenticalCalls {
+    type State = RefundState;
+    type Action = RefundStep;
+
+    fn init_states(&self) -> Vec<RefundState> {
+        Refunds.init_states()
+    }
+
+    fn actions(&self, state: &RefundState, all: &mut Vec<RefundStep>) {
+        Refunds.actions(state, all);
+    }
+
+    fn next_state(&self, before: &RefundState, step: RefundStep) -> Option<RefundState> {
+        Refunds.next_state(before, step)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::<Self>::always("a batch equals its calls in order", |_, state| {
+                let calls = || IDENTICAL_CALLS.iter();
+                calls().all(|first| calls().all(|second| is_serial(&state.world, &[first, second])))
+            }),
+            Property::<Self>::sometimes("the calls find an unused approval", |_, state| {
+                state.world.approvals.iter().any(|approval| {
+                    approval.state() == State::Approved
+                        && approval.request.operation == IDENTICAL_CALLS[0].operation
+                })
+            }),
+        ]
+    }
+}
+
+#[test]
+fn identical_calls_in_one_batch_act_as_if_one_after_another() {
+    let checker = IdenticalCalls.checker().finish_when(HasDiscoveries::AnyFailures);
+    let explored = checker.target_max_depth(6).spawn_bfs().join();
+    println!("{} states", explored.unique_state_count());
+    explored.assert_properties();
+}
+
 proptest! {
+    #[test]
+    fn long_batches_of_identical_calls_act_as_if_one_after_another(
+        history in vec(select(steps()), 0..30),
+        calls in vec(0..IDENTICAL_CALLS.len(), 3..12),
+    ) {
+        let state = history.into_iter().fold(RefundState::new(), RefundState::after);
+        let calls: Vec<&Require> = calls.into_iter().map(|index| &IDENTICAL_CALLS[index]).collect();
+        prop_assert!(is_serial(&state.world, &calls));
+    }
+
     #[test]
     fn no_long_order_of_calls_allows_more_than_the_budget(order in vec(select(steps()), 0..150)) {
         prop_assert_eq!(order.into_iter().fold(RefundState::new(), RefundState::after).violation, None);

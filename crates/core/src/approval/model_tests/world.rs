@@ -53,6 +53,19 @@ impl World {
 
     /// Decides and stores a batch. Returns the answers, and the new entries of the log.
     pub(super) fn commit(&mut self, inputs: &[Input<'_>]) -> (Vec<Answer>, Vec<Entry>) {
+        self.commit_with_ids(inputs, self.next_id())
+    }
+
+    pub(super) fn next_id(&self) -> u128 {
+        self.approvals.iter().map(|approval| approval.id().as_u128()).max().unwrap_or(0) + 1
+    }
+
+    /// Like [`World::commit`]. The inputs get consecutive ids for what they may create.
+    pub(super) fn commit_with_ids(
+        &mut self,
+        inputs: &[Input<'_>],
+        first_id: u128,
+    ) -> (Vec<Answer>, Vec<Entry>) {
         let people = &People::default();
         let key = |index: &usize| self.approvals[*index].key();
         let paths = inputs.iter().map(|input| match input {
@@ -60,8 +73,7 @@ impl World {
             Input::Require(_) | Input::Command(..) => Vec::new(),
         });
         let paths: Vec<Vec<WorkspaceId>> = paths.collect();
-        let last_id = self.approvals.iter().map(|approval| approval.id().as_u128()).max();
-        let ids = (last_id.unwrap_or(0) + 1..).map(Uuid::from_u128);
+        let ids = (first_id..).map(Uuid::from_u128);
         let steps = inputs.iter().zip(&paths).zip(ids).map(|((input, path), new_id)| match input {
             Input::Require(call) => {
                 Step::Require { call, inputs: Box::new(self.inputs(call)), people, new_id }

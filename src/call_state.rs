@@ -1,0 +1,74 @@
+//! How far a call has got when it times out, so that its error says truthfully what has changed.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use approval_core::error::Error;
+use tokio::time::Instant;
+
+/// How long a commit may stay in doubt before its outcome is reported as unknown. This outlasts a
+/// failover with Patroni's default settings after a machine has died.
+pub const IN_DOUBT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Shared by a call's deadline and the task that commits for it. One lock orders the two, so a call
+/// either times out without a commit, or is known to have one in progress.
+#[derive(Clone, Debug, Default)]
+pub struct CallState(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// When the latest commit began. It stays set after the commit, until the call has its result.
+    commit_start: Option<Instant>,
+    /// Whether an earlier step has created or joined a request.
+    has_request: bool,
+    is_timed_out: bool,
+}
+
+impl State {
+    fn timeout_error(&self) -> Error {
+        if self.has_request { Error::TimedOutAfterRequest } else { Error::TimedOut }
+    }
+}
+
+impl CallState {
+    /// Fails with the call's timeout error if it has timed out.
+    pub fn begin_commit(&self) -> Result<(), Error> {
+        let mut state = self.lock();
+        if state.is_timed_out {
+            return Err(state.timeout_error());
+        }
+        state.commit_start = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Records that the commit is known to have had no effect.
+    pub fn roll_back(&self) {
+        self.lock().commit_start = None;
+    }
+
+    /// Records that a step has left the call with a pending request. Further steps may follow.
+    pub fn hold(&self) {
+        let mut state = self.lock();
+        (state.commit_start, state.has_request) = (None, true);
+    }
+
+    /// Refuses all further commits. Returns the start of the commit in progress, or else the
+    /// call's timeout error.
+    pub fn time_out(&self) -> Result<Instant, Error> {
+        let mut state = self.lock();
+        state.is_timed_out = true;
+        state.commit_start.ok_or_else(|| state.timeout_error())
+    }
+
+    /// The call's error, if it has timed out with no commit in progress.
+    pub fn timeout_error(&self) -> Option<Error> {
+        let state = self.lock();
+        (state.is_timed_out && state.commit_start.is_none()).then(|| state.timeout_error())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
