@@ -21,8 +21,8 @@
 //! | [`store`] | all SQL |
 //! | [`config`] | the configuration file |
 //! | [`auth`] | tokens, certificates and JWTs: who is calling, and what they may do |
-//! | [`call_state`] | whether a call that times out has a commit in progress |
 //! | [`telemetry`] | metrics, traces and outages |
+//! | [`call_state`] | whether a call that times out has a commit in progress |
 //! | [`restart`], [`pem`] | restarts background tasks that panic; reads certificates |
 //!
 //! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
