@@ -41,6 +41,9 @@ const ROUNDS: usize = 5;
 /// Callers on one connection: fewer than may ask for health there at once.
 const CALLERS_PER_CONNECTION: usize = 12;
 
+/// The size of a typical JSON request.
+const BODY_BYTES: usize = 1024;
+
 const UPLOAD_MIB: usize = 1024;
 
 /// The headers that a browser sends, and Envoy adds.
@@ -93,7 +96,7 @@ async fn main() {
         let mut p50 = Vec::new();
         for (what, filter) in [("envoy", false), ("envoy with the filter", true)] {
             let (_envoy, address) = envoy(&bench, backend, filter).await;
-            let figures = through(what, &address, callers).await;
+            let figures = through(what, &address, callers, false).await;
             println!("{}", figures.line());
             p50.push(figures.p50.as_secs_f64() * 1_000.0);
         }
@@ -245,11 +248,15 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool) -> (Child, String) {
     (child, format!("127.0.0.1:{port}"))
 }
 
-async fn through(what: &str, address: &str, count: usize) -> Figures {
+async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Figures {
     let client = reqwest::Client::new();
-    let url = format!("http://{address}/workspaces/w1/files?page=2");
+    let path = if has_body { "uploads/a" } else { "workspaces/w1/files?page=2" };
+    let url = format!("http://{address}/{path}");
     measure(what, vec![client; count], usize::MAX, move |client, _| {
-        let request = client.get(&url);
+        let request = match has_body {
+            true => client.put(&url).body(vec![b'x'; BODY_BYTES]),
+            false => client.get(&url),
+        };
         async move {
             let answer = request.send().await.expect("an answer");
             assert_eq!(answer.text().await.expect("a body"), "done");
@@ -259,9 +266,9 @@ async fn through(what: &str, address: &str, count: usize) -> Figures {
 }
 
 /// `approval-authority proxy`, with its token in a file as in a deployment.
-async fn builtin(bench: &Bench, backend: u16, token: &Path) -> (Child, String) {
+async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) -> (Child, String) {
     let mut command = Command::new(CURRENT_BINARY);
-    command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]);
+    command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]).args(options);
     command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
     command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);
     let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a proxy");
@@ -275,24 +282,32 @@ async fn beside_envoy(bench: &Bench) {
     let (backend, token) = (backend().await, tempfile::NamedTempFile::new().expect("a file"));
     std::fs::write(&token, "backend-token-for-benches").expect("written");
     // New processes for each row, because a peak never falls.
-    let start =
-        async || [builtin(bench, backend, token.path()).await, envoy(bench, backend, true).await];
-    for callers in CALLERS {
-        let (proxies, mut turns) = (start().await, Vec::new());
+    let start = async |options: &[&str]| {
+        [builtin(bench, backend, token.path(), options).await, envoy(bench, backend, true).await]
+    };
+    let reuse = ["--backend-reads-bodies"];
+    let kinds = [
+        ("no body", false, &[][..], ", target 0.6"),
+        ("1 KiB body", true, &[], ""),
+        ("1 KiB body, --backend-reads-bodies", true, &reuse, ""),
+    ];
+    let rows = kinds.into_iter().flat_map(|kind| CALLERS.map(|callers| (kind, callers)));
+    for ((kind, has_body, options, target), callers) in rows {
+        let (proxies, mut turns) = (start(options).await, Vec::new());
         for _ in 0..ROUNDS {
             let mut micros = [0.0; 2];
             for (micros, (child, address)) in micros.iter_mut().zip(&proxies) {
-                let (figures, cpu) = with_cpu(child, through("", address, callers)).await;
+                let (figures, cpu) = with_cpu(child, through("", address, callers, has_body)).await;
                 *micros = cpu.as_secs_f64() * 1e6 / figures.calls as f64;
             }
             turns.push(micros);
         }
         turns.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
-        let what = format!("{callers} callers");
-        print_ratio(&what, "µs of processor time a request", turns[ROUNDS / 2], ", target 0.7");
+        let what = format!("{kind}, {callers} callers");
+        print_ratio(&what, "µs of processor time a request", turns[ROUNDS / 2], target);
         print_peaks(&what, &proxies);
     }
-    let (proxies, mut seconds) = (start().await, [0.0; 2]);
+    let (proxies, mut seconds) = (start(&[]).await, [0.0; 2]);
     for (seconds, (child, address)) in seconds.iter_mut().zip(&proxies) {
         *seconds = with_cpu(child, upload(address)).await.1.as_secs_f64();
     }

@@ -134,7 +134,8 @@ impl Server {
         let service = forward_auth::before(service, auth_layer, checks);
 
         // These stop first. Once `draining` is cancelled, they finish the work in progress.
-        let listener = Listener::new(listener, self.tls, self.limits);
+        let listener =
+            Listener::new(listener, self.tls, self.limits.connections, self.limits.write_timeout);
         let calls = grpc_server::serve(
             listener,
             &call_limits,

@@ -35,14 +35,14 @@ pub(super) async fn send(
     authority: &Authority,
     channel: Channel,
     mut request: Request<CheckRequest>,
-) -> Result<tonic::Response<Decision>, Status> {
+) -> Result<tonic::Response<CheckResponse>, Status> {
     // The policy chooses the namespace. A proxy in front of several authorities routes by this.
     if !authority.namespace.is_empty() {
         let namespace = authority.namespace.parse();
         let namespace = namespace.map_err(|_| Status::invalid_argument("invalid --namespace"))?;
         request.metadata_mut().insert(NAMESPACE_KEY, namespace);
     }
-    Ok(AuthorizationClient::new(channel).check(request).await?.map(Decision::from))
+    AuthorizationClient::new(channel).check(request).await
 }
 
 impl From<CheckResponse> for Decision {

@@ -4,17 +4,18 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::{names::Namespace, proto::Outcome};
 use approval_core::{
-    approval::{Operation, State},
+    approval::{Operation, State, gate::Consumes},
     error::Error,
     policy::routes::Wait,
 };
 
 use super::{
     AuthorizationService,
+    flags::Flag,
     observe::{CountOnDrop, gate_outcome},
     other_headers::other_headers,
     response::{self, Hints, Pass, Rejection},
-    wait,
+    wait::{self, Waiting},
 };
 use crate::{
     auth::Caller, background::traffic::CheckedRequest, rpc::require::ParsedRequire,
@@ -24,7 +25,7 @@ use crate::{
 /// A request that needs the gate's permission.
 pub(super) struct Ask {
     pub(super) call: ParsedRequire,
-    pub(super) wait: Wait,
+    pub(super) waiting: Waiting,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
     pub(super) idempotent: bool,
     /// Whether the key is the proxy's id of the request, and not the sender's.
@@ -37,20 +38,29 @@ impl AuthorizationService {
     /// Also sets the outcome of `counted`, or clears it if another check counts the request.
     pub(super) async fn ask(
         &self,
-        Ask { call, wait, idempotent, has_proxy_key, unnamed }: Ask,
+        Ask { call, waiting, idempotent, has_proxy_key, unnamed }: Ask,
         caller: Caller,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
         counted: &mut Option<CheckedRequest>,
     ) -> Result<Pass, Rejection> {
-        let request = counted.take_if(|_| wait != Wait::default());
-        let mut waiting = CountOnDrop { traffic: &self.approvals.traffic, request };
-        let answer =
-            self.waiters.ask(&self.approvals, wait, deadline, slot, caller.clone(), call.clone());
+        let request = counted.take_if(|_| waiting.wait != Wait::default());
+        let mut dropped = CountOnDrop { traffic: &self.approvals.traffic, request };
+        let answer = self.waiters.ask(
+            &self.approvals,
+            waiting,
+            deadline,
+            slot,
+            caller.clone(),
+            call.clone(),
+        );
         let answer = answer.await;
         let may_replay = idempotent || has_proxy_key;
-        let request = waiting.request.take().or(counted.take());
-        let outcome = gate_outcome(&answer, call.consumes, may_replay);
+        let request = dropped.request.take().or(counted.take());
+        // Separate checks name the approval on their own, and count as one.
+        let asked = if waiting.is_separate { Consumes::Any } else { call.consumes };
+        let continues = answer.as_ref().is_ok_and(|one| waiting.continues(call.consumes, one));
+        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !continues);
         *counted = request.zip(outcome).map(|(mut request, (outcome, rule))| {
             request.set_outcome(outcome, rule);
             request
@@ -62,6 +72,10 @@ impl AuthorizationService {
                 return Err(Rejection::ready(&answer));
             }
             Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
+            Ok(answer) if waiting.is_next(call.consumes, &answer) => {
+                let pending = response::of(&answer, Hints::default());
+                return pending.map_err(|pending| pending.with(Flag::MayWait));
+            }
             Ok(answer) => {
                 let hints = match answer.outcome() {
                     Outcome::Pending => Hints {
@@ -70,7 +84,9 @@ impl AuthorizationService {
                     },
                     _ => Hints::default(),
                 };
-                return response::of(&answer, hints);
+                let is_shared = idempotent && !has_proxy_key && call.key.is_some();
+                return response::of(&answer, hints)
+                    .map(|pass| Pass { is_exclusive: !is_shared, ..pass });
             }
             // The proxy checks one request twice, so the backend has not received it yet.
             Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
@@ -80,7 +96,7 @@ impl AuthorizationService {
                 let_through("an earlier")
             }
             Err(Error::IdempotencyKeyReused) => let_through("a different"),
-            Err(Error::NotApproved(state)) if call.consumes.named().is_none() => {
+            Err(Error::NotApproved(state)) if asked.named().is_none() => {
                 return Err(wait::ended(state));
             }
             Err(Error::NotApproved(State::Consumed)) => {

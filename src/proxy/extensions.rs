@@ -30,6 +30,7 @@ const REQUEST_ID: &str = "request_id";
 const APPROVAL_ID: &str = "approval_id";
 const CONSUME: &str = "consume";
 const WAIT: &str = "wait";
+const SEPARATE_WAIT: &str = "separate_wait";
 
 /// The transport of a single MCP message, without HTTP around it.
 const MCP_STDIO: &str = "mcp-stdio";
@@ -57,6 +58,8 @@ pub(crate) struct Extensions {
     pub(crate) consumes: Consumes,
     /// How long a pending check waits for a decision.
     pub(crate) wait: Duration,
+    /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
+    pub(crate) separate_wait: bool,
 }
 
 impl Extensions {
@@ -106,6 +109,9 @@ impl Extensions {
                 let may_consume = flag.parse().map_err(|_| "must be true or false")?;
                 self.consumes = Consumes::new(self.consumes.named(), may_consume);
             }
+            (SEPARATE_WAIT, flag) => {
+                self.separate_wait = flag.parse().map_err(|_| "must be true or false")?;
+            }
             (WAIT, text) => {
                 let wait = Duration::try_from(duration::parse(text)?).ok();
                 self.wait =
@@ -128,6 +134,7 @@ impl Extensions {
             request_id,
             consumes,
             wait,
+            separate_wait,
         } = self;
         let entries = [
             (BACKEND, backend.clone()),
@@ -140,6 +147,7 @@ impl Extensions {
             (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
             (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
             (WAIT, (!wait.is_zero()).then(|| format!("{}ms", wait.as_millis()))),
+            (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
         ];
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
@@ -204,6 +212,7 @@ mod tests {
                 request_id: Some("r1".to_owned()),
                 consumes,
                 wait: Duration::from_millis(44_500),
+                separate_wait: true,
             };
             assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
         }

@@ -34,7 +34,7 @@ use self::{
     observe::Observed,
     response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
     user::user,
-    wait::Waiters,
+    wait::{Waiters, Waiting},
 };
 use crate::{
     auth::Caller,
@@ -56,6 +56,7 @@ use crate::{
 
 mod ask;
 pub(crate) mod extensions;
+pub(crate) mod flags;
 pub(crate) mod forward_auth;
 mod observe;
 mod other_headers;
@@ -269,7 +270,7 @@ impl AuthorizationService {
                     counted.set_outcome(Counted::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {
-                    Step::Respond(Ok(Pass { approval: None, may_upgrade }))
+                    Step::Respond(Ok(Pass { may_upgrade, ..Pass::default() }))
                 }
             }
             Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
@@ -292,7 +293,14 @@ impl AuthorizationService {
                         // A key could replay an approval, and so let the request pass.
                         let key = call.key.take().filter(|_| consumes.may_consume());
                         let call = ParsedRequire { key, consumes, ..call };
-                        Step::Ask(Box::new(Ask { call, wait, idempotent, has_proxy_key, unnamed }))
+                        let waiting = Waiting { wait, is_separate: extensions.separate_wait };
+                        Step::Ask(Box::new(Ask {
+                            call,
+                            waiting,
+                            idempotent,
+                            has_proxy_key,
+                            unnamed,
+                        }))
                     }
                     Err(refused) => {
                         counted.set_outcome(Counted::Refused, Some(refused.rule()));

@@ -93,7 +93,7 @@ impl AuthorizationService {
         caller.check_again()?;
         Ok(match is_stopped {
             true => Err(Rejection::stopped()),
-            false => Ok(Pass { approval: None, may_upgrade }),
+            false => Ok(Pass { may_upgrade, ..Pass::default() }),
         })
     }
 

@@ -13,7 +13,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::response::{Rejection, RejectionKind};
+use super::response::{self, Rejection, RejectionKind};
 use crate::{
     auth::Caller,
     rpc::{ApprovalService, require::ParsedRequire},
@@ -23,6 +23,32 @@ use crate::{
 
 /// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
 const CALLS_PER_WAITER: usize = 10;
+
+/// How a check treats the `wait` of its route.
+#[derive(Clone, Copy)]
+pub(super) struct Waiting {
+    pub(super) wait: Wait,
+    /// The proxy makes three checks: one finds the request pending, one waits without consuming,
+    /// and one consumes. So it can cancel a wait without losing an approval.
+    pub(super) is_separate: bool,
+}
+
+impl Waiting {
+    /// Whether the proxy should follow this answer with a check that waits.
+    pub(super) fn is_next(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
+        let has_wait = self.is_separate && self.wait != Wait::default();
+        has_wait && consumes == Consumes::Any && can_be_approved(answer)
+    }
+
+    /// Whether another check follows this answer, and counts the request instead.
+    pub(super) fn continues(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
+        self.is_next(consumes, answer) || !consumes.may_consume() && response::would_pass(answer)
+    }
+}
+
+fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
+    answer.outcome() == Outcome::Pending && answer.obstacle.is_empty()
+}
 
 /// The slots for waiting checks on this server.
 pub(super) struct Waiters(Semaphore);
@@ -58,22 +84,28 @@ impl Waiters {
     pub(super) async fn ask(
         &self,
         approvals: &Arc<ApprovalService>,
-        wait: Wait,
+        Waiting { wait, is_separate }: Waiting,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
         caller: Caller,
         call: ParsedRequire,
     ) -> Result<RequireApprovalResponse, Error> {
         let wait = wait.within(deadline);
+        if is_separate
+            && matches!(call.consumes, Consumes::NotYet(_))
+            && let Some(_waiter) = self.enter()
+        {
+            return approvals.run_gate(None, slot, caller, ParsedRequire { wait, ..call }).await;
+        }
         // A caller that uses `consume`, `approval_id` or `wait` does its own waiting.
-        if wait.is_zero() || call.consumes != Consumes::Any || !call.wait.is_zero() {
+        if is_separate || wait.is_zero() || call.consumes != Consumes::Any || !call.wait.is_zero() {
             return approvals.run_gate(deadline, slot, caller, call).await;
         }
         let until = Instant::now() + wait;
         let answer = approvals.run_gate(deadline, slot, caller.clone(), call.clone()).await?;
         let wait = until.saturating_duration_since(Instant::now());
-        let can_be_approved = answer.outcome() == Outcome::Pending && answer.obstacle.is_empty();
-        let pending = answer.approval.as_ref().filter(|_| can_be_approved && !wait.is_zero());
+        let pending =
+            answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
         let Some(pending) = pending else { return Ok(answer) };
         let id = pending.id.parse().map_err(Error::internal)?;
         let Some(_waiter) = self.enter() else { return Ok(answer) };

@@ -59,10 +59,14 @@ impl Readiness {
     }
 }
 
-/// Serves requests until it is dropped.
-pub async fn serve(listener: TcpListener, readiness: Readiness) {
+/// Serves requests until it is dropped. `page` formats the metrics.
+pub async fn serve(
+    listener: TcpListener,
+    readiness: Readiness,
+    page: fn() -> prometheus::Result<String>,
+) {
     let app = Router::new()
-        .route("/metrics", get(metrics))
+        .route("/metrics", get(move || async move { metrics(page()) }))
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(readyz))
         .with_state(readiness);
@@ -77,8 +81,8 @@ async fn readyz(State(readiness): State<Readiness>) -> (StatusCode, &'static str
     }
 }
 
-async fn metrics() -> Response {
-    match METRICS.page() {
+fn metrics(page: prometheus::Result<String>) -> Response {
+    match page {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(why) => {

@@ -23,10 +23,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::{either::Either, sync::WaitForCancellationFutureOwned};
 use tonic::codegen::Bytes;
 
-use super::{
-    connections::{ConnectionHandle, ConnectionSlot, Connections},
-    limits::Limits,
-};
+use super::connections::{ConnectionHandle, ConnectionSlot, Connections};
 use crate::auth::mtls::Certificate;
 
 /// The maximum time for the TLS handshake and the first bytes of HTTP. After that, an idle
@@ -57,15 +54,14 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(socket: TcpListener, tls: Option<Tls>, limits: Limits) -> Self {
-        let connections = Connections::new(limits.connections);
-        Self {
-            socket,
-            tls,
-            connections,
-            write_timeout: limits.write_timeout,
-            handshakes: JoinSet::new(),
-        }
+    pub(crate) fn new(
+        socket: TcpListener,
+        tls: Option<Tls>,
+        max_connections: usize,
+        write_timeout: Duration,
+    ) -> Self {
+        let connections = Connections::new(max_connections);
+        Self { socket, tls, connections, write_timeout, handshakes: JoinSet::new() }
     }
 
     /// The next connection that speaks HTTP.
@@ -273,7 +269,9 @@ impl AsyncWrite for ClientConnection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.coalesce(cx));
+        if self.is_http2 {
+            ready!(self.coalesce(cx));
+        }
         self.send(cx, |stream, cx| stream.poll_write(cx, buf))
     }
 

@@ -98,7 +98,7 @@ impl Checker {
         };
         let send = |channel, request| async move {
             let response = check_call::send(&self.authority, channel, request).await?;
-            read(response.into_inner()).map(tonic::Response::new)
+            read(response.into_inner().into()).map(tonic::Response::new)
         };
         match self.authority.gate.call_service(wait, request, send).await {
             Ok(checked) => checked,

@@ -1,7 +1,7 @@
 //! A request body: the buffered prefix, which the authority sees, and the rest, which is streamed.
 
 use std::{
-    mem,
+    io, mem,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
@@ -11,7 +11,10 @@ use http::StatusCode;
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use tokio::time::timeout;
+use tokio::{
+    sync::Semaphore,
+    time::{Sleep, sleep, timeout},
+};
 use tonic::codegen::Bytes;
 
 use super::rejection::Rejection;
@@ -19,48 +22,92 @@ use super::rejection::Rejection;
 /// The maximum number of bytes of a body that a check contains.
 const MAX_CHECKED_BYTES: usize = 256 * 1024;
 
-/// How long a client may take to send them.
+/// How long a client may take to send them, and how long it may pause after them.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the rest of a rejected upload is read.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Each request may buffer this much, so that large bodies cannot lock out ordinary ones.
+const UNSHARED_BYTES: usize = 16 * 1024;
+
+/// The bytes that all requests together may buffer beyond that.
+static SHARED_BYTES: Semaphore = Semaphore::const_new(64 * 1024 * 1024);
+
+/// Bytes that count against [`SHARED_BYTES`] until they are dropped.
+#[derive(Default)]
+struct Buffer(Vec<u8>);
+
+impl Buffer {
+    fn extend(&mut self, data: &[u8]) -> Result<(), Rejection> {
+        let more = shared_part(self.0.len() + data.len()) - shared_part(self.0.len());
+        let permit = more.try_into().ok().and_then(|more| SHARED_BYTES.try_acquire_many(more).ok());
+        permit.ok_or_else(|| Rejection::unavailable("too many large uploads are open"))?.forget();
+        self.0.extend_from_slice(data);
+        Ok(())
+    }
+}
+
+fn shared_part(length: usize) -> usize {
+    length.saturating_sub(UNSHARED_BYTES)
+}
+
+impl AsRef<[u8]> for Buffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        SHARED_BYTES.add_permits(shared_part(self.0.len()));
+    }
+}
 
 /// It never has trailers, because the authority has not seen them.
 pub(super) struct RequestBody {
     buffered: Bytes,
     /// `None`: `buffered` is the complete body, of at most [`MAX_CHECKED_BYTES`].
     rest: Option<Incoming>,
+    /// The deadline for a client that has paused its upload.
+    stalled: Option<Pin<Box<Sleep>>>,
 }
 
 impl RequestBody {
     /// Reads to the end, or until it is certain that the body is too long for a check.
     pub(super) async fn read(mut body: Incoming) -> Result<Self, Rejection> {
         if body.is_end_stream() {
-            return Ok(Self { buffered: Bytes::new(), rest: None });
+            return Ok(Self { buffered: Bytes::new(), rest: None, stalled: None });
         }
         let read = async move {
-            let mut buffered = Vec::new();
-            while buffered.len() <= MAX_CHECKED_BYTES {
-                let Some(frame) = body.frame().await else {
-                    return Ok(Self { buffered: buffered.into(), rest: None });
-                };
-                if let Some(data) = frame?.data_ref() {
-                    buffered.extend_from_slice(data);
+            let mut buffer = Buffer::default();
+            while buffer.0.len() <= MAX_CHECKED_BYTES {
+                let Some(frame) = body.frame().await else { return Ok((buffer, None)) };
+                let frame = frame.map_err(|_| {
+                    let why = "the body is malformed or ends early";
+                    Rejection::invalid(StatusCode::BAD_REQUEST, why)
+                })?;
+                if let Some(Err(full)) = frame.data_ref().map(|data| buffer.extend(data)) {
+                    discard(body);
+                    return Err(full);
                 }
             }
-            Ok::<_, hyper::Error>(Self { buffered: buffered.into(), rest: Some(body) })
+            Ok((buffer, Some(body)))
         };
-        let (status, reason) = match timeout(READ_TIMEOUT, read).await {
-            Ok(Ok(body)) => return Ok(body),
-            Ok(Err(_)) => (StatusCode::BAD_REQUEST, "the body is malformed or ends early"),
-            Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
-        };
-        Err(Rejection::invalid(status, reason))
+        let (buffer, rest) = timeout(READ_TIMEOUT, read).await.map_err(|_| {
+            Rejection::invalid(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")
+        })??;
+        Ok(Self { buffered: Bytes::from_owner(buffer), rest, stalled: None })
     }
 
-    /// The length in bytes, if the authority sees the complete body.
+    /// Whether the authority sees the complete body.
+    pub(super) fn is_complete(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// The length in bytes, if the body is complete.
     pub(super) fn complete_length(&self) -> Option<usize> {
-        self.rest.is_none().then_some(self.buffered.len())
+        self.is_complete().then_some(self.buffered.len())
     }
 
     /// The bytes for the check, without a copy.
@@ -68,34 +115,76 @@ impl RequestBody {
         self.buffered.slice(..self.buffered.len().min(MAX_CHECKED_BYTES))
     }
 
-    /// Reads the rest in the background. Closing a socket with unread data resets the connection,
-    /// and a client that is still sending would never see its rejection.
     pub(super) fn discard(self) {
-        if let Some(mut rest) = self.rest {
-            let discard = async move { while let Some(Ok(_)) = rest.frame().await {} };
-            tokio::spawn(timeout(DISCARD_TIMEOUT, discard));
+        if let Some(rest) = self.rest {
+            discard(rest);
         }
     }
 }
 
+/// Reads a body in the background. Closing a socket with unread data resets the connection, and a
+/// client that is still sending would never see its rejection.
+pub(super) fn discard(mut body: Incoming) {
+    let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
+    tokio::spawn(timeout(DISCARD_TIMEOUT, discard));
+}
+
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         if !self.buffered.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.buffered)))));
         }
         let Some(rest) = &mut self.rest else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(rest).poll_frame(cx));
+        let Poll::Ready(frame) = Pin::new(rest).poll_frame(cx) else {
+            let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(READ_TIMEOUT)));
+            ready!(stalled.as_mut().poll(cx));
+            return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
+        };
+        self.stalled = None;
         // Trailers are the last frame.
-        Poll::Ready(frame.filter(|frame| !frame.as_ref().is_ok_and(Frame::is_trailers)))
+        let frame = frame.filter(|frame| !frame.as_ref().is_ok_and(Frame::is_trailers));
+        Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)))
     }
 
     fn is_end_stream(&self) -> bool {
         self.buffered.is_empty() && self.rest.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use http::{Request, Response};
+    use hyper::{server::conn::http1, service::service_fn};
+    use hyper_util::rt::TokioIo;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_body_times_out_before_and_after_the_check() {
+        for (sent, expected) in [(1, "408"), (MAX_CHECKED_BYTES + 1, "timed out")] {
+            let (mut client, server) = duplex(2 * MAX_CHECKED_BYTES);
+            let head = "PUT / HTTP/1.1\r\ncontent-length: 999999\r\n\r\n".to_owned();
+            client.write_all((head + &"x".repeat(sent)).as_bytes()).await.expect("sent");
+            let service = service_fn(|request: Request<Incoming>| async {
+                let why = match RequestBody::read(request.into_body()).await {
+                    Ok(body) => body.collect().await.expect_err("it stalls").to_string(),
+                    Err(rejection) => rejection.0.status().as_str().to_owned(),
+                };
+                Ok::<_, Infallible>(Response::new(why))
+            });
+            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), service));
+            let mut response = String::new();
+            let read = timeout(2 * READ_TIMEOUT, client.read_to_string(&mut response)).await;
+            assert!(read.is_ok() && response.ends_with(expected), "{response}");
+        }
     }
 }

@@ -2,46 +2,61 @@
 //!
 //! ```text
 //! client ──▶ server ──▶ request ──▶ gateway ──▶ upstream ──▶ backend
-//!                                    │   ▲
-//!                              Check ▼   │ pass, or the response
-//!                                  authority
+//!                                      │
+//!                                    check ──▶ authority
 //! ```
 //!
-//! It decides nothing itself, and changes nothing after the check except as the authority says.
+//! It decides nothing itself. After the check, it only makes the changes that the authority asks
+//! for, and adds the backend's credential.
 
-use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
 use approval_cli::{authority::ConnectionArgs, exit::exit_code};
+use approval_core::parse::duration;
 use clap::ArgGroup;
-use http::HeaderName;
-use tokio::net::TcpListener;
+use http::{HeaderName, uri::Authority};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{Signal, SignalKind, signal},
+};
 
 use self::{
+    check::Checker,
+    credentials::{Credentials, Files},
     gateway::Gateway,
-    request::User,
+    headers::Host,
+    request::{Rules, User},
     upstream::{Origin, Upstream},
 };
 use super::serve::{certificates, open_files, stop_signal};
-use crate::config::TlsConfig;
+use crate::{
+    config::TlsConfig,
+    transport::admin::{self, Phase, Readiness},
+};
 
 mod body;
+mod check;
+mod client;
+mod credentials;
 mod gateway;
+mod headers;
+mod record;
 mod rejection;
 mod request;
 mod server;
 mod upstream;
 
-/// Each connection can hold 256 KiB of a body. Further clients wait until one closes.
+/// A further connection replaces an idle one, or is closed if there is none.
 const MAX_CONNECTIONS: usize = 4096;
 
 #[derive(clap::Args)]
 #[command(group = ArgGroup::new("sender").required(true).multiple(true))]
 #[command(after_help = "\
 The policy's routes define which requests need approval. Give the proxy a requester's token; it \
-never uses the token from `login`. It does not authenticate clients. Make sure that they cannot \
-reach the backend directly.
+never uses the token from `login`. Make sure that clients cannot reach the backend directly, or \
+give the backend's credential only to the proxy, with --backend-headers.
 
 Examples:
   approval-authority proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 --token-file backend.token")]
@@ -55,6 +70,21 @@ pub(super) struct ProxyArgs {
     /// The CA certificates that verify an https:// backend, in PEM [default: the system's]
     #[arg(long, value_name = "FILE")]
     to_ca: Option<PathBuf>,
+    /// Pass this name on in Host and X-Forwarded-Host, with its port if clients send one; can be
+    /// repeated. Other names get 421 [default: send the host of --to]
+    #[arg(long, value_name = "NAME")]
+    keep_host: Vec<Authority>,
+    /// Reuse a connection after a request with a body. Unsafe if the backend can respond without
+    /// reading the body, which it would then run as another request.
+    #[arg(long)]
+    backend_reads_bodies: bool,
+    /// Headers to set after the check, such as the backend's Authorization: one `Name: value` on
+    /// each line. It is reloaded on SIGHUP.
+    #[arg(long, value_name = "FILE", requires = "client_token_file")]
+    backend_headers: Option<PathBuf>,
+    /// The token that clients must send in one of those headers. It is reloaded on SIGHUP.
+    #[arg(long, value_name = "FILE", requires = "backend_headers")]
+    client_token_file: Option<PathBuf>,
     /// The address to listen on; port 0 for any free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8081")]
     listen: SocketAddr,
@@ -72,22 +102,53 @@ pub(super) struct ProxyArgs {
     /// That certificate's private key, in PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    /// The address for /metrics, /livez and /readyz, which need no credential.
+    #[arg(long, value_name = "ADDRESS")]
+    admin_listen: Option<SocketAddr>,
+    /// How long open requests and streams may continue after SIGTERM.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_grace)]
+    drain_grace: Duration,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
 
+fn parse_grace(text: &str) -> Result<Duration, String> {
+    Duration::try_from(duration::parse(text)?).map_err(|_| "must not be negative".to_owned())
+}
+
+impl ProxyArgs {
+    fn rules(&self) -> Result<Rules> {
+        let user_header = self.user_header.clone();
+        let files = self.backend_headers.clone().zip(self.client_token_file.clone());
+        let files = files.map(|(backend_headers, client_token)| Files {
+            backend_headers,
+            client_token,
+            user_header: user_header.clone(),
+        });
+        let user = match self.user.clone() {
+            Some(name) => User::Fixed(name, user_header),
+            None => User::Header(user_header.context("--user or --user-header is required")?),
+        };
+        let host = match self.keep_host.is_empty() {
+            true => Host::Fixed(self.to.authority.as_str().parse()?),
+            false => Host::Kept(self.keep_host.clone()),
+        };
+        Ok(Rules { user, host, credentials: files.map(Credentials::load).transpose()? })
+    }
+}
+
 pub(super) async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
-    let ProxyArgs { backend, to, to_ca, listen, user, user_header, tls_cert, tls_key, connection } =
-        arguments;
+    let hangups = signal(SignalKind::hangup())?;
+    let rules = arguments.rules()?;
+    let ProxyArgs { backend, to, to_ca, listen, tls_cert, tls_key, connection, .. } = arguments;
     let authority = match connection.open_for_agent().await {
         Ok(authority) => authority,
         Err(failure) => return Ok(exit_code(Err(failure))),
     };
-    let user = match user {
-        Some(name) => User::Fixed(name, user_header),
-        None => User::Header(user_header.context("--user or --user-header is required")?),
-    };
-    let upstream = Upstream::new(to, to_ca.as_deref())?;
+    let checker = Checker::new(authority, backend, rules.user.header());
+    let upstream = Upstream::new(to, to_ca.as_deref(), arguments.backend_reads_bodies)?;
+    let gateway = Arc::new(Gateway::new(rules, checker, upstream));
+    tokio::spawn(reload(hangups, gateway.clone()));
     let tls = match tls_cert.zip(tls_key) {
         Some((cert, key)) => {
             Some(certificates::watched(TlsConfig { cert, key, client_ca: None }, "tls").await?)
@@ -97,19 +158,38 @@ pub(super) async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
     // A client's connection can need another one to the backend.
     let max_connections = open_files(0)?.div_ceil(2).min(MAX_CONNECTIONS);
     let stop = stop_signal()?;
-    let listener = TcpListener::bind(listen).await;
-    let listener = listener.with_context(|| format!("cannot listen on {listen}"))?;
+    let listener = bind(listen).await?;
+    let readiness = Readiness::default();
+    readiness.set_phase(Phase::Serving);
+    if let Some(address) = arguments.admin_listen {
+        let listener = bind(address).await?;
+        tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
+        tokio::spawn(admin::serve(listener, readiness.clone(), record::metrics_page));
+    }
     print_line!("listening on {}", listener.local_addr()?);
 
-    let gateway = Arc::new(Gateway::new(authority, backend, user, upstream));
     tokio::select! {
         () = server::accept(listener, tls, max_connections, &gateway) => {}
         () = stop => {}
     }
     let stop_again = stop_signal()?;
+    readiness.set_phase(Phase::Draining);
     tracing::info!("draining: open requests can finish; a second signal exits at once");
     Ok(tokio::select! {
-        () = gateway.drain() => ExitCode::SUCCESS,
+        () = gateway.drain(arguments.drain_grace) => ExitCode::SUCCESS,
         () = stop_again => ExitCode::FAILURE,
     })
+}
+
+async fn bind(address: SocketAddr) -> Result<TcpListener> {
+    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
+}
+
+async fn reload(mut hangups: Signal, gateway: Arc<Gateway>) {
+    while hangups.recv().await.is_some() {
+        match &gateway.rules.credentials {
+            Some(credentials) => credentials.reload(),
+            None => tracing::info!("nothing to reload without --backend-headers"),
+        }
+    }
 }

@@ -5,32 +5,28 @@ use approval_api::names::OnBehalfOf;
 use approval_core::policy::routes::is_cgi_alias;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode,
-    header::{self, CONTENT_LENGTH, HOST, TRANSFER_ENCODING},
+    header::{self, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
+    request::Parts,
     uri::PathAndQuery,
 };
 use http_body::Body;
-use hyper::body::Incoming;
+use hyper::{body::Incoming, upgrade::OnUpgrade};
 use tonic::codegen::Bytes;
+use uuid::Uuid;
 
 use super::{
-    body::RequestBody,
+    body::{RequestBody, discard},
+    credentials::Credentials,
+    headers::{Host, only, remove_hop_by_hop, websocket_upgrade},
     rejection::{Rejection, to_header},
 };
-use crate::proto::envoy::{self, OkHttpResponse};
+use crate::{
+    auth::tokens::TokenHash,
+    proto::envoy::{self, OkHttpResponse},
+};
 
-/// Hop-by-hop headers (RFC 9110, sections 7.6.1 and 11.7). `Trailer` is among them because trailers
-/// are dropped.
-const HOP_BY_HOP: [&str; 9] = [
-    "connection",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "trailer",
-    "transfer-encoding",
-    "upgrade",
-];
+/// Their response repeats the request. `TRACK` is the name in IIS.
+const ECHO_METHODS: [&str; 2] = ["TRACE", "TRACK"];
 
 /// Who sends the requests.
 pub(super) enum User {
@@ -75,8 +71,17 @@ impl User {
     }
 }
 
+/// What the options of the command say about requests.
+pub(super) struct Rules {
+    pub(super) user: User,
+    pub(super) host: Host,
+    pub(super) credentials: Option<Credentials>,
+}
+
 /// A request that is ready for the check, and after it for the backend.
 pub(super) struct Prepared {
+    /// Random, and never chosen by the client: a check with the same id passes again.
+    pub(super) id: Uuid,
     pub(super) method: Method,
     /// The path and the query, byte for byte as the client sent them.
     pub(super) target: PathAndQuery,
@@ -84,36 +89,30 @@ pub(super) struct Prepared {
     pub(super) headers: HeaderMap,
     pub(super) body: RequestBody,
     pub(super) user: OnBehalfOf,
+    /// The client's side of the WebSocket that it asks for. Only then `headers` has an `Upgrade`.
+    pub(super) upgrade: Option<OnUpgrade>,
+    /// The client token that it has presented.
+    token: Option<TokenHash>,
 }
 
-impl Prepared {
-    pub(super) async fn read(request: Request<Incoming>, user: &User) -> Result<Self, Rejection> {
-        let invalid = |reason| Rejection::invalid(StatusCode::BAD_REQUEST, reason);
-        let (head, body) = request.into_parts();
-        let (method, uri, mut headers) = (head.method, head.uri, head.headers);
-        let target = uri.path_and_query().filter(|target| target.as_str().starts_with('/'));
-        let Some(target) = target.filter(|_| method != Method::CONNECT).cloned() else {
-            return Err(invalid("the request must be for a path, and cannot open a tunnel"));
-        };
-        // hyper decodes only `chunked`, so the authority could not read any other encoding.
-        let is_chunked = headers.contains_key(TRANSFER_ENCODING);
-        let encoding = only(&headers, &TRANSFER_ENCODING).map(HeaderValue::as_bytes);
-        if is_chunked && !encoding.is_some_and(|name| name.eq_ignore_ascii_case(b"chunked")) {
-            return Err(invalid("the only supported Transfer-Encoding is chunked"));
-        }
-        let has_length = headers.contains_key(CONTENT_LENGTH);
-
-        remove_hop_by_hop(&mut headers);
+impl Rules {
+    pub(super) async fn read(&self, request: Request<Incoming>) -> Result<Prepared, Rejection> {
+        let (mut head, body) = request.into_parts();
+        let is_chunked = head.headers.contains_key(TRANSFER_ENCODING);
+        let has_length = head.headers.contains_key(CONTENT_LENGTH);
+        let protocol = websocket_upgrade(&head.headers);
         // hyper sends `100 Continue` when we read the body.
-        headers.remove(header::EXPECT);
-        // The host of an absolute URL replaces the header (RFC 9112, section 3.2.2).
-        if let Some(host) = uri.authority() {
-            headers.insert(HOST, host.as_str().parse().map_err(|_| invalid("invalid host"))?);
-        }
-        if only(&headers, &HOST).is_none_or(|host| host.to_str().is_err()) {
-            return Err(invalid("the request must have one Host header, in ASCII"));
-        }
-        let user = user.identify(&mut headers).map_err(|why| Rejection::refused(&why))?;
+        let is_sending = head.headers.remove(header::EXPECT).is_none() && !body.is_end_stream();
+        let (token, target, user) = match self.normalise(&mut head) {
+            Ok(normalised) => normalised,
+            Err(rejection) => {
+                if is_sending {
+                    discard(body);
+                }
+                return Err(rejection);
+            }
+        };
+        let Parts { method, mut headers, mut extensions, .. } = head;
 
         let announced_length = body.size_hint().exact();
         let body = RequestBody::read(body).await?;
@@ -125,10 +124,78 @@ impl Prepared {
             (None, Some(length)) => headers.insert(CONTENT_LENGTH, length.into()),
             (None, None) => headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
         };
-        Ok(Self { method, target, headers, body, user })
+        // Other upgrades never pass. Java offers `h2c` with each request, which would end a case.
+        let protocol = protocol.filter(|_| method == Method::GET && body.is_end_stream());
+        let upgrade = protocol.zip(extensions.remove::<OnUpgrade>()).map(|(protocol, upgrade)| {
+            headers.insert(UPGRADE, protocol);
+            upgrade
+        });
+        Ok(Prepared { id: Uuid::new_v4(), method, target, headers, body, user, upgrade, token })
     }
 
-    /// The request as `Check` takes it.
+    fn normalise(
+        &self,
+        Parts { method, uri, headers, .. }: &mut Parts,
+    ) -> Result<(Option<TokenHash>, PathAndQuery, OnBehalfOf), Rejection> {
+        let token = self.credentials.as_ref().map(|credentials| {
+            credentials.authenticate(headers).ok_or_else(Rejection::unauthenticated)
+        });
+        let token = token.transpose()?;
+
+        let invalid = |reason| Rejection::invalid(StatusCode::BAD_REQUEST, reason);
+        let target = uri.path_and_query().filter(|target| target.as_str().starts_with('/'));
+        let Some(target) = target.filter(|_| *method != Method::CONNECT).cloned() else {
+            return Err(invalid("the request must be for a path, and cannot open a tunnel"));
+        };
+        if ECHO_METHODS.iter().any(|echo| echo.eq_ignore_ascii_case(method.as_str())) {
+            let why = "this method would show the headers that the backend gets";
+            return Err(Rejection::refused(StatusCode::METHOD_NOT_ALLOWED, why));
+        }
+        // hyper decodes only `chunked`, so the authority could not read any other encoding.
+        let encoding = only(headers, &TRANSFER_ENCODING).map(HeaderValue::as_bytes);
+        if headers.contains_key(TRANSFER_ENCODING)
+            && !encoding.is_some_and(|name| name.eq_ignore_ascii_case(b"chunked"))
+        {
+            return Err(invalid("the only supported Transfer-Encoding is chunked"));
+        }
+
+        remove_hop_by_hop(headers);
+        // The host of an absolute URL replaces the header (RFC 9112, section 3.2.2).
+        if let Some(host) = uri.authority() {
+            headers.insert(HOST, host.as_str().parse().map_err(|_| invalid("invalid host"))?);
+        }
+        if only(headers, &HOST).is_none_or(|host| host.to_str().is_err()) {
+            return Err(invalid("the request must have one Host header, in ASCII"));
+        }
+        self.host.apply(headers)?;
+        let user = self.user.identify(headers);
+        Ok((token, target, user.map_err(|why| Rejection::refused(StatusCode::FORBIDDEN, &why))?))
+    }
+
+    /// Fails if the client's token was replaced while its request waited.
+    pub(super) fn authenticate_again(&self, request: &Prepared) -> Result<(), Rejection> {
+        let Some(credentials) = &self.credentials else { return Ok(()) };
+        let is_current = request.token.is_some_and(|token| credentials.is_current(token));
+        is_current.then_some(()).ok_or_else(Rejection::unauthenticated)
+    }
+
+    /// Only after the last check, so that the authority never gets it.
+    pub(super) fn add_credential(&self, request: &mut Prepared) {
+        if let Some(credentials) = &self.credentials {
+            credentials.set_headers(&mut request.headers);
+        }
+    }
+
+    /// A session that the backend starts for the proxy's credential would work without the proxy.
+    pub(super) fn remove_sessions(&self, response_headers: &mut HeaderMap) {
+        if self.credentials.is_some() {
+            response_headers.remove(header::SET_COOKIE);
+        }
+    }
+}
+
+impl Prepared {
+    /// The request as `Check` takes it. A repeated header has an entry for each value.
     pub(super) fn describe(&self) -> envoy::HttpRequest {
         let headers = self.headers.iter().map(|(name, value)| envoy::HeaderValue {
             key: name.as_str().to_owned(),
@@ -153,34 +220,15 @@ impl Prepared {
     }
 
     /// Makes the changes that the authority asks for, such as setting `x-approval-id`.
-    pub(super) fn apply(&mut self, changes: OkHttpResponse) {
+    pub(super) fn apply(&mut self, changes: OkHttpResponse, may_upgrade: bool) {
+        if self.upgrade.take_if(|_| !may_upgrade).is_some() {
+            self.headers.remove(UPGRADE);
+        }
         for name in changes.headers_to_remove {
             self.headers.remove(name);
         }
         for (name, value) in changes.headers.into_iter().filter_map(to_header) {
             self.headers.insert(name, value);
         }
-    }
-}
-
-/// The value of a header that occurs exactly once.
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
-    let mut values = headers.get_all(name).iter();
-    values.next().filter(|_| values.next().is_none())
-}
-
-/// Removes the standard hop-by-hop headers, and those that `Connection` names.
-pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    // Chunked encoding overrides a length, which would be wrong once the encoding is removed (RFC
-    // 9112, section 6.3).
-    if headers.contains_key(TRANSFER_ENCODING) {
-        headers.remove(CONTENT_LENGTH);
-    }
-    let listed = headers.get_all(header::CONNECTION).iter();
-    let listed = listed.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
-    let listed = listed.filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok());
-    let standard = headers.keys().filter(|name| HOP_BY_HOP.contains(&name.as_str())).cloned();
-    for name in listed.chain(standard).collect::<Vec<_>>() {
-        headers.remove(name);
     }
 }

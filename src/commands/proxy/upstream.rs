@@ -4,22 +4,27 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use http::{
-    Request, Response, StatusCode, Uri, Version,
+    HeaderValue, Request, Response, StatusCode, Uri, Version,
+    header::{CONNECTION, UPGRADE},
     uri::{Authority, Scheme},
 };
+use http_body::Body;
 use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
+    client::legacy::{self, Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 
 use super::{
     body::RequestBody,
-    request::{Prepared, remove_hop_by_hop},
+    check::RECOVERY_TIME,
+    headers::{remove_hop_by_hop, websocket_upgrade},
+    rejection::Rejection,
+    request::Prepared,
 };
-use crate::pem;
+use crate::{pem, telemetry::outage::Outage};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -34,7 +39,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(super) struct Origin {
     scheme: Scheme,
-    authority: Authority,
+    pub(super) authority: Authority,
 }
 
 impl Origin {
@@ -62,17 +67,37 @@ pub(super) enum Connection {
     New,
 }
 
+/// Why the backend has not responded.
+pub(super) enum Failure {
+    /// It is certain that the backend has received nothing, for this reason.
+    NotSent(&'static str),
+    /// It may have executed the request.
+    NoResponse,
+}
+
+impl From<Failure> for Rejection {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::NotSent(why) => Self::not_sent(why),
+            Failure::NoResponse => Self::backend_failed(),
+        }
+    }
+}
+
 /// hyper's client retries a request on another connection only if it has not written any of it, so
 /// the backend never gets one twice.
 pub(super) struct Upstream {
     origin: Origin,
+    /// Whether a connection can be reused after a request with a body.
+    reads_bodies: bool,
+    outage: Outage,
     pooled: Client<HttpsConnector<HttpConnector>, RequestBody>,
     unpooled: Client<HttpsConnector<HttpConnector>, RequestBody>,
 }
 
 impl Upstream {
     /// `ca`: a PEM file with the certificate authorities for an `https` origin.
-    pub(super) fn new(origin: Origin, ca: Option<&Path>) -> Result<Self> {
+    pub(super) fn new(origin: Origin, ca: Option<&Path>, reads_bodies: bool) -> Result<Self> {
         let roots = match (origin.scheme == Scheme::HTTPS, ca) {
             (false, None) => RootCertStore::empty(),
             (false, Some(_)) => bail!("--to-ca needs an https:// URL in --to"),
@@ -98,28 +123,68 @@ impl Upstream {
         builder.set_host(false).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
         let pooled = builder.build(connector.clone());
         let unpooled = builder.pool_max_idle_per_host(0).build(connector);
-        Ok(Self { origin, pooled, unpooled })
+        let outage = Outage::with_recovery_time("the backend".into(), RECOVERY_TIME);
+        Ok(Self { origin, reads_bodies, outage, pooled, unpooled })
     }
 
-    /// Sends a request once, and returns the response as soon as its headers have arrived.
+    /// Sends a request once, and returns the response as soon as its headers have arrived. It never
+    /// follows a redirect. The status is 101 only if the backend has accepted the request's
+    /// WebSocket.
     pub(super) async fn send(
         &self,
-        Prepared { method, target, headers, body, .. }: Prepared,
+        request: Prepared,
+        connection: Connection,
+    ) -> Result<Response<Incoming>, Failure> {
+        let error = match self.exchange(request, connection).await {
+            Ok(response) => {
+                self.outage.works();
+                return Ok(response);
+            }
+            Err(error) => error,
+        };
+        // hyper reports an error in the body that we send as a user error. It means that the client
+        // has disconnected or stalled.
+        let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<hyper::Error>());
+        if !causes.any(hyper::Error::is_user) {
+            self.outage.fails(format_args!("{error:#}"));
+        }
+        // Connecting includes the TLS handshake.
+        Err(match error.downcast_ref().is_some_and(legacy::Error::is_connect) {
+            true => Failure::NotSent("the proxy cannot connect to the backend"),
+            false => Failure::NoResponse,
+        })
+    }
+
+    async fn exchange(
+        &self,
+        Prepared { method, target, mut headers, body, upgrade, .. }: Prepared,
         connection: Connection,
     ) -> Result<Response<Incoming>> {
+        let option = if upgrade.is_some() {
+            // If it refuses, the backend may no longer read HTTP on this connection.
+            Some("upgrade")
+        } else {
+            // A backend that responds without reading a body would take it for the next request.
+            (!body.is_end_stream() && !self.reads_bodies).then_some("close")
+        };
+        headers.extend(option.map(|option| (CONNECTION, HeaderValue::from_static(option))));
+        let client = match (connection, option) {
+            (Connection::Pooled, None) => &self.pooled,
+            (Connection::New, _) | (_, Some(_)) => &self.unpooled,
+        };
         let Origin { scheme, authority } = self.origin.clone();
         let uri = Uri::builder().scheme(scheme).authority(authority).path_and_query(target);
         let mut request = Request::builder().method(method).uri(uri.build()?).body(body)?;
         *request.headers_mut() = headers;
-        let client = match connection {
-            Connection::Pooled => &self.pooled,
-            Connection::New => &self.unpooled,
-        };
+
         let mut response = client.request(request).await?;
-        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            bail!("the backend switched protocols although the request asked for no upgrade");
-        }
+        let protocol = websocket_upgrade(response.headers()).filter(|_| upgrade.is_some());
         remove_hop_by_hop(response.headers_mut());
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let protocol = protocol.context("it switched to a protocol that was not requested")?;
+            response.headers_mut().insert(UPGRADE, protocol);
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
+        }
         // A backend that speaks HTTP/1.0 must not end the client's keep-alive.
         *response.version_mut() = Version::HTTP_11;
         Ok(response)

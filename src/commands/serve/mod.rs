@@ -34,7 +34,7 @@ use crate::{
             role::{LogPrivileges, ROLE},
         },
     },
-    telemetry::outage::failing,
+    telemetry::{metrics::METRICS, outage::failing},
     transport::{
         admin::{self, Readiness},
         limits::Limits,
@@ -171,7 +171,8 @@ async fn start_admin_listener(
     let listener = TcpListener::bind(listen).await;
     let listener = listener.with_context(|| format!("cannot listen on admin.listen = {listen}"))?;
     tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
-    Ok(Some(AbortOnDropHandle::new(tokio::spawn(admin::serve(listener, readiness)))))
+    let serving = admin::serve(listener, readiness, || METRICS.page());
+    Ok(Some(AbortOnDropHandle::new(tokio::spawn(serving))))
 }
 
 /// Checks all parts of the server, and waits for a database that cannot be reached yet.

@@ -16,6 +16,7 @@ use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
+use super::flags::Flag;
 use crate::{
     config::PendingStatus,
     proto::{
@@ -38,9 +39,6 @@ pub(crate) const STATUS_HEADER: &str = "x-approval-status";
 
 /// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
 pub(crate) const NAMESPACE_FIELD: &str = "namespace";
-
-/// The field of a response's `dynamic_metadata` that is true if the request may open a WebSocket.
-pub(crate) const WEBSOCKET_FIELD: &str = "websocket";
 
 pub(super) const UPGRADE_HEADER: &str = "upgrade";
 
@@ -146,6 +144,7 @@ pub(super) struct Rejection {
     hints: Box<Hints>,
     retry_after: Option<u64>,
     earlier: Earlier,
+    flag: Option<Flag>,
 }
 
 /// What is known about earlier attempts of a rejected request.
@@ -173,6 +172,8 @@ pub(super) struct Hints {
 pub(super) struct Pass {
     /// The approval that it has consumed.
     pub(super) approval: Option<Box<ApprovalSummary>>,
+    /// Whether no other request can pass on that approval.
+    pub(super) is_exclusive: bool,
     pub(super) may_upgrade: bool,
 }
 
@@ -194,10 +195,11 @@ impl Pass {
             removed.retain(|name| name != APPROVAL_ID_HEADER);
             headers.push(header(APPROVAL_ID_HEADER, &approval.id));
             fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
+            fields.extend(self.is_exclusive.then(|| Flag::Exclusive.entry()));
         }
         if self.may_upgrade {
             removed.retain(|name| name != UPGRADE_HEADER);
-            fields.insert(WEBSOCKET_FIELD.to_owned(), true.into());
+            fields.extend([Flag::WebSocket.entry()]);
         }
         let changes = OkHttpResponse { headers, headers_to_remove: removed };
         CheckResponse {
@@ -234,7 +236,7 @@ pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass,
     };
     Err(match outcome {
         Outcome::Approved => {
-            return Ok(Pass { approval: ApprovalSummary::of(answer), may_upgrade: false });
+            return Ok(Pass { approval: ApprovalSummary::of(answer), ..Pass::default() });
         }
         Outcome::Pending => {
             about(RejectionKind::Pending, &approval.reason, Some(PENDING_RETRY_SECONDS))
@@ -267,7 +269,12 @@ impl Rejection {
             hints: Box::default(),
             retry_after: None,
             earlier: Earlier::Nothing,
+            flag: None,
         }
+    }
+
+    pub(super) fn with(self, flag: Flag) -> Self {
+        Self { flag: Some(flag), ..self }
     }
 
     /// For a request that does not pass because another one has, with this approval if it is known.
@@ -372,7 +379,9 @@ impl Rejection {
         CheckResponse {
             status: Some(Status { code: Code::PermissionDenied.into() }),
             http_response: Some(HttpResponse::DeniedResponse(response)),
-            dynamic_metadata: None,
+            dynamic_metadata: self
+                .flag
+                .map(|flag| prost_types::Struct { fields: [flag.entry()].into() }.into()),
         }
     }
 
@@ -440,6 +449,7 @@ impl From<Error> for Rejection {
                 retry_after: Some(PENDING_RETRY_SECONDS),
                 ..Self::plain(RejectionKind::TooMany, why)
             },
+            Error::OutcomeUnknown => Self::unavailable(why).with(Flag::OutcomeUnknown),
             // Every error refuses the request. The arms above only choose a better message.
             _ => Self::unavailable(why),
         }

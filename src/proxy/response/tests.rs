@@ -5,7 +5,7 @@ fn a_request_that_passes_loses_the_headers_that_could_change_it() {
     let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
     let headers = headers.map(|name| (name, "x"));
     for (approval, forged) in [(None, &["x-approval-id"][..]), (Some(Box::default()), &[])] {
-        let response = Pass { approval, may_upgrade: false }.response(removed(&headers));
+        let response = Pass { approval, ..Pass::default() }.response(removed(&headers));
         let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
             panic!("it passes");
         };

@@ -3,7 +3,7 @@
 use approval_client::proto;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 
-use super::{DELETE, Scene, read_until};
+use super::{DELETE, RawBackend, Scene, read_to_close, read_until, request};
 use crate::envoy::HELD;
 
 /// The most that the proxy sends to the authority.
@@ -16,7 +16,7 @@ fn chunks(body: &str) -> String {
 }
 
 #[tokio::test]
-async fn host_and_path_are_kept_and_only_hop_by_hop_headers_are_removed() {
+async fn path_is_kept_and_only_hop_by_hop_and_host_headers_are_changed() {
     let scene = Scene::new().await;
     let proxy = scene.proxy().await;
     for target in ["/files/a%20b/%7e%2b~+(1)/c/?b=%2f&a='", "/files/a?"] {
@@ -27,6 +27,10 @@ async fn host_and_path_are_kept_and_only_hop_by_hop_headers_are_removed() {
             ("keep-alive", "timeout=5"),
             ("proxy-authorization", "Basic eDp5"),
             ("te", "trailers"),
+            ("forwarded", "host=other"),
+            ("X-Forwarded-Host", "other"),
+            ("x_forwarded.host", "other"),
+            ("x-original-host", "other"),
             ("x-amz-meta-a", "1"),
             ("x-amz-meta-a", "2"),
         ];
@@ -38,9 +42,10 @@ async fn host_and_path_are_kept_and_only_hop_by_hop_headers_are_removed() {
         let headers = got.headers().iter().map(|(name, value)| format!("{name}: {value:?}"));
         let mut headers: Vec<String> = headers.map(|line| line.replace('"', "")).collect();
         headers.sort();
+        let host = format!("host: {}", scene.backend.address);
         assert_eq!(
             headers,
-            ["content-length: 4", "host: api", "x-amz-meta-a: 1", "x-amz-meta-a: 2"]
+            ["connection: close", "content-length: 4", &host, "x-amz-meta-a: 1", "x-amz-meta-a: 2"]
         );
     }
 }
@@ -49,7 +54,8 @@ async fn host_and_path_are_kept_and_only_hop_by_hop_headers_are_removed() {
 #[tokio::test]
 async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
     let scene = Scene::new().await;
-    let proxy = scene.proxy().await;
+    let hosts = ["--user", "agent", "--keep-host", "api", "--keep-host", "other"];
+    let proxy = scene.proxy_to(scene.backend.address, &hosts).await;
     let dry_run = ("x-dry-run", "true");
     scene.alice.approve(&proxy.send(DELETE, &[dry_run], "").await.id()).await;
     let stripped = proxy.send(DELETE, &[dry_run, ("connection", "x-dry-run")], "").await;
@@ -62,6 +68,55 @@ async fn authority_sees_the_headers_and_the_host_that_the_backend_gets() {
     let got = scene.backend.last();
     assert_eq!(got.uri(), "/workspaces/w1");
     assert_eq!(got.headers()["host"], "other");
+}
+
+#[tokio::test]
+async fn client_can_choose_only_among_the_kept_hosts() {
+    let scene = Scene::new().await;
+    let proxy = scene.proxy().await;
+    let held = proxy.send("DELETE http://other/workspaces/w1", &[], "").await;
+    scene.alice.approve(&held.id()).await;
+    assert_eq!(proxy.send(DELETE, &[], "").await.status, 200, "both were judged as --to");
+
+    let proxy = scene.proxy_to(scene.backend.address, &["--user", "a", "--keep-host", "API"]).await;
+    let forwarded = |host| ("x-forwarded-host", host);
+    for (line, headers) in [
+        ("GET http://other/", &[][..]),
+        ("GET http://api:81/", &[]),
+        ("GET /", &[forwarded("other")]),
+        ("GET /", &[forwarded("api, other")]),
+        ("GET /", &[forwarded("api"), forwarded("other")]),
+    ] {
+        assert_eq!(proxy.send(line, headers, "").await.outcome(), "421 refused", "{headers:?}");
+    }
+    let headers = [forwarded("api"), ("x_forwarded_host", "other"), ("forwarded", "host=other")];
+    assert_eq!(proxy.send("GET /", &headers, "").await.status, 200);
+    let got = scene.backend.last();
+    assert_eq!(got.headers().len(), 2);
+    assert!(got.headers()["host"] == "api" && got.headers()["x-forwarded-host"] == "api");
+}
+
+/// A backend that does not read a body would take it for the next request on its connection.
+#[tokio::test]
+async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let put = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 4\r\n\r\ntext";
+    for option in [&[][..], &["--backend-reads-bodies"]] {
+        let proxy = scene.proxy_to(backend.address(), &[&["--user", "a"], option].concat()).await;
+        let mut client = proxy.open(put).await;
+        let (mut server, head) = backend.accept("text").await;
+        assert_eq!(head.contains("connection: close"), option.is_empty());
+        server.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone").await.expect("sent");
+        read_until(&mut client, "done").await;
+        client.write_all(request("GET /next").as_bytes()).await.expect("sent");
+        if option.is_empty() {
+            assert_eq!(read_to_close(&mut server).await, "");
+            (server, _) = backend.accept("GET /next").await;
+        } else {
+            read_until(&mut server, "GET /next").await;
+        }
+        drop(server);
+    }
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
-//! TLS, credentials and shutdown.
+//! TLS, the proxy's own token, signals, logs and metrics.
 
 use std::sync::Arc;
 
 use approval_authority::{pem, transport::tls};
 use approval_client::proto;
+use nix::sys::signal::Signal;
 use rustls::{ClientConfig, crypto::aws_lc_rs, pki_types::ServerName};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -11,8 +12,14 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{Backend, DELETE, ReverseProxy, Scene, read_until};
-use crate::{certificates::Authority, envoy::exchange, poll, server::until};
+use super::{Backend, DELETE, RawBackend, ReverseProxy, Scene, read_to_close, read_until, request};
+use crate::{
+    certificates::Authority,
+    envoy::exchange,
+    poll,
+    server::{admin_of, until},
+    telemetry::{get, numbers},
+};
 
 #[tokio::test]
 async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
@@ -35,7 +42,7 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
     let client = TlsConnector::from(Arc::new(client));
     let to = format!("https://localhost:{}", backend.address.port());
     let (cert, key) = (file("server.pem"), file("server.key"));
-    for (ca, status) in [("other.pem", 502), ("ca.pem", 200)] {
+    for (ca, status) in [("other.pem", "502 not_sent"), ("ca.pem", "200")] {
         let ca = file(ca);
         let tls = ["--to-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
         let arguments = [["--backend", "api", "--user", "agent", "--to", &to], tls].concat();
@@ -44,10 +51,10 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
         let name = ServerName::try_from("localhost").expect("a name");
         let stream = client.connect(name, socket).await.expect("a handshake");
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
-        assert_eq!(exchange(stream, "GET /", &[], "").await.status, status);
+        assert_eq!(exchange(stream, "GET /", &[], "").await.outcome(), status);
     }
     assert_eq!(backend.count(), 1);
-    assert_eq!(backend.last().headers()["host"], "api");
+    assert_eq!(backend.last().headers()["host"], to["https://".len()..]);
 }
 
 #[tokio::test]
@@ -86,7 +93,7 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
         <[_; 2]>::try_from(connections).expect("two");
     drop(gone);
 
-    proxy.terminate();
+    proxy.signal(Signal::SIGTERM);
     assert_eq!(idle.read(&mut [0]).await.expect("closed"), 0);
     assert!(TcpStream::connect(proxy.address).await.is_err());
     let response = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
@@ -95,4 +102,64 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
     approved.write_all(response).await.expect("sent");
     assert!(proxy.child.wait().await.expect("an exit").success());
     assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Succeeded);
+}
+
+#[tokio::test]
+async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_period() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let arguments = ["--user", "agent", "--drain-grace", "100ms"];
+    let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
+    let id = scene.approve(&proxy, DELETE).await;
+    let _unanswered = (proxy.open(&request(DELETE)).await, backend.accept("\r\n\r\n").await);
+    let mut client = proxy.open(&request("GET /events")).await;
+    let (mut stream, _) = backend.accept("\r\n\r\n").await;
+    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.expect("sent");
+    read_until(&mut client, "first").await;
+
+    proxy.signal(Signal::SIGTERM);
+    assert!(!read_to_close(&mut client).await.contains("0\r\n\r\n"), "it must not look complete");
+    assert!(proxy.child.wait().await.expect("an exit").success());
+    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Unknown);
+}
+
+#[tokio::test]
+async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0", "--drain-grace", "1h"];
+    let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
+    let admin = admin_of(&mut proxy.log).await;
+    proxy.signal(Signal::SIGHUP);
+    until(&mut proxy.log, "nothing to reload").await;
+
+    let line = "DELETE /workspaces/w1?private=1";
+    let id = scene.approve(&proxy, line).await;
+    for line in [line, "GET /"] {
+        tokio::join!(proxy.send(line, &[], ""), async {
+            let (mut server, _) = backend.accept("\r\n\r\n").await;
+            server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
+        });
+    }
+    proxy.send("POST /unlisted", &[], "").await;
+    let log = until(&mut proxy.log, "/unlisted").await;
+    let log: Vec<_> = log.iter().filter_map(|line| Some(line.split_once("record: ")?.1)).collect();
+    assert_eq!(
+        log,
+        [
+            format!("{DELETE} outcome=pending_approval status=403 approval={id} user=\"agent\""),
+            format!("{DELETE} outcome=approved status=204 approval={id} user=\"agent\""),
+            "POST /unlisted outcome=refused status=403 user=\"agent\"".to_owned(),
+        ]
+    );
+    let page = numbers(admin).await;
+    for (outcome, count) in [("allowed", 1), ("approved", 1), ("refused", 1), ("denied", 0)] {
+        let name = format!("approval_proxy_requests_total{{outcome=\"{outcome}\"}}");
+        assert_eq!(page[&name], f64::from(count), "{outcome}");
+    }
+    assert!(!page.keys().any(|name| name.contains("background_job")), "they would raise alerts");
+
+    assert_eq!(get(admin, "/readyz").await.0, 200);
+    let _open = (proxy.open(&request("GET /")).await, backend.accept("\r\n\r\n").await);
+    proxy.signal(Signal::SIGTERM);
+    until(&mut proxy.log, "draining").await;
+    assert_eq!((get(admin, "/readyz").await.0, get(admin, "/livez").await.0), (503, 200));
 }

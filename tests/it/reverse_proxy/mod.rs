@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    process::Child,
+    process::{Child, Command},
     sync::mpsc,
 };
 use tokio_rustls::TlsAcceptor;
@@ -35,11 +35,15 @@ use crate::{
     server::{Process, log_of, policy_text, program, start},
 };
 
+mod credentials;
 mod forwarding;
 mod lifecycle;
+mod limits;
 mod observing;
+mod results;
 mod users;
 pub mod waiting;
+mod websockets;
 
 const ROUTES: &str = r#"
 [actions.refund]
@@ -49,6 +53,16 @@ cases = [{ when = "context.amount <= 20", allow = true }]
 [[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
+
+[[backends.api.routes]]
+request = "DELETE /idempotent/{workspace_id}"
+action = "delete_workspace"
+idempotent = true
+
+[[backends.api.routes]]
+request = "DELETE /waiting/{workspace_id}"
+action = "delete_workspace"
+wait = "50s"
 
 [[backends.api.routes]]
 request = "POST /refunds/{workspace_id}"
@@ -82,10 +96,13 @@ impl ReverseProxy {
     }
 
     pub async fn with(authority: SocketAddr, arguments: &[&str]) -> Self {
+        Self::run(program(), authority, arguments).await
+    }
+
+    async fn run(mut command: Command, authority: SocketAddr, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let token = dir.path().join("token");
         std::fs::write(&token, "backend-token-for-tests").expect("written");
-        let mut command = program();
         command.args(["proxy", "--server", &authority.to_string(), "--token-file"]).arg(token);
         if !arguments.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
@@ -106,9 +123,9 @@ impl ReverseProxy {
         connection
     }
 
-    fn terminate(&self) {
+    fn signal(&self, signal: Signal) {
         let id = self.child.id().expect("running").cast_signed();
-        kill(Pid::from_raw(id), Signal::SIGTERM).expect("signalled");
+        kill(Pid::from_raw(id), signal).expect("signalled");
     }
 }
 
@@ -120,6 +137,39 @@ async fn read_until(connection: &mut TcpStream, text: &str) -> String {
         assert!(count > 0, "no {text:?} in {:?}", String::from_utf8_lossy(&read));
     }
     String::from_utf8(read).expect("text")
+}
+
+/// A backend whose responses a test writes itself.
+struct RawBackend(TcpListener);
+
+impl RawBackend {
+    async fn start() -> Self {
+        Self(TcpListener::bind("127.0.0.1:0").await.expect("a port"))
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.0.local_addr().expect("an address")
+    }
+
+    /// The next connection, and what it has sent up to this text.
+    async fn accept(&self, text: &str) -> (TcpStream, String) {
+        let (mut connection, _) = self.0.accept().await.expect("a connection");
+        let request = read_until(&mut connection, text).await;
+        (connection, request)
+    }
+}
+
+/// A request without a body, which keeps its connection open.
+fn request(line: &str) -> String {
+    format!("{line} HTTP/1.1\r\nhost: api\r\n\r\n")
+}
+
+/// Waits until the other side has closed a connection, and returns what it has sent.
+async fn read_to_close(connection: &mut TcpStream) -> String {
+    let mut rest = Vec::new();
+    // A reset closes it, too.
+    let _ = connection.read_to_end(&mut rest).await;
+    String::from_utf8(rest).expect("text")
 }
 
 /// Records each request. A path that ends with a number gets that status, and for one that ends
@@ -172,6 +222,7 @@ async fn execute(stream: impl AsyncRead + AsyncWrite + Unpin, log: Executed) {
             assert!(body.trailers().is_none(), "nobody has checked them");
             log.lock().expect("the log").push(Request::from_parts(head, body.to_bytes()));
             let response = Response::builder().status(last.parse::<u16>().unwrap_or(200));
+            let response = response.header("location", "/moved").header("set-cookie", "session=1");
             let response = response.body("done".to_owned()).expect("a response");
             if last == "broken" { Err("broken") } else { Ok(response) }
         }
@@ -184,7 +235,7 @@ struct Scene {
     server: Process,
     backend: Backend,
     alice: Caller,
-    _database: Database,
+    database: Database,
 }
 
 impl Scene {
@@ -196,7 +247,7 @@ impl Scene {
         let database = Database::new().await;
         let server = Process::with_config(&database.url, policy, config).await;
         let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
-        Self { server, backend, alice, _database: database }
+        Self { server, backend, alice, database }
     }
 
     /// For the backend `api`, and the user `agent`.

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use approval_client::proto::{self, Approval, ApprovalState};
-use tokio::task::JoinHandle;
+use nix::sys::signal::Signal;
+use tokio::{io::AsyncWriteExt, task::JoinHandle};
 
-use super::{DELETE, ReverseProxy, Scene};
+use super::{DELETE, ReverseProxy, Scene, read_to_close, request};
 use crate::{
     envoy::{Answer, Envoy, Front, HELD, send},
     guarantees::fail_closed::stops::stop,
@@ -105,6 +106,29 @@ async fn approval_is_not_consumed_for_a_client_that_has_gone() {
 }
 
 #[tokio::test]
+async fn disconnect_ends_the_wait_whatever_follows_the_request() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    for more in ["\r\n".to_owned(), request("GET /"), "x".repeat(300_000)] {
+        for (at_once, later) in [(&*more, ""), ("", &*more)] {
+            let mut client = proxy.open(&(request(DELETE) + at_once)).await;
+            until_waiting(admin, 1).await;
+            client.write_all(later.as_bytes()).await.expect("sent");
+            drop(client);
+            until_waiting(admin, 0).await;
+        }
+    }
+    // A client that stays gets its response, and has to send the pipelined request again.
+    let mut client = proxy.open(&(request(DELETE) + "\r\n")).await;
+    until_waiting(admin, 1).await;
+    client.write_all(request("GET /").as_bytes()).await.expect("sent");
+    scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    let response = read_to_close(&mut client).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"));
+    assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
 async fn waiter_is_counted_as_held_when_its_client_gives_up() {
     let (scene, admin) = scene().await;
     let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
@@ -145,7 +169,7 @@ async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
     let mut proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
     let client = in_background(proxy.address, DELETE);
     until_waiting(admin, 1).await;
-    proxy.terminate();
+    proxy.signal(Signal::SIGTERM);
     assert_eq!(client.await.expect("done").outcome(), "503 unavailable");
     assert!(proxy.child.wait().await.expect("an exit").success());
     until_waiting(admin, 0).await;

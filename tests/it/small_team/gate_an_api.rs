@@ -155,10 +155,26 @@ async fn gate_an_api_guide_works() {
     assert_eq!(status().await, 200);
     reader.follow(&["console"]).await;
     assert_eq!(status().await, 404);
-    assert_eq!(reader.blocks.next(), None);
-
     reader.shell.run("tea repo delete --owner agent --name demo --force || true").await;
     assert_eq!(states(&alice).await, [ApprovalState::Pending, ApprovalState::Consumed]);
+
+    reader.follow(&["sh"]).await;
+    reader.wait_until(&format!("[ $(grep -c 'listening on {proxy}' {SCREEN}) = 2 ]")).await;
+    reader.follow(&["sh", "console"]).await;
+    assert_eq!(reader.blocks.next(), None);
+    let token = fs::read_to_string(home.path().join("agent.token")).expect("written");
+    let create = async |token: &str| {
+        let url = format!("http://{}/api/v1/user/repos", gitea.address);
+        let request =
+            client.post(url).bearer_auth(token).header("content-type", "application/json");
+        request.body(r#"{"name":"secret","private":true}"#).send().await.expect("Gitea").status()
+    };
+    assert_eq!(create(token.trim()).await, 401);
+    assert_eq!(create(&gitea.token).await, 201);
+    let clone =
+        |address| format!("git clone http://agent:$(cat agent.token)@{address}/agent/secret");
+    reader.shell.run(&format!("if {}; then false; fi", clone(gitea.address))).await;
+    reader.shell.run(&clone(proxy)).await;
     reader.shell.run("kill $SERVER_PID; wait $SERVER_PID").await;
 }
 

@@ -34,6 +34,8 @@ struct Shared {
     /// A new connection stops reading from the server after so many bytes.
     room: AtomicUsize,
     connections: AtomicUsize,
+    /// Whether the server's data is held back.
+    is_paused: watch::Sender<bool>,
 }
 
 impl Relay {
@@ -41,7 +43,13 @@ impl Relay {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (room, connections) = (AtomicUsize::new(usize::MAX), AtomicUsize::new(0));
-        let shared = Arc::new(Shared { server, delay, room, connections });
+        let shared = Arc::new(Shared {
+            server,
+            delay,
+            room,
+            connections,
+            is_paused: watch::Sender::new(false),
+        });
         let (cuts, cut) = watch::channel(0);
         let listening = tokio::spawn(listen(listener, shared.clone(), cut));
         Self { address, shared, cuts, _listening: AbortOnDropHandle::new(listening) }
@@ -66,6 +74,11 @@ impl Relay {
         self.shared.room.store(bytes, Ordering::Release);
     }
 
+    /// Holds back what the server sends, or passes it again.
+    pub fn pause(&self, is_paused: bool) {
+        self.shared.is_paused.send_replace(is_paused);
+    }
+
     /// Closes all connections.
     pub fn cut(&self) {
         self.cuts.send_modify(|cuts| *cuts += 1);
@@ -88,9 +101,10 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>, cut: watch::Receiver
             let (from_server, to_server) = server.into_split();
             let room = shared.room.load(Ordering::Acquire);
             tokio::select! {
+                biased;
                 _ = cut.changed() => {}
-                _ = pass(from_caller, to_server, shared.delay, usize::MAX) => {}
-                _ = pass(from_server, to_caller, shared.delay, room) => {}
+                _ = pass(from_caller, to_server, shared.delay, usize::MAX, None) => {}
+                _ = pass(from_server, to_caller, shared.delay, room, Some(&shared.is_paused)) => {}
             }
         });
     }
@@ -101,6 +115,7 @@ async fn pass(
     mut to: impl AsyncWrite + Unpin,
     delay: Duration,
     mut room: usize,
+    is_paused: Option<&watch::Sender<bool>>,
 ) -> std::io::Result<()> {
     let mut piece = vec![0; 16 * 1024];
     loop {
@@ -113,6 +128,9 @@ async fn pass(
             return Ok(());
         }
         sleep(delay).await;
+        if let Some(is_paused) = is_paused {
+            let _ = is_paused.subscribe().wait_for(|is_paused| !is_paused).await;
+        }
         to.write_all(&piece[..read]).await?;
         room -= read;
     }

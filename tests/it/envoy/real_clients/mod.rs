@@ -114,6 +114,8 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
     let builtin = async |name: &str, listen: SocketAddr, backend: SocketAddr| {
         let (to, listen) = (format!("http://{backend}"), listen.to_string());
         let arguments = ["--backend", name, "--to", &to, "--listen", &listen, "--user", "agent"];
+        // The signature of an S3 request covers its host.
+        let arguments = [&arguments[..], &["--keep-host", &listen]].concat();
         ReverseProxy::with(server.address, &arguments).await
     };
     let _proxies = match front {

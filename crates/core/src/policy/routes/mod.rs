@@ -31,7 +31,7 @@ use self::{
 };
 pub use self::{
     closed::ClosedPath,
-    request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, is_cgi_alias},
+    request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
     source::Source,
     stdio::StdioMessage,
     template::Template,

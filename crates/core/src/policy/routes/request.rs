@@ -67,6 +67,16 @@ pub(super) fn names_method(name: &str) -> bool {
         && words.iter().fold(name, |rest, word| rest.replace(word, "")).is_empty()
 }
 
+/// Whether a header, in any spelling, can change the method, the path or the meaning of the body,
+/// or is the gate's own. A proxy must not set it after the check.
+pub fn changes_request(name: &str) -> bool {
+    let letters = plain(name);
+    names_method(name)
+        || letters == "destination"
+        || PATH_HEADERS.iter().any(|word| letters.contains(word))
+        || GATE_HEADERS.iter().any(|own| plain(own) == letters)
+}
+
 /// Whether some backends confuse a header with another: CGI reads `x_user` as `x-user`.
 pub fn is_cgi_alias(name: &str, own: &str) -> bool {
     let in_cgi = |byte: u8| if byte.is_ascii_alphanumeric() { byte } else { b'_' };

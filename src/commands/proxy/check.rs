@@ -1,0 +1,213 @@
+//! The calls to `Check`. A check either may consume an approval or waits for a decision, never
+//! both: the first kind must be finished, and the second must end when its client disconnects.
+
+use std::{error::Error, iter::successors, time::Duration};
+
+use approval_api::{escape::Sentence, names::BackendName};
+use approval_cli::authority::Authority;
+use approval_client::Fault;
+use approval_core::approval::gate::Consumes;
+use http::HeaderName;
+use tokio::time::{Instant, sleep};
+use tonic::ConnectError;
+use tonic_types::StatusExt;
+use uuid::Uuid;
+
+use super::{
+    record::{METRICS, Record},
+    rejection::Rejection,
+    request::Prepared,
+};
+use crate::{
+    commands::check_call::{self, ConsumedApproval, Decision, approval_id, header},
+    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
+    proxy::{
+        extensions::Extensions,
+        flags::Flag,
+        response::{RejectionKind, STATUS_HEADER},
+    },
+    telemetry::outage::Outage,
+};
+
+/// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Longer than the longest `wait` of a policy.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(55);
+
+/// How long a check is retried after its response was lost.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Some requests can succeed during an outage, and must not cause a recovery to be logged.
+pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(5);
+
+pub(super) struct Checker {
+    pub(super) authority: Authority,
+    /// The context extensions that every check sends.
+    extensions: Extensions,
+    outage: Outage,
+}
+
+pub(super) enum Checked {
+    /// The request needs no approval.
+    Allowed {
+        changes: OkHttpResponse,
+        may_upgrade: bool,
+    },
+    /// `is_exclusive`: no other request can pass on this approval.
+    Approved {
+        changes: OkHttpResponse,
+        approval: ConsumedApproval,
+        is_exclusive: bool,
+    },
+    /// The request may wait for the decision about this approval.
+    Pending(Uuid),
+    Rejected(Rejection),
+}
+
+impl Checker {
+    pub(super) fn new(
+        authority: Authority,
+        backend: Option<BackendName>,
+        user_header: Option<&HeaderName>,
+    ) -> Self {
+        let extensions = Extensions {
+            backend: backend.map(|name| name.to_string()),
+            user_header: user_header.map(ToString::to_string),
+            separate_wait: true,
+            ..Extensions::default()
+        };
+        let name = format!("the authority at {}", authority.server);
+        let outage = Outage::with_recovery_time(name.into(), RECOVERY_TIME);
+        Self { authority, extensions, outage }
+    }
+
+    /// A check that may consume an approval, so it must not be cancelled. If its response is lost,
+    /// it is retried with the same `request_id`, and the authority repeats its answer.
+    pub(super) async fn check(
+        &self,
+        request: &Prepared,
+        consumes: Consumes,
+        record: &Record,
+    ) -> Checked {
+        let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
+        if !is_in_doubt(&answer) {
+            return answer.map_or_else(|fault| Checked::Rejected(rejection(&fault)), read);
+        }
+        let end = Instant::now() + RETRY_TIMEOUT;
+        while is_unavailable(&answer) && Instant::now() < end {
+            sleep(RETRY_DELAY).await;
+            answer = self.call(request, consumes, RETRY_TIMEOUT).await;
+        }
+        let rejection = match answer.map(read) {
+            // The client's key has passed, either in the lost check or in another request.
+            Ok(Checked::Rejected(rejection)) if rejection.is(RejectionKind::Repeated) => {
+                rejection.into_outcome_unknown()
+            }
+            Ok(Checked::Rejected(rejection)) if !rejection.is(RejectionKind::Pending) => rejection,
+            Ok(checked) => return checked,
+            Err(fault) => rejection(&fault),
+        };
+        METRICS.approvals_in_doubt.inc();
+        let request = record.request();
+        tracing::warn!(%request, "a check without a response may have consumed an approval; the request was not sent");
+        Checked::Rejected(rejection)
+    }
+
+    /// Waits until an approval is granted, without consuming it.
+    pub(super) async fn wait(&self, request: &Prepared, approval: Uuid) -> Result<(), Rejection> {
+        let answer = self.call(request, Consumes::NotYet(approval), WAIT_TIMEOUT).await;
+        match Decision::from(answer.map_err(|fault| rejection(&fault))?) {
+            Decision::Reject(denied) => {
+                let rejection = Rejection::from(denied);
+                if rejection.is(RejectionKind::Ready) { Ok(()) } else { Err(rejection) }
+            }
+            // A reload has opened the route.
+            Decision::Pass(..) => Ok(()),
+            Decision::Invalid => Err(Rejection::unavailable(INVALID_ANSWER)),
+        }
+    }
+
+    async fn call(
+        &self,
+        request: &Prepared,
+        consumes: Consumes,
+        timeout: Duration,
+    ) -> Result<CheckResponse, Fault> {
+        let message = || {
+            let extensions = Extensions {
+                user: Some(request.user.clone()),
+                request_id: Some(request.id.to_string()),
+                consumes,
+                ..self.extensions.clone()
+            };
+            let attributes = AttributeContext {
+                request: Some(envoy::Request { http: Some(request.describe()) }),
+                context_extensions: extensions.to_map(),
+                ..Default::default()
+            };
+            CheckRequest { attributes: Some(attributes) }
+        };
+        let send = |channel, message| check_call::send(&self.authority, channel, message);
+        let answer = self.authority.gate.call_service_once(timeout, message, send).await;
+        match &answer {
+            Ok(_) => self.outage.works(),
+            Err(fault @ Fault::Unreachable(_)) => self.outage.fails(Sentence(&fault.to_string())),
+            Err(fault) => self.outage.refuses(Sentence(&fault.to_string())),
+        }
+        answer
+    }
+}
+
+const INVALID_ANSWER: &str = "the authority gave no valid answer";
+
+fn read(response: CheckResponse) -> Checked {
+    let [may_upgrade, is_exclusive, may_wait] =
+        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait].map(|flag| flag.is_set(&response));
+    match Decision::from(response) {
+        Decision::Pass(changes, None) => Checked::Allowed { changes, may_upgrade },
+        Decision::Pass(changes, Some(approval)) => {
+            Checked::Approved { changes, approval, is_exclusive }
+        }
+        Decision::Reject(denied) => match approval_id(&denied.headers) {
+            Some(approval) if may_wait => Checked::Pending(approval),
+            Some(_) | None => Checked::Rejected(denied.into()),
+        },
+        Decision::Invalid => Checked::Rejected(Rejection::unavailable(INVALID_ANSWER)),
+    }
+}
+
+/// The details are in the log. They are for the operator, not for the client.
+fn rejection(fault: &Fault) -> Rejection {
+    Rejection::unavailable(match fault {
+        Fault::Unreachable(_) => "the approval authority cannot be reached",
+        _ => "the approval authority refused the check; see the proxy's log",
+    })
+}
+
+/// Whether a check may have consumed an approval although it does not say so.
+fn is_in_doubt(answer: &Result<CheckResponse, Fault>) -> bool {
+    match answer {
+        Ok(response) => Flag::OutcomeUnknown.is_set(response),
+        // The authority's own errors have details, and come before the gate.
+        Err(Fault::Unreachable(status)) => {
+            let mut causes = successors(status.source(), |&cause| cause.source());
+            !causes.any(|cause| cause.is::<ConnectError>())
+                && status.get_details_error_info().is_none()
+        }
+        Err(_) => false,
+    }
+}
+
+/// Whether a retry may get another answer.
+fn is_unavailable(answer: &Result<CheckResponse, Fault>) -> bool {
+    match answer.as_ref().map(|response| Decision::from(response.clone())) {
+        Ok(Decision::Reject(denied)) => {
+            header(&denied.headers, STATUS_HEADER) == Some(RejectionKind::Unavailable.label())
+        }
+        Ok(Decision::Pass(..) | Decision::Invalid) => false,
+        Err(fault) => matches!(fault, Fault::Unreachable(_)),
+    }
+}

@@ -1,0 +1,92 @@
+//! An approval that a check has consumed never disappears in silence.
+
+use approval_client::proto::{self, ApprovalState};
+use nix::sys::signal::Signal;
+use tokio::{io::AsyncWriteExt, net::TcpStream};
+
+use super::{DELETE, ReverseProxy, Scene, read_until};
+use crate::{poll, port::unused_address, relay::Relay, server::until};
+
+const KEY: (&str, &str) = ("idempotency-key", "k1");
+
+/// A proxy whose checks pass through a relay.
+async fn relayed(scene: &Scene) -> (ReverseProxy, Relay) {
+    let relay = Relay::new(scene.server.address, Default::default()).await;
+    let to = format!("http://{}", scene.backend.address);
+    let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
+    (ReverseProxy::with(relay.address, &arguments).await, relay)
+}
+
+/// Sends an approved request, and returns when the relay holds back the response to its check.
+async fn consume(
+    scene: &Scene,
+    (proxy, relay): &(ReverseProxy, Relay),
+    ending: &str,
+) -> (TcpStream, String) {
+    let id = scene.approve(proxy, DELETE).await;
+    relay.pause(true);
+    let client = proxy.open(&format!("{DELETE} HTTP/1.1\r\nhost: api\r\n{ending}")).await;
+    while scene.alice.get(&id).await.expect("it").state() != ApprovalState::Consumed {
+        poll::pause().await;
+    }
+    (client, id)
+}
+
+async fn assert_not_sent(scene: &Scene, id: &str) {
+    assert_eq!(scene.result(id).await, proto::Result::Failed);
+    let notes = "SELECT count(*) FROM approval_authority.events WHERE note LIKE 'not sent: %'";
+    assert_eq!(scene.database.count(&format!("{notes} AND approval_id = '{id}'")).await, 1);
+}
+
+#[tokio::test]
+async fn approval_that_is_consumed_as_its_client_disconnects_is_reported_as_not_sent() {
+    let scene = Scene::new().await;
+    let mut relayed = relayed(&scene).await;
+    for ending in ["\r\n", "\r\n\r\n"] {
+        let (mut client, id) = consume(&scene, &relayed, ending).await;
+        client.shutdown().await.expect("closed");
+        relayed.1.pause(false);
+        assert_not_sent(&scene, &id).await;
+        until(&mut relayed.0.log, &format!("outcome=not_sent status=502 approval={id}")).await;
+    }
+    assert_eq!(scene.backend.count(), 0);
+}
+
+#[tokio::test]
+async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_once() {
+    let scene = Scene::new().await;
+    let mut relayed = relayed(&scene).await;
+    let (mut client, id) = consume(&scene, &relayed, "x-request-id: 1\r\n\r\n").await;
+    relayed.1.cut();
+    relayed.1.pause(false);
+    read_until(&mut client, "done").await;
+    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+
+    // The authority stores the client's key instead, so the retry looks like another request.
+    let (mut client, _) = consume(&scene, &relayed, "idempotency-key: k1\r\n\r\n").await;
+    relayed.1.cut();
+    relayed.1.pause(false);
+    let response = read_until(&mut client, "}").await;
+    assert!(response.contains("x-approval-status: outcome_unknown"), "{response}");
+    until(&mut relayed.0.log, "may have consumed an approval").await;
+    assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
+async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_pass() {
+    let scene = Scene::new().await;
+    let mut proxy = scene.proxy_to(unused_address(), &["--user", "agent"]).await;
+    let idempotent = "DELETE /idempotent/w1";
+    for (line, headers) in [(DELETE, &[][..]), (DELETE, &[KEY]), (idempotent, &[])] {
+        let id = scene.approve(&proxy, line).await;
+        assert_eq!(proxy.send(line, headers, "").await.outcome(), "502 not_sent");
+        assert_not_sent(&scene, &id).await;
+    }
+    let id = scene.approve(&proxy, idempotent).await;
+    let answer = proxy.send(idempotent, &[("idempotency-key", "k2")], "").await;
+    assert_eq!(answer.outcome(), "502 not_sent");
+    // It makes all its reports before it exits.
+    proxy.signal(Signal::SIGTERM);
+    proxy.child.wait().await.expect("an exit");
+    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Unspecified);
+}
