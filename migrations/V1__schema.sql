@@ -23,14 +23,21 @@ CREATE TABLE approval_authority.new_history (
     begin_time timestamptz NOT NULL
 );
 COMMENT ON TABLE approval_authority.new_history IS
-    'Has a row while `migrate --new-history` is under way or was interrupted. Servers then refuse to start and to write';
+    'Has a row while `restore` or `migrate --new-history` is under way or was interrupted. Servers then refuse to start and to write';
 COMMENT ON COLUMN approval_authority.new_history.begin_time IS 'When the command began';
 
 CREATE TABLE approval_authority.restores (
-    restore_time timestamptz NOT NULL
+    restore_time     timestamptz NOT NULL,
+    revisions        jsonb   NOT NULL,
+    budgets_released boolean NOT NULL DEFAULT false,
+    CONSTRAINT restores_pkey PRIMARY KEY (restore_time)
 );
-COMMENT ON TABLE approval_authority.restores IS 'A backup lacks the last uses of budgets, so each counts as used up for one window after a restore. `migrate --release-budgets` deletes the rows';
-COMMENT ON COLUMN approval_authority.restores.restore_time IS 'When `migrate --new-history` began';
+COMMENT ON TABLE approval_authority.restores IS
+    'Each new history. A backup lacks the last events, uses of budgets and runs of series';
+COMMENT ON COLUMN approval_authority.restores.restore_time IS 'As begin_time in new_history';
+COMMENT ON COLUMN approval_authority.restores.revisions IS 'The last revision of each log in the backup, by namespace';
+COMMENT ON COLUMN approval_authority.restores.budgets_released IS
+    'Set by `migrate --release-budgets`. Otherwise each budget counts as used up for one window after the restore';
 
 CREATE TABLE approval_authority.logs (
     namespace      text COLLATE "C" NOT NULL,

@@ -187,7 +187,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let mut worst = None;
-    let mut unknown = seen.clone();
+    let mut of_other_histories = seen.clone();
     // A log whose events are all gone still has its checkpoint.
     for tree in trees.iter().filter(|tree| tree.newest > 0 || tree.signed.is_some()) {
         let is_its_own = |checkpoint: &Checkpoint| {
@@ -195,7 +195,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
                 keys.iter().map(|key| origin(key.name(), tree.namespace.as_str(), tree.epoch));
             names.any(|name| name == checkpoint.origin)
         };
-        unknown.retain(|checkpoint| !is_its_own(checkpoint));
+        of_other_histories.retain(|checkpoint| !is_its_own(checkpoint));
         let checkpoints: Vec<Checkpoint> =
             seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
         let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints).await {
@@ -219,11 +219,45 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         };
         worst = worst.min(Some(outcome)).or(Some(outcome));
     }
-    for Checkpoint { origin, .. } in &unknown {
-        print_line!("altered: the database's history differs from the log {}", Sentence(origin));
-        worst = Some(AuditOutcome::Altered);
+    for checkpoint in &of_other_histories {
+        let checked = check_other_history(&store, namespace.as_ref(), checkpoint).await;
+        let checked = checked.unwrap_or_else(|why| Err(VerifyError::CannotVerify(why.to_string())));
+        if let Err(error) = checked {
+            print_line!("{}", Sentence(&error.to_string()));
+            let outcome = AuditOutcome::from(&error);
+            worst = worst.min(Some(outcome)).or(Some(outcome));
+        }
     }
     worst.context("there are no events")
+}
+
+/// Checks a checkpoint that belongs to no current history. A restore or a move starts a new history
+/// with the same events, so the namespace's tree must still have that root at that size.
+async fn check_other_history(
+    store: &Store,
+    audited: Option<&Namespace>,
+    checkpoint: &Checkpoint,
+) -> Result<std::result::Result<(), VerifyError>> {
+    let Checkpoint { origin, size, .. } = checkpoint;
+    let (name, epoch) = checkpoint.history().with_context(|| format!("{origin} names no log"))?;
+    let namespace = Namespace::parse(name).map_err(|why| anyhow!("{origin}: {why}"))?;
+    if audited.is_some_and(|audited| *audited != namespace) {
+        bail!("--seen has a checkpoint of the namespace {name}, which --namespace excludes");
+    }
+    let trees = store.trees(Some(&namespace)).await?;
+    if let Some(tree) = trees.first().filter(|tree| tree.newest.cast_unsigned() >= *size) {
+        if tree.signed_size().cast_unsigned() < *size {
+            bail!("no server has signed revision {size} of {name} yet");
+        }
+        if store.extends_earlier_history(tree, epoch, checkpoint).await? {
+            return Ok(Ok(()));
+        }
+    }
+    let mut why = format!("the database's history differs from the log {origin} up to revision {size}");
+    for revision in store.restored_revisions(name).await? {
+        why += &format!("; the database records a restore at revision {revision}");
+    }
+    Ok(Err(VerifyError::Altered(why)))
 }
 
 /// Audits one log. It must be consistent with the checkpoints that were seen earlier.

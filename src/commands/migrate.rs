@@ -153,7 +153,7 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     begun.store.end_restored_logins().await?;
     begun.end().await?;
     print_line!("Stops and denials made since the backup are lost. Approvers must repeat them.");
-    print_line!("Series runs since the backup are lost, so a stale request may show no warning.");
+    print_line!("Series runs since the backup are lost. Requests warn of this until the next run.");
     if !store.passkeys(None).await?.is_empty() {
         print_line!(
             "Passkeys that were removed since the backup work again: check `passkeys list`. Open invitations were cancelled."

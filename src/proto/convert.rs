@@ -95,6 +95,7 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
             .unwrap_or_default(),
         first_request_time: request.first_request_time.map(timestamp),
         last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
+        restore_time: approval.restore_time.map(timestamp),
         previous_denial_reason: name(approval.previous_denial.as_ref()),
         budget_excess: request.excess.as_deref().map(|over| {
             excess(

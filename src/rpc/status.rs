@@ -16,7 +16,7 @@ use super::{
 use crate::{
     auth::{Caller, ReadScope, Scope, permissions::Rpc},
     proto::{convert, fields::FieldParser},
-    store::approvals::listing::Selection,
+    store::{Store, WRITE_OUTAGE, approvals::listing::Selection},
 };
 
 impl ApprovalService {
@@ -38,7 +38,7 @@ impl ApprovalService {
             alias: caller.alias.as_ref().map(ToString::to_string).unwrap_or_default(),
             groups: caller.groups.iter().map(ToString::to_string).collect(),
             expire_time: caller.expires.map(convert::timestamp),
-            warnings: warnings(&caller, &namespace),
+            warnings: [write_warnings(&self.store), warnings(&caller, &namespace)].concat(),
             roles,
             ..Default::default()
         };
@@ -108,6 +108,22 @@ fn names(selector: &Selector<impl ToString>) -> Vec<String> {
         Selector::All(_) => vec!["*".to_owned()],
         Selector::Some(names) => names.iter().map(ToString::to_string).collect(),
     }
+}
+
+/// Why writes fail although reads, such as this call, still work.
+fn write_warnings(store: &Store) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if WRITE_OUTAGE.is_ongoing() {
+        let warning = "the database has run out of disk space, so requests and decisions fail; \
+                       ask the operator to free some. This warning ends with the next write";
+        warnings.push(warning.to_owned());
+    }
+    if store.is_halted() {
+        let warning = "the database was restored, so this server refuses requests and decisions; \
+                       ask the operator to finish the restore";
+        warnings.push(warning.to_owned());
+    }
+    warnings
 }
 
 fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {

@@ -164,6 +164,11 @@ impl Store {
         let _ = self.halted.set(why);
     }
 
+    /// Whether it refuses to write, after [`halt`](Self::halt).
+    pub fn is_halted(&self) -> bool {
+        self.halted.get().is_some()
+    }
+
     async fn connection(&self) -> Result<Lease, StoreError> {
         self.checkout([None, None]).await
     }

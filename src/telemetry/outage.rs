@@ -70,9 +70,14 @@ impl Outage {
         }
     }
 
+    /// Whether it has failed and not yet recovered.
+    pub fn is_ongoing(&self) -> bool {
+        self.fails.load(Ordering::Acquire)
+    }
+
     /// Records a success.
     pub fn works(&self) {
-        if !self.fails.load(Ordering::Acquire) {
+        if !self.is_ongoing() {
             return;
         }
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);

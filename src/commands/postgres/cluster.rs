@@ -19,6 +19,10 @@ use crate::config::{PRIVATE_OWNER, socket_url};
 /// The startup timeout, including recovery after a kill.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long each stage of a shutdown may take: fast, immediate, and SIGKILL. The later ones lose no
+/// commit, and only make the next start replay the WAL.
+const STOP_STAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How many lines from the end of the server's log an error shows.
@@ -36,20 +40,27 @@ const STOP_SCRIPT: &str = r#"exec "$bin/pg_ctl" -D "$dir/data" stop -m fast --no
 
 /// Runs the server until stdin closes, which happens when our process exits for any reason. Closes
 /// stdout when the server has exited. At the end it removes the directory, unless the first
-/// argument is `keep`.
+/// argument is `keep`. The second is `STOP_STAGE_TIMEOUT` in seconds.
 ///
 /// The other arguments go to the server, so that the settings that keep it off the network cannot
 /// be lost. The signal is repeated because a server that has just been started ignores it. `kill 0`
 /// also terminates the subshell that sends it, so the script needs its own process group.
 const SUPERVISOR_SCRIPT: &str = r#"
 exec 3<&0 2>/dev/null
-afterwards=$1
-shift
+afterwards=$1 stage_seconds=$2
+shift 2
 mkdir -p "$dir/socket" && chmod 700 "$dir/socket"
 "$bin/postgres" -D "$dir/data" -c listen_addresses= -c unix_socket_permissions=0700 \
     -c unix_socket_directories="$dir/socket" "$@" </dev/null >"$dir/postgres.log" 2>&1 3<&- &
 server=$!
-{ exec >/dev/null 9<&-; read -r _ <&3; while kill -INT $server; do sleep 1; done; } &
+{
+    exec >/dev/null 9<&-
+    read -r _ <&3
+    for signal in INT QUIT KILL; do
+        left=$stage_seconds
+        while [ $((left -= 1)) -ge 0 ] && kill -$signal $server; do sleep 1; done
+    done
+} &
 wait $server
 trap '' TERM; kill 0
 exec >/dev/null
@@ -96,6 +107,7 @@ impl Cluster {
             Keep::Data => "keep",
             Keep::Nothing => "remove",
         });
+        command.arg(STOP_STAGE_TIMEOUT.as_secs().to_string());
         command.args(settings.iter().flat_map(|setting| ["-c", setting]));
         // In its own process group, so that Ctrl-C reaches only us. We stop the server after our
         // own shutdown.
@@ -169,16 +181,9 @@ impl Cluster {
         anyhow!("the PostgreSQL server in {} has exited\n{}", self.dir.display(), self.log_tail())
     }
 
-    /// Stops the server and waits for it to exit.
-    pub fn stop(mut self) {
-        self.end();
-    }
-
-    fn end(&mut self) {
-        drop(self.supervisor.stdin.take());
-        if let Err(error) = self.supervisor.wait() {
-            tracing::warn!(%error, "the PostgreSQL server may not have stopped");
-        }
+    /// Stops the server and waits for it to exit, for at most 30 s.
+    pub fn stop(self) {
+        drop(self);
     }
 
     async fn wait_until_ready(&self) -> Result<()> {
@@ -201,7 +206,18 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        self.end();
+        drop(self.supervisor.stdin.take());
+        let start = Instant::now();
+        while matches!(self.supervisor.try_wait(), Ok(None)) {
+            // Even SIGKILL does not end a process that waits for a dead disk.
+            if start.elapsed() > STOP_STAGE_TIMEOUT * 3 {
+                return tracing::error!("the PostgreSQL server has not stopped");
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        if start.elapsed() > STOP_STAGE_TIMEOUT {
+            tracing::warn!("PostgreSQL needed an immediate shutdown; no commit is lost");
+        }
     }
 }
 

@@ -74,12 +74,19 @@ macro_rules! status_after_event {
 
 /// The last run in the series of `approvals AS a`, if the approval is open. It is read in the same
 /// statement as the approval, so that the two agree on whether it is stale.
+///
+/// The time of a restore after that run follows, if the approval is pending.
 macro_rules! last_run_column {
     ($state:literal, $condition:literal) => {
         concat!(
             "CASE WHEN a.series_hash IS NOT NULL AND ", $state, " IN ('PENDING', 'APPROVED') THEN (
         SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash",
-            $condition, ") END AS last_run"
+            $condition, ") END AS last_run,
+    CASE WHEN a.series_hash IS NOT NULL AND ", $state, " = 'PENDING' THEN (
+        SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > coalesce((
+            SELECT (s.last_run ->> 'time')::timestamptz FROM approval_authority.series AS s
+            WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash
+        ), '-infinity')) END AS restore_time"
         )
     };
 }
@@ -263,15 +270,15 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
 /// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
 pub(in crate::store) fn approval(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
     let request = Arc::new(read_request(columns)?);
-    Ok(Approval { request, status: read_status(columns)?, last_run: None, previous_denial: None })
+    Ok(Approval { request, status: read_status(columns)?, last_run: None, restore_time: None, previous_denial: None })
 }
 
-/// Reads both parts of an approval, and then the last run of its series.
+/// Reads both parts of an approval, and then the last run of its series and a later restore.
 pub(in crate::store) fn approval_with_last_run(
     columns: &mut Columns<'_>,
 ) -> Result<Approval, StoreError> {
     let approval = approval(columns)?;
-    Ok(Approval { last_run: last_run(columns)?, ..approval })
+    Ok(Approval { last_run: last_run(columns)?, restore_time: columns.next()?, ..approval })
 }
 
 pub(in crate::store) fn last_run(

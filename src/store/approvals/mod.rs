@@ -36,7 +36,7 @@ SELECT ",
             request!("a."),
             ", ",
             status!("a."),
-            ", NULL::jsonb AS last_run
+            ", NULL::jsonb AS last_run, NULL::timestamptz AS restore_time
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
     SELECT ",

@@ -21,7 +21,7 @@ use crate::store::{
 const USAGES: &str = "-- usages(): of some budgets, within their windows
 SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text,
     coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer, oldest.use_time,
-    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time)
+    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time AND NOT r.budgets_released)
 FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
 CROSS JOIN LATERAL (SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time) AS w
 LEFT JOIN LATERAL (

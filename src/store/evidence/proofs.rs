@@ -110,6 +110,21 @@ impl Store {
         Ok(audit.end(checkpoints))
     }
 
+    /// Whether a tree extends a checkpoint from an earlier history of its log, which had `epoch`.
+    pub async fn extends_earlier_history(
+        &self,
+        tree: &Tree,
+        epoch: Uuid,
+        checkpoint: &Checkpoint,
+    ) -> Result<bool, StoreError> {
+        let client = self.unpooled().await?;
+        client.batch_execute(SNAPSHOT).await?;
+        let floor: i64 = client.query_one(ENDS, &[&tree.namespace.as_str()]).await?.try_get(0)?;
+        let leaves = hashes(&client, tree, 0).await?;
+        let own_leaves = hashes(&client, &Tree { epoch, ..tree.clone() }, 0).await?;
+        Ok(checkpoint.is_extended_by(&leaves, &own_leaves, floor.cast_unsigned()))
+    }
+
     /// The receipt of an approval or a budget use up to the last signed checkpoint. `None` if it
     /// has no events there, retention has deleted the first one, or it names a workspace that
     /// `may_disclose` rejects.

@@ -34,12 +34,25 @@ const MARK: &str = "-- mark_new_history(): servers stop writing
 INSERT INTO approval_authority.new_history (begin_time)
 SELECT approval_authority.clock() WHERE NOT EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)";
 
+/// An interrupted attempt may have appended events, so the first attempt's revisions are kept.
+const RECORD: &str = "-- record_restore(): where each log of the backup ends
+INSERT INTO approval_authority.restores (restore_time, revisions)
+SELECT h.begin_time, (
+    SELECT coalesce(jsonb_object_agg(l.namespace, coalesce(
+        (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = l.namespace), l.floor_revision)), '{}')
+    FROM approval_authority.logs AS l
+)
+FROM approval_authority.new_history AS h
+ON CONFLICT (restore_time) DO UPDATE SET budgets_released = false";
+
 const UNMARK: &str = "-- end_new_history(): servers may write again
-WITH ended AS (DELETE FROM approval_authority.new_history RETURNING begin_time)
-INSERT INTO approval_authority.restores (restore_time) SELECT e.begin_time FROM ended AS e";
+DELETE FROM approval_authority.new_history";
 
 const RELEASE_BUDGETS: &str = "-- release_budgets(): they no longer count as used up
-DELETE FROM approval_authority.restores";
+UPDATE approval_authority.restores SET budgets_released = true";
+
+const RESTORED_REVISIONS: &str = "-- restored_revisions(): of one log, the oldest restore first
+SELECT coalesce((r.revisions ->> $1::text)::bigint, 0) FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
 pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
 SELECT count(*) > 0 FROM approval_authority.new_history AS h";
@@ -73,6 +86,7 @@ impl Store {
         }
         let store = Self { writes_new_history: true, ..self.clone() };
         store.change_mark(MARK).await?;
+        store.change_mark(RECORD).await?;
         Ok(NewHistory { store, _lock: client })
     }
 
@@ -85,6 +99,13 @@ impl Store {
     /// schema's owner.
     pub async fn release_budgets(&self) -> Result<(), StoreError> {
         self.change_mark(RELEASE_BUDGETS).await
+    }
+
+    /// The revision at which a log ended in each backup that was restored, the oldest restore first.
+    /// It is 0 if the backup was older than the log.
+    pub async fn restored_revisions(&self, namespace: &str) -> Result<Vec<i64>, StoreError> {
+        let rows = self.reading_connection().await?.rows(RESTORED_REVISIONS, &[&namespace]).await?;
+        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
     }
 
     async fn change_mark(&self, statement: &str) -> Result<(), StoreError> {

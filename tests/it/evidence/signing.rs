@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use approval_api::names::Namespace;
 use approval_client::proto::RequireApprovalRequest;
 use approval_core::evidence::{checkpoint::Checkpoint, counts::Counts};
 use nix::sys::signal::Signal;
@@ -10,6 +11,7 @@ use tonic::Code;
 
 use super::{CONFIG, Site, one_operation};
 use crate::{
+    cli::Person,
     database::{Database, connect},
     harness::{refusal, request},
     processes::refuses,
@@ -191,6 +193,42 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let tree = site.until_signed().await;
     assert_ne!(tree.epoch, seen.epoch);
     assert_eq!(verified(&site).await.verified, 8);
+    // The log is as long as the receipt's again, but has other events.
+    let audit = site.run(&["audit", "--seen", "r.json"]).await;
+    let printed = String::from_utf8_lossy(&audit.stdout);
+    assert_eq!(audit.status.code(), Some(1), "{audit:?}");
+    assert!(printed.contains("the database records a restore at revision 4"), "{printed}");
+}
+
+#[tokio::test]
+async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let approval = one_operation(&server, "w1").await;
+    site.until_signed().await;
+    assert!(site.run(&["receipt", &approval, "--output", "r.json"]).await.status.success());
+    server.stop().await;
+    let audit_in_new_history = async || {
+        new_history(&site, &site.database).await;
+        let unsigned = site.run(&["audit", "--seen", "r.json"]).await;
+        assert_eq!(unsigned.status.code(), Some(2), "{unsigned:?}");
+        let server = site.server().await;
+        one_operation(&server, &format!("w{}", uuid::Uuid::new_v4().simple())).await;
+        site.until_signed().await;
+        server.stop().await;
+        site.run(&["audit", "--seen", "r.json"]).await
+    };
+    let audit = audit_in_new_history().await;
+    assert_eq!(audit.status.code(), Some(0), "{audit:?}");
+    let elsewhere = site.run(&["audit", "--seen", "r.json", "--namespace", "other"]).await;
+    assert_eq!(elsewhere.status.code(), Some(2), "{elsewhere:?}");
+
+    // The next tree has empty leaves for the events that retention deletes now.
+    site.database.move_clock("3 days").await;
+    let (store, day) = (site.database.store(), jiff::SignedDuration::from_hours(24));
+    store.cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    let audit = audit_in_new_history().await;
+    assert_eq!(audit.status.code(), Some(3), "{audit:?}");
 }
 
 #[tokio::test]
@@ -226,4 +264,6 @@ async fn a_running_server_notices_that_its_database_was_restored() {
     let backend = server.caller("backend").await;
     let refused = backend.ask(request("w4", "delete_workspace")).await.expect_err("refused");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
+    let status = Person::of("alice", server.address).runs(&["status"]).await;
+    assert!(status.out.contains("the database was restored"), "{status:?}");
 }

@@ -77,7 +77,10 @@ struct Scene {
 impl Scene {
     /// `more` continues the table of the recipe.
     async fn with(more: &str) -> Self {
-        let database = Database::new().await;
+        Self::on(Database::new().await, more).await
+    }
+
+    async fn on(database: Database, more: &str) -> Self {
         let policy = policy_text() + &recipe(HEADING) + more;
         let server = TestServer::with_policy(&database.url, &policy).await;
         let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
@@ -284,6 +287,37 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
     erase_and_cut(&scene.database, &ran.id, "3 days").await;
     let run = scene.request(7).await.last_run.expect("a run");
     assert_eq!((run.time, &*run.title), (ran.consume_time, ""));
+}
+
+#[tokio::test]
+async fn request_warns_of_a_restore_until_its_series_runs_again() {
+    let scene = Scene::with("").await;
+    scene.run(40).await;
+    assert_eq!(scene.request(39).await.restore_time, None);
+    let restored = scene.database.restore_dump().await;
+    let owner = restored.owners_store();
+    owner.begin_new_history().await.expect("no server").end().await.expect("ended");
+    owner.release_budgets().await.expect("released");
+
+    let scene = Scene::on(restored, "").await;
+    let bob = Person::of("bob", scene.server.address);
+    let shown = async |id: &str| {
+        bob.runs(&["show", id]).await.out.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let out = shown(&scene.request(41).await.id).await;
+    assert!(out.contains("A backup was restored since the last known run"), "{out}");
+    let mut stream = scene.alice.watch(watch::from(Start::Pending)).await.expect("a stream");
+    let first = watch::next(&mut stream).await.message;
+    let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
+    assert!(first.restore_time.is_some());
+
+    scene.run(41).await;
+    assert_eq!(scene.request(43).await.restore_time, None);
+    // All runs of another series may have come after the backup.
+    let out = shown(&held(&scene.backend, deploy("web", 1)).await).await;
+    assert!(out.contains("A backup was restored at"), "{out}");
+    let outside = held(&scene.backend, request("w1", "delete_workspace")).await;
+    assert_eq!(scene.get(&outside).await.restore_time, None);
 }
 
 #[tokio::test]

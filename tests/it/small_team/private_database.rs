@@ -66,6 +66,23 @@ async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
     assert_eq!(owner.query(weakened, &[]).await.expect("rows").len(), 0);
 }
 
+#[tokio::test]
+async fn serve_ends_a_postgres_that_does_not_shut_down() {
+    let installation = Installation::new(&[]).await;
+    let (server, address) = installation.serve().await;
+    let held = installation.caller(address, "backend").await.require("w1", "deploy").await;
+    // A fast shutdown waits for the checkpointer.
+    let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
+    let row = installation.connect_as_owner().await.query_one(checkpointer, &[]).await;
+    kill(Pid::from_raw(row.expect("a row").get(0)), Signal::SIGSTOP).expect("paused");
+    terminate(server).await;
+    assert!(installation.read("postgres/postgres.log").contains("immediate shutdown"));
+
+    let (_server, address) = installation.serve().await;
+    let again = installation.caller(address, "backend").await.require("w1", "deploy").await;
+    assert_eq!(id(&again), id(&held));
+}
+
 /// As when somebody pastes `serve &` and `invite` together.
 #[tokio::test]
 async fn owners_commands_work_before_beside_and_after_serve() {

@@ -6,6 +6,7 @@ use approval_authority::commands::postgres::{Cluster, Keep};
 
 use super::{numbers, until_failing};
 use crate::{
+    cli::Person,
     database::{Database, cluster_dir, deploy, installation},
     harness::{TestServer, request},
     inbox::{address, provider},
@@ -52,17 +53,32 @@ async fn refused_database_login_is_reported_as_such() {
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
 }
 
-/// PostgreSQL reports a full disk with this code.
+/// PostgreSQL reports a full disk with this code. The server has its own process, because all
+/// servers of a process share the outage.
 #[tokio::test]
-async fn full_disk_is_reported_to_callers() {
-    let (database, server) = TestServer::new().await;
+async fn full_disk_is_reported_to_callers_and_in_status() {
+    let database = Database::new().await;
+    let server = Process::serve(&database.url).await;
+    let (backend, alice) = (server.caller("backend").await, Person::of("alice", server.address));
+    let warns = async || alice.runs(&["status"]).await.out.contains("out of disk space");
+    assert!(!warns().await);
     let fill = "CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql AS
             $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
         CREATE TRIGGER fail BEFORE INSERT ON approval_authority.approvals EXECUTE FUNCTION public.fail()";
     database.connect().await.batch_execute(fill).await.expect("full");
-    let asked = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
-    let refused = asked.expect_err("full");
+    let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("full");
     assert_eq!(refused.message(), "the database is out of disk space; nothing was decided");
+    assert!(warns().await);
+
+    let free = "DROP TRIGGER fail ON approval_authority.approvals";
+    database.connect().await.batch_execute(free).await.expect("freed");
+    for workspace in 0.. {
+        backend.require(&format!("w{workspace}"), "delete_workspace").await;
+        if !warns().await {
+            break;
+        }
+        crate::poll::pause().await;
+    }
 }
 
 #[tokio::test]

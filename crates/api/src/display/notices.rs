@@ -59,10 +59,19 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
             is_warning: false,
         }
     });
+    let restored = approval.restore_time.map(|time| Notice {
+        before: match last_run {
+            Some(_) => "A backup was restored since the last known run, at ".to_owned(),
+            None => "A backup was restored at ".to_owned(),
+        },
+        time: Some(time),
+        after: ". Runs after that backup are not recorded, so check what really ran last.".to_owned(),
+        is_warning: true,
+    });
     // The first notice says so already.
     let excess =
         approval.budget_excess.iter().filter(|excess| excess.limit() != BudgetLimit::Stale);
-    stale.into_iter().chain(excess.map(beyond_budget)).chain(earlier).collect()
+    stale.into_iter().chain(restored).chain(excess.map(beyond_budget)).chain(earlier).collect()
 }
 
 fn title(run: Option<&Run>) -> String {

@@ -393,6 +393,9 @@ pub struct Approval {
     /// The last run of its series when it was read. Only an open approval has one, and the gate
     /// does not read it.
     pub last_run: Option<Arc<series::Run>>,
+    /// When a backup was restored, if its series has had no run since, so that later runs than
+    /// `last_run` may be lost. Only reads of a pending approval have it, and no rule depends on it.
+    pub restore_time: Option<Timestamp>,
     /// The reason of the [denial without a cooldown](Self::allows_retry) that this request follows.
     /// Only the gate's answer has it: a requester that polls never sees that denial itself.
     pub previous_denial: Option<Text>,

@@ -4,11 +4,12 @@
 use std::fmt;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use uuid::Uuid;
 
 use super::{
     VerifyError,
     note::{self, PublicKey},
-    tree::{Hash, root_from_proof},
+    tree::{Hash, root_from_proof, root_of},
 };
 
 /// The first line of a proof.
@@ -47,6 +48,24 @@ impl Checkpoint {
     pub fn of_note(note: &str) -> Option<Self> {
         let (text, _) = note.split_once("\n\n")?;
         Self::parse(&format!("{text}\n"))
+    }
+
+    /// The namespace and the epoch in the origin.
+    pub fn history(&self) -> Option<(&str, Uuid)> {
+        let mut parts = self.origin.rsplit('/');
+        let epoch = parts.next()?.parse().ok()?;
+        Some((parts.next()?, epoch))
+    }
+
+    /// Whether a later history of the log has this root at this size. `leaves` are those of the
+    /// later tree, and `own_leaves` those that are stored for this checkpoint's tree.
+    ///
+    /// A tree that began after retention had deleted events has empty leaves in their place. So up
+    /// to `floor`, the last deleted revision, the checkpoint's own leaves count.
+    pub fn is_extended_by(&self, leaves: &[Hash], own_leaves: &[Hash], floor: u64) -> bool {
+        let Some(leaves) = leaves.get(..self.size as usize) else { return false };
+        let deleted = own_leaves.len().min(leaves.len()).min(floor as usize);
+        root_of(&[&own_leaves[..deleted], &leaves[deleted..]].concat()) == self.root
     }
 
     fn parse(text: &str) -> Option<Self> {

@@ -86,6 +86,7 @@ fn events() -> Vec<Event> {
             request: request.clone(),
             status: status.clone(),
             last_run: None,
+            restore_time: None,
             previous_denial: None,
         },
         actor: Some(principal(actor)),

@@ -75,6 +75,7 @@ impl Approval {
                 ..ApprovalStatus::new(create_time + 24.hours(), Some(create_time + 1.hour()))
             },
             last_run: None,
+            restore_time: None,
             previous_denial: None,
         }
     }

@@ -358,6 +358,7 @@ fn create_request(
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
         last_run: None,
+        restore_time: None,
         previous_denial: None,
     };
     let requester = &call.operation.requested_by;
