@@ -31,6 +31,7 @@ use super::{
     },
     open_store::OwnerStore,
     passkeys::print_invitation,
+    postgres::IfMissing,
     serve::{serve, start_database, stop_signal, with_database},
 };
 use crate::{
@@ -122,7 +123,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
 
     let data_dir = dir.join(DATA_DIR);
     let mut database = tokio::select! {
-        database = start_database(&data_dir) => database?,
+        database = start_database(&data_dir, IfMissing::Create) => database?,
         () = &mut stop => return Ok(()),
     };
     if database.has_changed_schema().await? {

@@ -253,7 +253,8 @@ async fn check_other_history(
             return Ok(Ok(()));
         }
     }
-    let mut why = format!("the database's history differs from the log {origin} up to revision {size}");
+    let mut why =
+        format!("the database's history differs from the log {origin} up to revision {size}");
     for revision in store.restored_revisions(name).await? {
         why += &format!("; the database records a restore at revision {revision}");
     }

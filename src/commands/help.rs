@@ -31,6 +31,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "serve",
             "health",
             "migrate",
+            "backup",
+            "restore",
             "token",
             "invite",
             "passkeys",

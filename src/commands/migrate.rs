@@ -1,22 +1,15 @@
 //! `migrate`: upgrades the database schema, and starts a new history after a restore.
 
-use std::{
-    collections::BTreeSet,
-    fs::File,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow, bail};
 use approval_api::names::Namespace;
 use approval_core::policy::{Selector, file};
 
 use super::{files, owner_stops};
 use crate::{
     background::checkpoint_file,
-    commands::{
-        open_store::{OwnerStore, open_as_owner},
-        postgres::PrivateDatabase,
-    },
+    commands::open_store::open_as_owner,
     config::Config,
     executor::Executor,
     store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState},
@@ -32,13 +25,11 @@ pub(super) struct MigrateArgs {
     /// database.
     #[arg(long, conflicts_with_all = ["new_history", "stopped", "release_budgets"])]
     status: bool,
-    /// Start a new history after a restore, before any server starts: expire all open approvals and
-    /// invalidate old cursors.
+    /// Start a new history after you have restored the database with PostgreSQL's own tools, before
+    /// any server starts: expire all open approvals and invalidate old cursors. Also finishes an
+    /// interrupted `restore`.
     #[arg(long)]
     new_history: bool,
-    /// First load this dump from `pg_dump -Fc` into the private PostgreSQL, which must be empty.
-    #[arg(long, value_name = "FILE", requires = "new_history", conflicts_with = "status")]
-    restore: Option<PathBuf>,
     /// Start the new history with every namespace stopped, so that approvers can first recreate the
     /// stops that are missing from the backup.
     #[arg(long, requires = "new_history")]
@@ -50,21 +41,22 @@ pub(super) struct MigrateArgs {
 
 pub(super) async fn run(arguments: MigrateArgs) -> Result<()> {
     let config = Config::load(&arguments.config).map_err(|why| anyhow!(why))?;
-    let done = migrate(&config, &arguments).await;
-    done.map_err(|error| match error.downcast_ref() {
+    migrate(&config, &arguments).await.map_err(explain_denied)
+}
+
+/// Adds the remedy to an error that a missing privilege has caused.
+pub(super) fn explain_denied(error: Error) -> Error {
+    match error.downcast_ref() {
         Some(StoreError::Denied(_)) => {
             error.context("this command needs the schema owner's login in database.url")
         }
         Some(_) | None => error,
-    })
+    }
 }
 
 async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     let MigrateArgs { status, new_history, stopped, release_budgets, .. } = *arguments;
-    let owner = match &arguments.restore {
-        Some(dump) => restore(config, dump).await?,
-        None => open_as_owner(config).await?,
-    };
+    let owner = open_as_owner(config).await?;
     let store = &owner.store;
     if !status {
         for name in store.migrate().await? {
@@ -92,15 +84,8 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     }
     if new_history {
         begin_histories(config, store, stopped).await?;
-        config.database.data_dir.as_deref().map(PrivateDatabase::finish_restore).transpose()?;
-        if !release_budgets {
-            print_line!(
-                "Each budget counts as used up for one window. To re-enable budgets sooner, run \
-                 `migrate --release-budgets`."
-            );
-        }
     } else if is_compatible && store.has_unfinished_history().await? {
-        print_line!("refused  `migrate --new-history` was interrupted: run it again");
+        print_line!("refused  a restore was interrupted: run `migrate --new-history`");
         is_compatible = false;
     }
     if release_budgets {
@@ -115,22 +100,17 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     Ok(())
 }
 
-async fn restore(config: &Config, dump: &Path) -> Result<OwnerStore> {
-    let dir = config.database.data_dir.as_ref();
-    let dir =
-        dir.context("--restore needs database.data_dir; for other databases, use pg_restore")?;
-    let file = File::open(dump).with_context(|| format!("cannot read {}", dump.display()))?;
-    let database = PrivateDatabase::start(dir).await?.context("stop the server first")?;
-    database.restore(file).await?;
-    print_line!("restored {}", dump.display());
-    OwnerStore::new(config, Some(database))
-}
-
-async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
-    // The command takes a session-level lock.
+/// A new history takes a session-level lock.
+pub(super) async fn refuse_pooler(store: &Store) -> Result<()> {
     if store.session_mode().await? != SessionMode::Dedicated {
         bail!("this command needs a database.url that bypasses the pooler");
     }
+    Ok(())
+}
+
+/// Makes a restored database safe to use, and prints what was lost.
+pub(super) async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Result<()> {
+    refuse_pooler(store).await?;
     let signed = signed_namespaces(config)?;
     let mut to_stop = BTreeSet::new();
     if stopped {
@@ -163,8 +143,13 @@ async fn begin_histories(config: &Config, store: &Store, stopped: bool) -> Resul
     if stopped {
         print_line!("A namespace that is not listed here is not stopped.");
     } else {
-        print_line!("To start with every namespace stopped, run this again with --stopped.");
+        print_line!(
+            "To start with every namespace stopped, run `migrate --new-history --stopped`."
+        );
     }
+    print_line!(
+        "Each budget counts as used up for one window, or until `migrate --release-budgets`."
+    );
     Ok(())
 }
 

@@ -18,6 +18,7 @@ macro_rules! print_line {
     };
 }
 
+mod backup;
 mod check_call;
 mod compare;
 mod dev;
@@ -90,6 +91,14 @@ Examples:
   approval-authority migrate --config approval-authority.toml --status
   approval-authority migrate --new-history --stopped")]
     Migrate(migrate::MigrateArgs),
+    /// Save the database, the configuration and the keys in one file. The server may be running or
+    /// stopped. The file holds all secrets.
+    #[command(after_help = "Examples:\n  approval-authority backup ~/approvals-backup.tar.gz")]
+    Backup(backup::BackupArgs),
+    /// Restore a backup into an empty database. Cancels its open approvals, ends its sessions, and
+    /// counts budgets as used up. Existing files are kept.
+    #[command(after_help = "Examples:\n  approval-authority restore ~/approvals-backup.tar.gz")]
+    Restore(backup::restore::RestoreArgs),
     /// Invite a person to create a passkey. Prints a link and a QR code that work once, within 24
     /// hours. Needs the schema owner's login.
     #[command(after_help = "Examples:\n  approval-authority invite alice")]
@@ -274,6 +283,8 @@ pub fn main() -> ExitCode {
         Command::Init(arguments) => in_runtime(init::run(arguments)),
         Command::Serve { config } => in_runtime(serve::run(config)),
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
+        Command::Backup(arguments) => in_runtime(backup::run(arguments)),
+        Command::Restore(arguments) => in_runtime(backup::restore::run(arguments)),
         Command::Invite(arguments) => in_runtime(passkeys::invite(arguments)),
         Command::Passkeys(command) => in_runtime(passkeys::run(command)),
         Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),

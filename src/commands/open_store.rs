@@ -4,7 +4,7 @@ use anyhow::Result;
 use approval_core::error::Error;
 
 use crate::{
-    commands::postgres::PrivateDatabase,
+    commands::postgres::{IfMissing, PrivateDatabase},
     config::Config,
     store::{Store, StoreConfig},
 };
@@ -24,7 +24,7 @@ pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
 /// Opens the database for one of the owner's commands.
 pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
     let database = match &config.database.data_dir {
-        Some(dir) => PrivateDatabase::start(dir).await?,
+        Some(dir) => PrivateDatabase::start(dir, IfMissing::CreateIfUnused).await?,
         None => None,
     };
     if let Some(new) = database.as_ref().filter(|database| database.is_new) {

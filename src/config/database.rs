@@ -92,16 +92,15 @@ impl DatabaseConfig {
     /// Reads the URLs from their files. All paths are relative to the directory.
     pub(super) fn resolve_paths(mut self, dir: &Path) -> Result<Self, String> {
         for (key, url, file) in [
-            ("url", &mut self.url, &self.url_file),
-            ("notify_url", &mut self.notify_url, &self.notify_url_file),
+            ("url", &mut self.url, &mut self.url_file),
+            ("notify_url", &mut self.notify_url, &mut self.notify_url_file),
         ] {
-            let Some(file) = file.as_ref().filter(|file| !file.as_os_str().is_empty()) else {
-                continue;
-            };
+            *file = file.take().filter(|it| !it.as_os_str().is_empty()).map(|it| dir.join(it));
+            let Some(file) = file else { continue };
             if !url.is_empty() {
                 return Err(format!("database.{key} and database.{key}_file are both set"));
             }
-            *url = read_url(key, &dir.join(file))?;
+            *url = read_url(key, file)?;
         }
         self.owner_url_file = self.owner_url_file.map(|file| dir.join(file));
         if let Some(data_dir) = &mut self.data_dir {
@@ -119,6 +118,11 @@ impl DatabaseConfig {
         }
         self.ca = self.ca.filter(|ca| !ca.as_os_str().is_empty()).map(|ca| dir.join(ca));
         Ok(self)
+    }
+
+    pub(super) fn files(&self) -> Vec<PathBuf> {
+        let files = [&self.url_file, &self.notify_url_file, &self.owner_url_file, &self.ca];
+        files.into_iter().flatten().cloned().collect()
     }
 
     /// The URL for the owner's commands: that of the private PostgreSQL, the one in

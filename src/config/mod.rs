@@ -329,6 +329,28 @@ impl Config {
         Ok(read)
     }
 
+    /// The files that it names and that must exist: the policy, tokens, keys, certificates and URLs.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let mut files = self.database.files();
+        files.extend(self.policy.file.clone());
+        files.extend(self.auth.tokens.as_ref().map(|tokens| tokens.file.clone()));
+        for issuer in self.auth.jwt.values() {
+            if let JwksSource::File(file) = &issuer.jwks {
+                files.push(file.clone());
+            }
+        }
+        if let Some(TlsConfig { cert, key, client_ca }) = self.server.tls.clone() {
+            files.extend([cert, key].into_iter().chain(client_ca));
+        }
+        files.extend(self.proxy.hiding_key_file.clone());
+        files.extend(self.inbox.as_ref().and_then(|inbox| inbox.client_secret_file.clone()));
+        for NotifyConfig { url_file, keys_file, headers_file, .. } in self.notify.iter().cloned() {
+            files.extend([url_file].into_iter().chain(keys_file).chain(headers_file));
+        }
+        files.extend(self.evidence.as_ref().map(|evidence| evidence.key_file.clone()));
+        files
+    }
+
     fn check(&self) -> Result<(), String> {
         let ServerConfig { listen, allow_plaintext, tls, drain_grace, .. } = &self.server;
         if tls.is_none() && !listen.ip().is_loopback() && !allow_plaintext {
@@ -428,6 +450,11 @@ pub fn libpq_variables() -> impl Iterator<Item = OsString> {
 pub fn postgres_search_paths() -> (Option<PathBuf>, Vec<PathBuf>) {
     let path = env::var_os("PATH").map(|path| env::split_paths(&path).collect());
     (env::var_os("PG_BIN").map(PathBuf::from), path.unwrap_or_default())
+}
+
+/// The directory for temporary files: `TMPDIR`, or else `/tmp`.
+pub fn temp_dir() -> PathBuf {
+    env::temp_dir()
 }
 
 /// The default directory of `dev`.

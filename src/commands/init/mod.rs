@@ -15,8 +15,8 @@ use reqwest::Url;
 use self::{
     names::{Approver, passkey_url, quoted},
     templates::{
-        CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, HEADS_FILE, NTFY_FILE, NewFile, OWNER_URL_FILE,
-        POLICY_FILE, Settings,
+        CADDYFILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, HEADS_FILE, NTFY_FILE, NewFile,
+        OWNER_URL_FILE, POLICY_FILE, Settings,
     },
 };
 use super::postgres::{self, Installation};
@@ -27,9 +27,6 @@ use crate::{
 
 pub(super) mod names;
 pub(super) mod templates;
-
-/// The only file that others may read: Caddy often runs as a separate user.
-const CADDYFILE: &str = "Caddyfile";
 
 /// The directory for an agent's token on a laptop.
 const AGENT_TOKEN_DIR: &str = "~/.config/approvals";

@@ -14,6 +14,9 @@ pub(in crate::commands) const NTFY_FILE: &str = "ntfy-url";
 /// The server writes it, beside the key for evidence.
 pub(in crate::commands) const HEADS_FILE: &str = "evidence.heads";
 pub(in crate::commands) const DATA_DIR: &str = "postgres";
+/// The only file that others may read: Caddy often runs as a separate user.
+pub(in crate::commands) const CADDYFILE: &str = "Caddyfile";
+pub(in crate::commands) const TOKEN_EXTENSION: &str = "token";
 pub(super) const DATABASE_URL_FILE: &str = "database_url";
 pub(super) const OWNER_URL_FILE: &str = "owner_url";
 const EVIDENCE_KEY_FILE: &str = "evidence.key";
@@ -187,7 +190,7 @@ pub(in crate::commands) fn tokens(
 }
 
 pub(in crate::commands) fn token_file(subject: &str) -> String {
-    format!("{subject}.token")
+    format!("{subject}.{TOKEN_EXTENSION}")
 }
 
 /// The keys for hidden values and for evidence. `authority` is the name in signed checkpoints.

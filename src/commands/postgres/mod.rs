@@ -9,4 +9,4 @@ mod private_database;
 pub use cluster::{Cluster, Keep};
 pub(super) use directory::check_path;
 pub use installation::Installation;
-pub(super) use private_database::PrivateDatabase;
+pub(super) use private_database::{IfMissing, PrivateDatabase};

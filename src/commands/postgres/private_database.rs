@@ -8,14 +8,13 @@
 //! - `server.lock`: the process that runs PostgreSQL holds it. Nobody waits for it.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{File, OpenOptions},
     io::ErrorKind,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Error, Result, anyhow};
 
 use super::{
     cluster::{Cluster, Keep, POLL_INTERVAL, try_lock},
@@ -34,9 +33,15 @@ use crate::{
 /// itself refuses asynchronous commits.
 const DURABILITY: &[&str] = &["fsync=on", "full_page_writes=on"];
 
-/// Exists from before a dump is loaded until its new history has begun. In between, the database
-/// has approvals that may have been used since the backup.
-const RESTORE_MARKER: &str = "restore.unfinished";
+/// What to do if the directory has no database with a schema.
+#[derive(Clone, Copy)]
+pub(in crate::commands) enum IfMissing {
+    Create,
+    /// Create one, unless the installation has had one. An empty database in its place would lack
+    /// the stops and denials, and the next backup would replace the last good one.
+    CreateIfUnused,
+    Refuse,
+}
 
 /// A PostgreSQL that this process runs until it drops this value.
 pub(in crate::commands) struct PrivateDatabase {
@@ -44,16 +49,27 @@ pub(in crate::commands) struct PrivateDatabase {
     cluster: Cluster,
     _server_lock: File,
     setup_lock: File,
-    installation: Installation,
-    restore_marker: PathBuf,
+    dir: PathBuf,
     /// Whether the database was created just now, and has no schema yet.
     pub(in crate::commands) is_new: bool,
 }
 
 impl PrivateDatabase {
-    /// Starts PostgreSQL, and creates the data and an empty database if they are missing. Waits
-    /// while another process sets the database up. `None`: a server is running it.
-    pub(in crate::commands) async fn start(dir: &Path) -> Result<Option<Self>> {
+    /// Starts PostgreSQL. Waits while another process sets the database up. `None`: a server is
+    /// running it.
+    pub(in crate::commands) async fn start(
+        dir: &Path,
+        if_missing: IfMissing,
+    ) -> Result<Option<Self>> {
+        let must_exist = || match if_missing {
+            IfMissing::Create => false,
+            IfMissing::CreateIfUnused => Self::used_marker(dir).exists(),
+            IfMissing::Refuse => true,
+        };
+        // If we may not look into the directory, opening it gives the better error.
+        if must_exist() && matches!(dir.join("data/PG_VERSION").try_exists(), Ok(false)) {
+            return Err(missing(dir));
+        }
         Directory::open(dir)?;
         let setup_lock = open_lock(&dir.join("setup.lock"))?;
         while !try_lock(&setup_lock)? {
@@ -66,28 +82,41 @@ impl PrivateDatabase {
         let (pg_bin, path) = config::postgres_search_paths();
         let installation = Installation::find_for(dir, pg_bin, &path)?;
         let cluster = Cluster::start(&installation, dir, DURABILITY, Keep::Data).await?;
-        let is_new = cluster.create_database(PRIVATE_DATABASE).await?;
-        Ok(Some(Self {
-            cluster,
-            _server_lock: server_lock,
-            setup_lock,
-            installation,
-            restore_marker: dir.join(RESTORE_MARKER),
-            is_new,
-        }))
+        // A restore may have begun, and failed, while we waited for the lock.
+        let must_exist = must_exist();
+        let is_new = !must_exist && cluster.create_database(PRIVATE_DATABASE).await?;
+        let database =
+            Self { cluster, _server_lock: server_lock, setup_lock, dir: dir.to_owned(), is_new };
+        if must_exist && !database.has_migration(|state| state != MigrationState::Missing).await? {
+            return Err(missing(dir));
+        }
+        Ok(Some(database))
+    }
+
+    /// The file that says that the installation has had a database. It is beside the directory, so
+    /// that it outlives it: `postgres.used`.
+    pub(in crate::commands) fn used_marker(dir: &Path) -> PathBuf {
+        dir.with_added_extension("used")
+    }
+
+    /// Creates the [marker](Self::used_marker). A failure is only logged, because the directory may
+    /// be a volume in a file system that is read-only.
+    pub(in crate::commands) fn mark_used(dir: &Path) {
+        let marker = Self::used_marker(dir);
+        let sync =
+            |_| Ok(marker.ancestors().take(2).try_for_each(|it| File::open(it)?.sync_all())?);
+        if let Err(error) = open_lock(&marker).and_then(sync) {
+            tracing::warn!("{error:#}; without it, `serve` cannot notice a lost database");
+        }
     }
 
     /// Applies missing migrations as the owner, and creates the service's login.
     pub(in crate::commands) async fn migrate(&self) -> Result<()> {
-        if self.restore_marker.exists() {
-            bail!(
-                "a restore was interrupted; rename the directory (database.data_dir) and run `migrate --new-history --restore` again"
-            );
-        }
         let applied = self.owners_store()?.migrate().await.context("cannot migrate the schema")?;
         if !applied.is_empty() {
             tracing::info!(?applied, "migrated");
         }
+        Self::mark_used(&self.dir);
         self.cluster.add_login(PRIVATE_SERVICE_LOGIN, ROLE).await
     }
 
@@ -99,41 +128,6 @@ impl PrivateDatabase {
     /// Waits until PostgreSQL has exited by itself.
     pub(in crate::commands) async fn exited(&self) -> Error {
         self.cluster.exited().await
-    }
-
-    /// Loads a dump from `pg_dump --format=custom` into the empty database, atomically.
-    pub(in crate::commands) async fn restore(&self, dump: File) -> Result<()> {
-        if self.has_migration(|state| state != MigrationState::Missing).await? {
-            bail!("the database is not empty; rename its directory (database.data_dir) first");
-        }
-        let mut command = Command::new(self.installation.bin().join("pg_restore"));
-        // The dump may come from other logins. `migrate` grants the privileges again.
-        command.args(["--single-transaction", "--no-owner", "--no-acl", "--dbname"]);
-        command.arg(self.cluster.url(PRIVATE_DATABASE)).stdin(dump);
-        for name in config::libpq_variables() {
-            command.env_remove(name);
-        }
-        open_lock(&self.restore_marker)?;
-        self.restore_marker
-            .ancestors()
-            .take(2)
-            .try_for_each(|path| File::open(path)?.sync_all())?;
-        let output = command.output().context("cannot run pg_restore")?;
-        if !output.status.success() {
-            if !self.has_migration(|state| state != MigrationState::Missing).await? {
-                fs::remove_file(&self.restore_marker)?;
-            }
-            bail!("nothing was restored: {}", String::from_utf8_lossy(&output.stderr).trim_end());
-        }
-        Ok(())
-    }
-
-    /// Lets servers start again, once a restored database has its new history.
-    pub(in crate::commands) fn finish_restore(dir: &Path) -> Result<()> {
-        match fs::remove_file(dir.join(RESTORE_MARKER)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => Ok(removed?),
-        }
     }
 
     /// Whether a migration was edited after it was applied.
@@ -159,7 +153,20 @@ impl PrivateDatabase {
     }
 }
 
-/// Opens a lock file. It never writes to an existing one, because the directory may not be ours.
+fn missing(dir: &Path) -> Error {
+    let (marker, dir) = (PrivateDatabase::used_marker(dir), dir.display());
+    if !marker.exists() {
+        return anyhow!("the database in {dir} is missing or empty");
+    }
+    anyhow!(
+        "the database in {dir} is missing or empty, but this installation has been used; put the \
+         directory back, or run `approval-authority restore FILE`. To start again without any \
+         data, delete {} and the file of evidence.heads_file",
+        marker.display()
+    )
+}
+
+/// Opens a lock file or a marker. It never writes to an existing one, because the directory may not be ours.
 fn open_lock(path: &Path) -> Result<File> {
     match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => File::open(path),

@@ -17,7 +17,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{files, logs};
 use crate::{
-    commands::{open_store::open_store, postgres::PrivateDatabase},
+    commands::{
+        open_store::open_store,
+        postgres::{IfMissing, PrivateDatabase},
+    },
     config::{Config, InboxConfig, LimitsConfig},
     inbox::{
         self,
@@ -80,7 +83,7 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
     let mut stop = pin!(stop_signal()?);
     let database = match &config.database.data_dir {
         Some(dir) => tokio::select! {
-            database = start_database(dir) => Some(database?),
+            database = start_database(dir, IfMissing::CreateIfUnused) => Some(database?),
             () = &mut stop => return Ok(()),
         },
         None => None,
@@ -97,8 +100,8 @@ pub(super) async fn run(config: PathBuf) -> Result<()> {
 }
 
 /// Starts the private PostgreSQL for a server.
-pub(super) async fn start_database(dir: &Path) -> Result<PrivateDatabase> {
-    let database = PrivateDatabase::start(dir).await?;
+pub(super) async fn start_database(dir: &Path, if_missing: IfMissing) -> Result<PrivateDatabase> {
+    let database = PrivateDatabase::start(dir, if_missing).await?;
     database.with_context(|| format!("another server is using {}", dir.display()))
 }
 
@@ -317,8 +320,8 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
              then GRANT {ROLE} TO {name}"
         ),
         Ok(SchemaStatus::HistoryUnfinished) => bail!(
-            "`migrate --new-history` is in progress, or was interrupted: run it again and let \
-             it finish; until then, approvals from before the restore could be used twice"
+            "a restore is in progress, or was interrupted: run `migrate --new-history` to finish \
+             it; until then, approvals from before the restore could be used twice"
         ),
         Err(failure) => retry_if_unavailable(failure),
     }

@@ -270,7 +270,13 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
 /// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
 pub(in crate::store) fn approval(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
     let request = Arc::new(read_request(columns)?);
-    Ok(Approval { request, status: read_status(columns)?, last_run: None, restore_time: None, previous_denial: None })
+    Ok(Approval {
+        request,
+        status: read_status(columns)?,
+        last_run: None,
+        restore_time: None,
+        previous_denial: None,
+    })
 }
 
 /// Reads both parts of an approval, and then the last run of its series and a later restore.

@@ -1,6 +1,7 @@
 //! The PostgreSQL client: connections, TLS, poolers, transactions and rows.
 
 pub(super) mod connection;
+pub mod libpq;
 pub mod pooler;
 pub(super) mod rows;
 pub(super) mod tls;

@@ -34,6 +34,10 @@ SELECT count(*) > 0 FROM pg_catalog.pg_class AS c
 JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 
+const IS_EMPTY: &str = "-- is_empty(): neither our schema nor anybody's tables
+SELECT NOT EXISTS (SELECT n.oid FROM pg_catalog.pg_namespace AS n WHERE n.nspname = 'approval_authority')
+    AND NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t)";
+
 const COMPATIBILITY: &str = "-- compatibility(): what each migration asks of servers
 SELECT c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
 
@@ -166,6 +170,11 @@ impl Store {
             }
         }
         Ok(applied)
+    }
+
+    /// Whether the database has neither the schema nor any other table.
+    pub async fn is_empty(&self) -> Result<bool, StoreError> {
+        Ok(self.unpooled().await?.query_one(IS_EMPTY, &[]).await?.try_get(0)?)
     }
 
     /// All known migrations with their states, then unknown ones.

@@ -1,4 +1,4 @@
-//! The marker and the lock of `migrate --new-history`.
+//! The marker and the lock of `restore` and `migrate --new-history`.
 //!
 //! A restored database is not safe until every namespace has a new history. The marker says that
 //! some have none yet: servers refuse to start and to write while it is there. It stays if the
@@ -33,6 +33,10 @@ ORDER BY a.pid";
 const MARK: &str = "-- mark_new_history(): servers stop writing
 INSERT INTO approval_authority.new_history (begin_time)
 SELECT approval_authority.clock() WHERE NOT EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)";
+
+/// Sets the marker in the transaction that loads a dump.
+pub const MARK_LOADED_DUMP: &str = "DELETE FROM approval_authority.new_history;
+INSERT INTO approval_authority.new_history (begin_time) VALUES (approval_authority.clock())";
 
 /// An interrupted attempt may have appended events, so the first attempt's revisions are kept.
 const RECORD: &str = "-- record_restore(): where each log of the backup ends

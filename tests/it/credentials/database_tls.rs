@@ -4,7 +4,7 @@ use std::{
     fs,
     net::Ipv4Addr,
     os::unix::fs::{MetadataExt, PermissionsExt, chown},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use approval_authority::{
@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     certificates::{Authority, Certified, expired},
+    cli::{bare, run},
     database::{cluster_dir, connect, installation},
     server::{Process, write_deployment},
 };
@@ -184,4 +185,38 @@ fn an_unreadable_ca_file_is_an_error() {
     assert!(fault().contains("ca.pem cannot be read"), "{}", fault());
     fs::write(&ca, "nothing").expect("written");
     assert!(fault().contains("contains no certificate"), "{}", fault());
+}
+
+#[tokio::test]
+async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
+    let secured = TlsDatabase::new().await;
+    secured.show(&secured.authority.certify(&[NAME])).await;
+    secured.store(NAME, "").migrate().await.expect("migrated");
+    let (dir, bin) = (secured.dir.path(), installation().bin().to_owned());
+    write_deployment(dir, &secured.url(NAME, "sslmode=require"), "");
+    let run_with = async |bin: &Path, command: &str| {
+        let mut command = bare(&[command, "backup.tar.gz"]);
+        command.current_dir(dir).env("PG_BIN", bin).env("SSL_CERT_FILE", secured.ca());
+        run(command).await
+    };
+    let saved = run_with(&bin, "backup").await;
+    assert_eq!(saved.code, Some(0), "{saved:?}");
+    let owner = connect(&secured.cluster.url("approvals")).await;
+    let replace = "DROP SCHEMA approval_authority CASCADE; CREATE TABLE unrelated ()";
+    owner.batch_execute(replace).await.expect("replaced");
+    assert!(run_with(&bin, "restore").await.err.contains("not empty"));
+    owner.batch_execute("DROP TABLE unrelated").await.expect("dropped");
+    let restored = run_with(&bin, "restore").await;
+    assert_eq!(restored.code, Some(0), "{restored:?}");
+
+    // This pg_dump prints its arguments, and expects another name than the certificate has.
+    let script = format!(
+        "#!/bin/bash\necho \"$@\" >&2\nexec '{}/pg_dump' \"${{@/{NAME}/other.test}}\"\n",
+        bin.display()
+    );
+    fs::write(dir.join("pg_dump"), script).expect("written");
+    fs::set_permissions(dir.join("pg_dump"), PermissionsExt::from_mode(0o755)).expect("set");
+    let refused = run_with(dir, "backup").await;
+    assert!(refused.err.contains("does not match host name"), "{refused:?}");
+    assert!(refused.err.contains("--dbname") && !refused.err.contains(PASSWORD), "{refused:?}");
 }

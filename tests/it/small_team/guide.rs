@@ -196,9 +196,11 @@ async fn small_team_guide_works() {
 
     // The backup has that request as pending. No restore lets it be used again.
     let stop = "kill $serve; wait $serve";
-    let [unpack, set_aside, restore] = &blocks("Restore a backup")[..] else { panic!("3 blocks") };
+    let [new_server, set_aside, restore] = &blocks("Restore a backup")[..] else {
+        panic!("3 blocks")
+    };
     let lose_the_server = "cd; mv approvals lost";
-    for before in [set_aside.clone(), format!("{lose_the_server}\n{unpack}")] {
+    for before in [set_aside.clone(), format!("{lose_the_server}\n{new_server}")] {
         let restored = server.run(&format!("{stop}\n{before}\n{restore}\n{serve}")).await;
         assert!(restored.contains("open approvals expired: 1"), "{restored}");
         phone.sign_in_with_passkey(&link).await;
@@ -213,10 +215,10 @@ async fn small_team_guide_works() {
     let socket = external.url("approvals");
     let steps = blocks("Move to an external database").join("\n");
     let steps = steps.replace("db.example.com", socket.split('\'').nth(1).expect("a directory"));
-    let backup = blocks("Back it up").concat();
-    server.run(&format!("{backup}\n{stop}\n{steps}\nrm -r postgres\n{serve}")).await;
+    server.run(&format!("{stop}\n{steps}\nrm -r postgres\n{serve}")).await;
     phone.sign_in_with_passkey(&link).await;
     phone.see(COMMAND).await;
+    server.run(&blocks("Back it up").concat()).await;
     server.run(&format!("approval-authority invite bob; test ! -e postgres; {stop}")).await;
 }
 

@@ -16,6 +16,7 @@ use crate::{
     server::start,
 };
 
+mod backups;
 mod gate_an_api;
 mod guide;
 mod init;

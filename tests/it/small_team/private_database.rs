@@ -7,7 +7,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio_postgres::Client;
 
 use super::{Installation, mode};
@@ -16,7 +16,7 @@ use crate::{database::connect, harness::id, server::start};
 const PID_FILE: &str = "postgres/data/postmaster.pid";
 
 impl Installation {
-    async fn connect_as_owner(&self) -> Client {
+    pub(super) async fn connect_as_owner(&self) -> Client {
         let socket = self.dir.join("postgres/socket");
         connect(&format!("host='{}' user=authority dbname=approvals", socket.display())).await
     }
@@ -27,7 +27,7 @@ impl Installation {
     }
 }
 
-async fn terminate(mut server: Child) {
+pub(super) async fn terminate(mut server: Child) {
     let pid = Pid::from_raw(server.id().expect("running").cast_signed());
     kill(pid, Signal::SIGTERM).expect("signalled");
     assert_eq!(server.wait().await.expect("exited").code(), Some(0));
@@ -95,37 +95,10 @@ async fn owners_commands_work_before_beside_and_after_serve() {
     let postgres = installation.postgres_pid();
     invite().await;
     assert_eq!(installation.postgres_pid(), postgres, "it uses the server's PostgreSQL");
-    let restore = ["migrate", "--new-history", "--restore", "policy.toml"];
-    assert!(installation.run(&restore).await.err.contains("stop the server first"));
 
     terminate(server).await;
     invite().await;
     assert!(!installation.dir.join(PID_FILE).exists(), "it stops the PostgreSQL that it started");
-    assert!(installation.run(&restore).await.err.contains("not empty"));
-}
-
-#[tokio::test]
-async fn serve_refuses_a_restored_database_without_its_new_history() {
-    let installation = Installation::new(&[]).await;
-    let (server, _) = installation.serve().await;
-    let mut dump = Command::new(crate::database::installation().bin().join("pg_dump"));
-    dump.arg("-h").arg(installation.dir.join("postgres/socket")).current_dir(&installation.dir);
-    dump.args(["-U", "authority", "-Fc", "-f", "approvals.dump", "approvals"]);
-    assert!(dump.status().await.expect("pg_dump").success());
-    terminate(server).await;
-    fs::remove_dir_all(installation.dir.join("postgres")).expect("removed");
-
-    // The command reads this file after it has loaded the dump.
-    let heads = installation.dir.join("evidence.heads");
-    fs::write(&heads, "damaged\n").expect("written");
-    let failed =
-        installation.run(&["migrate", "--new-history", "--restore", "approvals.dump"]).await;
-    assert!(failed.out.contains("restored") && failed.code == Some(1), "{failed:?}");
-    fs::remove_file(&heads).expect("removed");
-    let refused = installation.run(&["serve"]).await;
-    assert!(refused.err.contains("a restore was interrupted"), "{refused:?}");
-    assert_eq!(installation.run(&["migrate", "--new-history"]).await.code, Some(0));
-    installation.serve().await;
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use super::{numbers, until_failing};
 use crate::{
     cli::Person,
     database::{Database, cluster_dir, deploy, installation},
-    harness::{TestServer, request},
+    harness::request,
     inbox::{address, provider},
     server::{Process, log_of, policy_text, program, until, write_deployment},
     watch::after,

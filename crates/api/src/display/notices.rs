@@ -65,7 +65,8 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
             None => "A backup was restored at ".to_owned(),
         },
         time: Some(time),
-        after: ". Runs after that backup are not recorded, so check what really ran last.".to_owned(),
+        after: ". Runs after that backup are not recorded, so check what really ran last."
+            .to_owned(),
         is_warning: true,
     });
     // The first notice says so already.

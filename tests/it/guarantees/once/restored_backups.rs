@@ -120,7 +120,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
 
     write_deployment(dir.path(), &database.url, "");
     let why = refuses(dir.path()).await;
-    assert!(why.contains("`migrate --new-history`") && why.contains("run it again"), "{why}");
+    assert!(why.contains("`migrate --new-history`") && why.contains("was interrupted"), "{why}");
     let status = migrate(&database, dir.path(), "--status").output().await.expect("it");
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(

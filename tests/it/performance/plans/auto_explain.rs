@@ -24,6 +24,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "has_unfinished_history",
     "hold_server_lock",
     "holders_of_the_server_lock",
+    "is_empty",
     "level_of_tree",
     "lock_to_erase",
     "lock_use_to_erase",

@@ -1,0 +1,122 @@
+//! `backup` and `restore`: the database, the configuration and the keys in one file.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use self::{
+    archive::{Archive, SavedFile},
+    dump::Programs,
+};
+use super::{
+    init::templates::{CADDYFILE, TOKEN_EXTENSION},
+    migrate::explain_denied,
+    open_store::OwnerStore,
+    postgres::{IfMissing, PrivateDatabase},
+};
+use crate::{config::Config, store::schema::MigrationState};
+
+mod archive;
+mod dump;
+pub(super) mod restore;
+
+/// Arguments of `backup`.
+#[derive(clap::Args)]
+pub(super) struct BackupArgs {
+    /// The archive to write, a .tar.gz. An existing one is replaced only by a complete backup.
+    file: PathBuf,
+    /// The configuration file.
+    #[arg(long, default_value = "approval-authority.toml")]
+    config: PathBuf,
+}
+
+pub(super) async fn run(arguments: BackupArgs) -> Result<()> {
+    let BackupArgs { file, config } = arguments;
+    let saved = back_up(&file, &config).await.map_err(explain_denied);
+    let saved = saved.with_context(|| format!("the backup to {} failed", file.display()))?;
+    print_line!("Wrote {} with the database and {}.", file.display(), list(&saved));
+    Ok(())
+}
+
+/// Returns the paths of the files that it has saved.
+async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
+    let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
+    let dir = directory_of(config_file)?;
+    let files = installation_files(&config, config_file, &dir)?;
+    let paths: Vec<PathBuf> = files.iter().map(|saved| saved.path.clone()).collect();
+    // A symbolic link stays, and its target is replaced.
+    let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    let is_target = |path: &PathBuf| fs::canonicalize(dir.join(path)).is_ok_and(|it| it == target);
+    if target.exists() && !target.is_file() || paths.iter().any(is_target) {
+        bail!("it is not a regular file, or belongs to the installation; choose another name");
+    }
+
+    let database = match &config.database.data_dir {
+        Some(data_dir) => PrivateDatabase::start(data_dir, IfMissing::Refuse).await?,
+        None => None,
+    };
+    let owner = OwnerStore::new(&config, database)?;
+    if owner.store.migrations().await?.iter().all(|it| it.state == MigrationState::Missing) {
+        bail!("the database has no schema");
+    }
+    if owner.store.has_unfinished_history().await? {
+        bail!("a restore is unfinished; run `migrate --new-history` first");
+    }
+    let (programs, target_dir) = (Programs::find(&config.database)?, directory_of(&target)?);
+    let cannot_write = || format!("cannot write in {}", target_dir.display());
+    let dump = tempfile::tempfile_in(&target_dir).with_context(cannot_write)?;
+    programs.dump(&dump)?;
+    drop(owner);
+
+    // Only its owner can read it, and it is removed after an error.
+    let new = tempfile::Builder::new().prefix(".backup-").tempfile_in(&target_dir)?;
+    Archive::new(dump, files).write(new.as_file()).with_context(cannot_write)?;
+    let written = Archive::read(new.path(), &target_dir).context("cannot read the new archive")?;
+    programs.check(written.dump()?).context("cannot read the new dump")?;
+    new.persist(&target)?;
+    File::open(&target_dir)?.sync_all()?;
+    Ok(paths)
+}
+
+/// The configuration, the files that it names, and the others that `init` writes. The configuration
+/// is last, so that a restore creates it only after the files that it needs.
+fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result<Vec<SavedFile>> {
+    let mut paths = config.files();
+    // The owner's URL in the environment hides the file with the service's URL.
+    paths.extend(Config::load_without_environment(config_file).iter().flat_map(Config::files));
+    let heads_file = config.evidence.as_ref().map(|evidence| evidence.heads_file());
+    let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
+    let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);
+    optional.extend(heads_file.into_iter().chain(used_marker));
+    for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == TOKEN_EXTENSION) {
+            optional.insert(path);
+        }
+    }
+    paths.extend(optional.into_iter().filter(|path| path.is_file()));
+    paths.push(config_file.to_owned());
+    let mut files: Vec<SavedFile> = Vec::new();
+    for path in paths {
+        let file = SavedFile::read(&path, dir)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        if files.iter().all(|known| known.path != file.path) {
+            files.push(file);
+        }
+    }
+    Ok(files)
+}
+
+/// The absolute path of the directory that holds a file.
+fn directory_of(file: &Path) -> Result<PathBuf> {
+    let absolute = std::path::absolute(file)?;
+    Ok(absolute.parent().with_context(|| format!("{} is not a file", file.display()))?.to_owned())
+}
+
+fn list(paths: &[PathBuf]) -> String {
+    paths.iter().map(|path| path.display().to_string()).collect::<Vec<String>>().join(", ")
+}

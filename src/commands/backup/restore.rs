@@ -1,0 +1,137 @@
+//! `restore`: loads a backup into an empty database, and starts a new history.
+
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, anyhow, bail};
+
+use super::{
+    archive::{Archive, SavedFile},
+    directory_of,
+    dump::Programs,
+    list,
+};
+use crate::{
+    commands::{
+        migrate::{begin_histories, explain_denied, refuse_pooler},
+        open_store::OwnerStore,
+        postgres::{IfMissing, PrivateDatabase},
+    },
+    config::{self, Config},
+};
+
+/// Arguments of `restore`.
+#[derive(clap::Args)]
+pub(in crate::commands) struct RestoreArgs {
+    /// An archive from `backup`.
+    file: PathBuf,
+    /// Start with every namespace stopped, so that approvers can first recreate the stops that are
+    /// missing from the backup.
+    #[arg(long)]
+    stopped: bool,
+    /// The configuration file. The archive's files are created in its directory, unless they exist.
+    #[arg(long, default_value = "approval-authority.toml")]
+    config: PathBuf,
+}
+
+pub(in crate::commands) async fn run(arguments: RestoreArgs) -> Result<()> {
+    restore(&arguments).await.map_err(explain_denied)
+}
+
+async fn restore(arguments: &RestoreArgs) -> Result<()> {
+    let RestoreArgs { file, stopped, config: config_file } = arguments;
+    let archive = Archive::read(file, &config::temp_dir())
+        .with_context(|| format!("cannot read {} as an archive from `backup`", file.display()))?;
+    let dir = directory_of(config_file)?;
+    // If the configuration is there already, a refused restore creates no files.
+    let (config, owner) = if let Ok(config) = Config::load(config_file) {
+        let owner = open_empty(&config).await?;
+        create_missing(&archive.files, &dir)?;
+        (config, owner)
+    } else {
+        create_missing(&archive.files, &dir)?;
+        let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
+        let owner = open_empty(&config).await?;
+        (config, owner)
+    };
+    Programs::find(&config.database)?.load(archive.dump()?).context("cannot load the database")?;
+    print_line!("Loaded the database from {}.", file.display());
+
+    let finish = async {
+        owner.store.migrate().await?;
+        if let Some(newer) = owner.store.needs_newer_server().await? {
+            bail!("the backup needs version {newer} or newer");
+        }
+        begin_histories(&config, &owner.store, *stopped).await
+    };
+    let flag = if *stopped { " --stopped" } else { "" };
+    finish.await.with_context(|| {
+        format!("the restore is unfinished; fix this error and run `migrate --new-history{flag}`")
+    })
+}
+
+/// Opens the database, and refuses one that a dump cannot be loaded into.
+async fn open_empty(config: &Config) -> Result<OwnerStore> {
+    let data_dir = config.database.data_dir.as_deref();
+    let database = match data_dir {
+        Some(dir) => {
+            // From now on, `serve` creates no database here, even if this command fails.
+            PrivateDatabase::mark_used(dir);
+            let database = PrivateDatabase::start(dir, IfMissing::Create).await?;
+            Some(database.context("stop the server first")?)
+        }
+        None => None,
+    };
+    let owner = OwnerStore::new(config, database)?;
+    if !owner.store.is_empty().await? {
+        let remedy = match data_dir {
+            Some(dir) => format!("rename {} first", dir.display()),
+            None => "create a new one".to_owned(),
+        };
+        // A database with other tables has no marker to read.
+        if owner.store.has_unfinished_history().await.unwrap_or(false) {
+            bail!(
+                "the database is not empty, because a restore is unfinished; run `migrate \
+                 --new-history` to finish that one, or {remedy}"
+            );
+        }
+        bail!("the database is not empty; {remedy}");
+    }
+    refuse_pooler(&owner.store).await?;
+    Ok(owner)
+}
+
+/// Creates the files that are missing in the configuration's directory, and reports the others. An
+/// existing file may be newer, such as a policy from which somebody was removed.
+fn create_missing(files: &[SavedFile], dir: &Path) -> Result<()> {
+    let (mut created, mut differing, mut outside) = (Vec::new(), Vec::new(), Vec::new());
+    for file in files {
+        let path = dir.join(&file.path);
+        match fs::read(&path) {
+            Ok(content) if content == file.content => {}
+            Ok(_) => differing.push(file.path.clone()),
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                bail!("cannot read {}: {error}", path.display());
+            }
+            // An archive must not choose where on this machine we write.
+            Err(_) if file.path.is_absolute() => outside.push(path),
+            Err(_) => {
+                file.create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+                created.push(file.path.clone());
+            }
+        }
+    }
+    for (heading, paths) in [
+        ("Created", created),
+        ("Kept these files, which differ from the archive", differing),
+        ("Missing outside this directory; unpack them from the archive with tar", outside),
+    ] {
+        if !paths.is_empty() {
+            print_line!("{heading}: {}", list(&paths));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! `backup` and `restore`, and a private database that has gone missing.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use approval_client::proto::ApprovalState;
+use tempfile::TempDir;
+
+use super::{Installation, mode, private_database::terminate};
+use crate::{
+    cli::{CommandOutput, run},
+    database::installation,
+    harness::id,
+};
+
+const ARCHIVE: &str = "../backup.tar.gz";
+
+#[track_caller]
+fn assert_refused(output: &CommandOutput, why: &str) {
+    assert!(output.code == Some(1) && output.err.contains(why), "{why}: {output:?}");
+}
+
+impl Installation {
+    /// With one pending request, whose id is returned, and a backup. The server is stopped.
+    async fn backed_up() -> (Self, String) {
+        let site = Self::new(&[]).await;
+        let (server, address) = site.serve().await;
+        let held = id(&site.caller(address, "backend").await.require("w1", "deploy").await);
+        terminate(server).await;
+        site.succeeds(&["backup", ARCHIVE]).await;
+        (site, held)
+    }
+
+    async fn succeeds(&self, arguments: &[&str]) -> String {
+        let output = self.run(arguments).await;
+        assert_eq!(output.code, Some(0), "{output:?}");
+        output.out
+    }
+
+    fn archive(&self) -> Vec<u8> {
+        fs::read(self.dir.join(ARCHIVE)).expect("an archive")
+    }
+
+    /// Runs a command with a PostgreSQL in which a script replaces one program. The script has the
+    /// real one in `$real`.
+    async fn run_with_stub(
+        &self,
+        program: &str,
+        script: &str,
+        arguments: &[&str],
+    ) -> CommandOutput {
+        let (real, bin) = (installation().bin().to_owned(), TempDir::new().expect("a directory"));
+        fs::set_permissions(bin.path(), PermissionsExt::from_mode(0o755)).expect("opened");
+        for name in ["initdb", "postgres", "pg_ctl", "pg_dump", "pg_restore", "psql"] {
+            let (file, real) = (bin.path().join(name), real.join(name));
+            let script = if name == program { script } else { r#"exec "$real" "$@""# };
+            let script = format!("#!/bin/sh\nreal='{}'\n{script}\n", real.display());
+            fs::write(&file, script).expect("written");
+            fs::set_permissions(file, PermissionsExt::from_mode(0o755)).expect("executable");
+        }
+        let mut command = self.command(arguments);
+        command.env("PG_BIN", bin.path());
+        run(command).await
+    }
+}
+
+#[tokio::test]
+async fn backup_of_a_stopped_server_moves_the_installation() {
+    let (old, held) = Installation::backed_up().await;
+    assert_eq!(mode(&old.dir.join(ARCHIVE)), 0o600);
+    let new = Installation::empty();
+    fs::write(new.dir.join(ARCHIVE), old.archive()).expect("copied");
+    let printed = new.succeeds(&["restore", ARCHIVE, "--stopped"]).await;
+    assert!(printed.contains("open approvals expired: 1"), "{printed}");
+    assert!(printed.contains("Each budget counts as used up"), "{printed}");
+    assert_eq!(new.files(), old.files());
+    for file in old.files().iter().filter(|file| *file != "postgres") {
+        assert_eq!(new.read(file), old.read(file), "{file}");
+        assert_eq!(mode(&new.dir.join(file)), mode(&old.dir.join(file)) & 0o644, "{file}");
+    }
+
+    let (_server, address) = new.serve().await;
+    let backend = new.caller(address, "backend").await;
+    assert_eq!(backend.get(&held).await.expect("restored").state(), ApprovalState::Expired);
+    let stops = "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL";
+    let stops = new.connect_as_owner().await.query_one(stops, &[]).await.expect("a count");
+    assert_eq!(stops.get::<_, i64>(0), 1);
+    new.succeeds(&["backup", ARCHIVE]).await;
+    assert_refused(&new.run(&["restore", ARCHIVE]).await, "stop the server first");
+}
+
+#[tokio::test]
+async fn failed_backup_keeps_the_last_archive() {
+    let (site, _) = Installation::backed_up().await;
+    let (archive, backup) = (site.archive(), ["backup", ARCHIVE]);
+    let truncated = r#""$real" "$@" | head -c -100"#;
+    for (script, why) in [("exit 1", "pg_dump failed"), (truncated, "cannot read the new dump")] {
+        assert_refused(&site.run_with_stub("pg_dump", script, &backup).await, why);
+    }
+    assert_refused(&site.run(&["backup", "evidence.key"]).await, "belongs to the installation");
+    fs::rename(site.dir.join("hiding-key"), site.dir.join("aside")).expect("renamed");
+    assert_refused(&site.run(&backup).await, "hiding-key");
+    fs::rename(site.dir.join("aside"), site.dir.join("hiding-key")).expect("renamed");
+
+    let (server, _) = site.serve().await;
+    let owner = site.connect_as_owner().await;
+    for (change, why) in [
+        ("INSERT INTO approval_authority.new_history VALUES (now())", "a restore is unfinished"),
+        ("DROP SCHEMA approval_authority CASCADE", "has no schema"),
+    ] {
+        owner.batch_execute(change).await.expect(change);
+        assert_refused(&site.run(&backup).await, why);
+    }
+    terminate(server).await;
+    assert_refused(&site.run(&backup).await, "is missing or empty");
+    assert_eq!(site.archive(), archive);
+    let beside = fs::read_dir(site.dir.join("..")).expect("a directory");
+    assert_eq!(beside.count(), 2, "no temporary file is left");
+
+    let unused = Installation::new(&[]).await;
+    assert_refused(&unused.run(&backup).await, "is missing or empty");
+    assert!(!unused.dir.join("postgres").exists() && !unused.dir.join(ARCHIVE).exists());
+}
+
+#[tokio::test]
+async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
+    let (site, _) = Installation::backed_up().await;
+    let policy = site.read("policy.toml") + "# newer\n";
+    fs::write(site.dir.join("policy.toml"), &policy).expect("written");
+    fs::remove_file(site.dir.join("viewer.token")).expect("removed");
+    assert_refused(&site.run(&["restore", ARCHIVE]).await, "not empty");
+    assert!(!site.dir.join("viewer.token").exists());
+
+    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    for command in [&["serve"][..], &["invite", "alice"], &["migrate"], &["backup", ARCHIVE]] {
+        assert_refused(&site.run(command).await, "is missing or empty");
+        assert!(!site.dir.join("postgres").exists(), "{command:?}");
+    }
+    let archive = site.archive();
+    fs::write(site.dir.join("cut"), &archive[..archive.len() - 4]).expect("written");
+    assert_refused(&site.run(&["restore", "cut"]).await, "cannot read cut as an archive");
+
+    let printed = site.succeeds(&["restore", ARCHIVE]).await;
+    assert!(printed.contains("Created: viewer.token\n"), "{printed}");
+    assert!(printed.contains("differ from the archive: policy.toml\n"), "{printed}");
+    assert_eq!(site.read("policy.toml"), policy);
+    site.serve().await;
+}
+
+#[tokio::test]
+async fn no_server_starts_before_a_restore_has_finished() {
+    let (old, held) = Installation::backed_up().await;
+    let site = Installation::empty();
+    fs::write(site.dir.join(ARCHIVE), old.archive()).expect("copied");
+    let restore = ["restore", ARCHIVE];
+    let failed = site.run_with_stub("pg_restore", r#""$real" "$@"; exit 1"#, &restore).await;
+    assert_refused(&failed, "cannot load the database");
+    assert_refused(&site.run(&["serve"]).await, "is missing or empty");
+
+    // The command reads this file after it has loaded the dump.
+    let heads = site.dir.join("evidence.heads");
+    fs::write(&heads, "damaged\n").expect("written");
+    assert_refused(&site.run(&restore).await, "the restore is unfinished");
+    fs::remove_file(&heads).expect("removed");
+    for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
+        assert_refused(&site.run(command).await, "`migrate --new-history`");
+    }
+    site.succeeds(&["migrate", "--new-history"]).await;
+    let (_server, address) = site.serve().await;
+    let restored = site.caller(address, "backend").await.get(&held).await;
+    assert_eq!(restored.expect("restored").state(), ApprovalState::Expired);
+}
+
+#[tokio::test]
+async fn file_outside_the_directory_is_saved_but_not_written_back() {
+    let site = Installation::new(&[]).await;
+    let config = site.read("approval-authority.toml").replace("\"hiding-key", "\"../hiding-key");
+    fs::write(site.dir.join("approval-authority.toml"), config).expect("written");
+    let key = site.dir.join("../hiding-key");
+    fs::rename(site.dir.join("hiding-key"), &key).expect("moved");
+    site.succeeds(&["migrate"]).await;
+    site.succeeds(&["backup", ARCHIVE]).await;
+    fs::remove_file(&key).expect("removed");
+    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    let printed = site.succeeds(&["restore", ARCHIVE]).await;
+    assert!(printed.contains("with tar: /") && !key.exists(), "{printed}");
+    let mut tar = tokio::process::Command::new("tar");
+    let listed = tar.arg("-tf").arg(site.dir.join(ARCHIVE)).output().await.expect("tar").stdout;
+    let listed = String::from_utf8(listed).expect("text");
+    let is_key = |name: &str| name.starts_with("outside/") && name.ends_with("/hiding-key");
+    assert!(listed.lines().any(is_key), "{listed}");
+}
