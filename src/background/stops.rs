@@ -244,8 +244,7 @@ async fn sweep(
     stop: &Stop,
     people: &People,
 ) -> Result<(), Error> {
-    let (by, reason) = (Some(stop.stopped_by.clone()), Some(stop.reason.clone()));
-    let end = Command::End { by, reason };
+    let end = Command::End { by: Some(stop.stopped_by.clone()) };
     let mut before = None;
     loop {
         let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;

@@ -20,7 +20,7 @@ impl Executor {
         loop {
             let open = self.shared.store.open_approvals(namespace, limit).await?;
             let ended = open.iter().map(|id| {
-                let end = Command::End { by: None, reason: None };
+                let end = Command::End { by: None };
                 self.command(namespace, *id, end, CommitRights::default())
             });
             revoked += try_join_all(ended).await?.len();

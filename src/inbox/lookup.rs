@@ -146,15 +146,18 @@ impl Inbox {
         let buttons = Buttons::of(&caller, &approval, &path, now);
         let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
         let buttons = if needs_passkey { buttons.after_login() } else { buttons };
-        let card = Card::new(&approval, buttons, &caller.policy, now);
+        let mut card = Card::new(&approval, buttons, &caller.policy, now);
         let (shown, policy) = (approval.clone(), caller.policy.clone());
         // A requester can make each diff run until its timeout, and the gate shares these threads.
         let details = tokio::task::spawn_blocking(move || {
-            OperationDetails::new(&shown, earlier.as_ref(), breadcrumbs, has_receipt, &policy, now)
+            OperationDetails::new(&shown, earlier.as_ref(), breadcrumbs, has_receipt, &policy)
         });
         let mut details = details.await.map_err(Error::internal)?;
+        card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
-        details.stops = stop_links(&caller, &approval, &path);
+        if approval.erase_time.is_none() {
+            details.stops = stop_links(&caller, &approval, &path);
+        }
         if can_list && card.is_pending {
             details.other_approvers =
                 quorum::other_approvers(&approval, &path, &caller.policy, &caller.principal);

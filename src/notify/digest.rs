@@ -247,7 +247,13 @@ impl EndpointWorker {
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
         breadcrumbs.reverse();
-        let notice = Notice::new(event, &breadcrumbs, &policy, self.public_url.as_ref());
+        // The last run of a series already shows whether the operation is repeated.
+        let earlier = match approval.state() == State::Pending && approval.last_run.is_none() {
+            true => self.store.last_approved(&approval.request).await?,
+            false => None,
+        };
+        let notice =
+            Notice::new(event, earlier.as_ref(), &breadcrumbs, &policy, self.public_url.as_ref());
         digest.notices.insert(approval.id(), notice);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())

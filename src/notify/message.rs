@@ -9,7 +9,7 @@ use approval_api::{
     proto::{Approval, ApprovalState},
 };
 use approval_core::{
-    approval::{Event, EventKind, stop::StopEvent},
+    approval::{self, Event, EventKind, stop::StopEvent},
     policy::Policy,
 };
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
@@ -92,10 +92,11 @@ impl Style {
 }
 
 impl Notice {
-    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
-    /// from the root.
+    /// The notice for an event. `earlier` is the last approved request for the same workspace and
+    /// action. `breadcrumbs` has the names of the workspace and its ancestors, from the root.
     pub(super) fn new(
         event: &Event,
+        earlier: Option<&approval::Approval>,
         breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
@@ -120,7 +121,10 @@ impl Notice {
             ApprovalState::Pending => display::highlights(&approval),
             _ => String::new(),
         };
-        let notices = display::notices::notices(&approval);
+        let mut notices = display::notices::notices(&approval);
+        notices.extend(earlier.and_then(|earlier| {
+            display::notices::repetition(&approval, &convert::summary(earlier, policy))
+        }));
         let notices = |is_warning| {
             let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
             escape(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))

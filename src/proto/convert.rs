@@ -103,6 +103,12 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
                 policy.budget_unit(&operation.action, &operation.context, &over.budget).as_ref(),
             )
         }),
+        erase_time: approval.erase_time.map(timestamp),
+        follow_up: approval.follow_up.as_ref().map(|follow_up| proto::FollowUp {
+            actor: follow_up.actor.to_string(),
+            time: Some(timestamp(follow_up.time)),
+            note: name(follow_up.note.as_ref()),
+        }),
         highlighted_lines: 0,
         highlights: Vec::new(),
     }

@@ -97,7 +97,7 @@ const ENDED: &str = "-- ended_since(): the approvals that a stop has ended
 SELECT e.approval_id FROM (
     SELECT e.approval_id, e.type, e.actor, e.note, e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
-WHERE e.type IN ('EXPIRED', 'REVOKED') AND e.actor = $2 AND e.note = $3 AND e.event_time >= $4";
+WHERE e.type IN ('EXPIRED', 'REVOKED') AND e.actor = $2 AND e.note IS NULL AND e.event_time >= $3";
 
 const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
 SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
@@ -184,13 +184,13 @@ impl Store {
         Ok(())
     }
 
-    /// The approvals that were closed since a stop, by the same approver and for the same reason.
+    /// The approvals that stops of the same approver have closed since a stop. All other closings
+    /// by a person have a reason.
     pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, StoreError> {
-        let Stop { namespace, stopped_by, reason, stop_time, .. } = stop;
-        let parameters: [&(dyn ToSql + Sync); 4] =
-            [&namespace.as_str(), &stopped_by.as_str(), &reason.as_str(), stop_time];
+        let Stop { namespace, stopped_by, stop_time, .. } = stop;
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(ENDED, &parameters).await?;
+        let rows =
+            lease.rows(ENDED, &[&namespace.as_str(), &stopped_by.as_str(), stop_time]).await?;
         let keys = rows.iter().map(|row| Ok((namespace.clone(), Columns::of(row).next()?)));
         let keys = keys.collect::<Result<Vec<ApprovalKey>, StoreError>>()?;
         Ok(approvals::find(&lease, &keys).await?.into_values().collect())

@@ -5,18 +5,19 @@ use std::io;
 
 use approval_api::{
     digest::RequestHash,
-    display::{self, Line},
+    display::{self, Line, state_word},
+    escape::Visible,
 };
 use approval_client::proto::{Approval, ApprovalState, DecideRequest, DecideResponse, Decision};
 use clap::Args;
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
     ask::{self, Reason},
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},
-    output::{context::Unchanged, describe, page, state_name},
+    output::{context::Unchanged, describe, page},
 };
 
 #[derive(Args)]
@@ -121,7 +122,7 @@ async fn decide(
     let CommonArgs { output, connection } = common;
     let verdict = Verdict { decision, allow_retry, reason, authority: connection.open().await? };
     for_each_approval(&approvals, async |index, target| {
-        let found = verdict.authority.find(target, &[ApprovalState::Pending]).await?;
+        let found = verdict.find(target).await?;
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
             Some(_) if decision == Decision::Approve && found.replace_time.is_some() => {
@@ -138,7 +139,7 @@ async fn decide(
         let text = verdict_message(decision, &approval, approval.version == found.version);
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
         if is_void(decision, state) {
-            let state = state_name(state);
+            let state = state_word(state);
             return Err(CommandFailure::new(Exit::StateChanged, format!("it is now {state}")));
         }
         Ok(())
@@ -147,16 +148,49 @@ async fn decide(
 }
 
 impl Verdict {
+    /// Finds the request. A denial that names a workspace may come just after the approval.
+    async fn find(&self, target: &ApprovalRef) -> Result<Approval, CommandFailure> {
+        match self.authority.find(target, &[ApprovalState::Pending]).await {
+            Err(unknown) if unknown.exit == Exit::Failure && self.decision == Decision::Deny => {
+                let approved = self.authority.find(target, &[ApprovalState::Approved]).await;
+                Err(approved.map_or(unknown, |approval| self.too_late(&approval)))
+            }
+            found => found,
+        }
+    }
+
+    /// The failure for a request that is no longer pending.
+    fn too_late(&self, approval: &Approval) -> CommandFailure {
+        let is_denial = self.decision == Decision::Deny;
+        let consequence = match approval.state() {
+            ApprovalState::Approved if is_denial => {
+                let namespace = describe::after(" --namespace ", display::namespace(approval));
+                let command = format!("approval-authority revoke {}{namespace}", approval.id);
+                format!(
+                    ", and the operation can still run. To prevent that, run:\n{}",
+                    Visible(&command)
+                )
+            }
+            ApprovalState::Consumed => ", so the operation has started".to_owned(),
+            _ => String::new(),
+        };
+        let (verdict, state) =
+            (if is_denial { "denial" } else { "approval" }, state_word(approval.state()));
+        let why =
+            format!("this {verdict} was not recorded: the request is already {state}{consequence}");
+        CommandFailure::new(Exit::StateChanged, why)
+    }
+
     /// Shows the approval and asks. Returns the hash of the shown request if the answer is yes.
     async fn confirm(&self, approval: &Approval) -> Result<String, CommandFailure> {
         let rule = self.authority.rule_of(&approval.action).await?;
-        let earlier = self.authority.to_compare_with(approval, &rule).await;
-        let text = describe::full(approval, &rule, earlier.as_ref(), Unchanged::Folded)?;
+        let earlier = self.authority.to_compare_with(approval, &rule).await?;
+        let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
+        let text = describe::full(approval, &rule, comparison.as_ref(), Unchanged::Folded)?;
         page::print(&text, io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {
-            let state = state_name(approval.state());
-            return Err(CommandFailure::new(Exit::StateChanged, format!("it is already {state}")));
+            return Err(self.too_late(approval));
         }
         let (verb, no) = match self.decision {
             Decision::Approve => ("Approve", "not approved"),
@@ -164,8 +198,13 @@ impl Verdict {
             _ => ("Deny", "not denied"),
         };
         // Repeat the notices, because the text above may have scrolled away.
-        let notices: String =
-            describe::notices(approval).into_iter().map(|line| line + "\n").collect();
+        let warning = comparison.and_then(|comparison| comparison.warning);
+        let warning = warning.map(|warning| warning.text(TimeZone::system()));
+        let notices: String = describe::notices(approval)
+            .into_iter()
+            .chain(warning)
+            .map(|line| line + "\n")
+            .collect();
         let question =
             format!("\n{notices}{verb}: {}? [y/N] ", describe::question(approval, &rule)?);
         match ask::ask(&question)?.to_ascii_lowercase().as_str() {
@@ -192,7 +231,17 @@ impl Verdict {
         let decided = self
             .authority
             .call(request, async |mut approvals, request| approvals.decide(request).await);
-        expect_approval(decided.await?.approval)
+        match decided.await {
+            Ok(decided) => expect_approval(decided.approval),
+            Err(failure) if failure.exit == Exit::StateChanged => {
+                Err(match self.authority.get(&shown.id).await {
+                    Ok(now) if now.state() != ApprovalState::Pending => self.too_late(&now),
+                    Ok(_) => failure,
+                    Err(_) => failure.with_advice("your decision was not recorded"),
+                })
+            }
+            Err(failure) => Err(failure),
+        }
     }
 }
 

@@ -305,17 +305,17 @@ impl Authority {
     /// For a pending request, the approval that the last run of its series consumed. Outside a
     /// series, the newest earlier request for the same workspace and action that was approved.
     ///
-    /// `None` also after an error, such as a missing role: a request can be decided without it.
+    /// `None` also if the caller may not see it, or retention has deleted it.
     pub(super) async fn to_compare_with(
         &self,
         approval: &Approval,
         rule: &ActionPolicy,
-    ) -> Option<Approval> {
+    ) -> Result<Option<Approval>, CommandFailure> {
         if approval.state() != ApprovalState::Pending {
-            return None;
+            return Ok(None);
         }
-        match &approval.last_run {
-            Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.ok(),
+        let found = match &approval.last_run {
+            Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.map(Some),
             None if rule.series.is_empty() => {
                 let request = ListApprovalsRequest {
                     workspace_ids: vec![approval.workspace_id.clone()],
@@ -324,9 +324,15 @@ impl Authority {
                     page_token: approval.id.clone(),
                     ..Default::default()
                 };
-                self.list(request, 1, Duration::ZERO).await.ok()?.approvals.pop()
+                self.page(&request, 1).await.map(|mut page| page.approvals.pop())
             }
-            Some(_) | None => None,
+            Some(_) | None => Ok(None),
+        };
+        match found {
+            Err(failure) if failure.exit == Exit::Refused => Ok(None),
+            // The comparison says that the last run is not available.
+            Err(_) if approval.last_run.is_some() => Ok(None),
+            found => found,
         }
     }
 

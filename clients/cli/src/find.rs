@@ -12,10 +12,7 @@ use uuid::Uuid;
 use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
-    output::{
-        describe::{SHORT_ID_DIGITS, after, short, title},
-        state_name,
-    },
+    output::describe::{SHORT_ID_DIGITS, after, short, title},
 };
 
 /// Minimum number of id digits, so that a typo rarely matches another approval.
@@ -142,7 +139,7 @@ fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
         let id =
             if target.digits.len() < SHORT_ID_DIGITS { short(&approval.id) } else { &approval.id };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
-        let (word, by) = (state.word.to_uppercase(), requester(approval));
+        let (word, by) = (state.word, requester(approval));
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
     });
     let lines: String = lines.collect();
@@ -151,7 +148,7 @@ fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
 }
 
 fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
-    let states: Vec<&str> = states.iter().map(|state| state_name(*state)).collect();
+    let states: Vec<&str> = states.iter().map(|state| display::state_word(*state)).collect();
     let (states, text) = (states.join(" or "), quoted(&target.text));
     let mut message = format!("no approval that you can see is {states} in workspace {text}");
     if !target.digits.is_empty() {

@@ -27,7 +27,7 @@ use super::{
     output::{
         Output, TITLE, colour,
         describe::{abbreviate, heading, notices, short, shorten, statement},
-        groups, print_stderr, state_name, times,
+        groups, print_stderr, times,
         wrap::INDENT,
     },
 };
@@ -261,7 +261,7 @@ fn pending(approval: &Approval) -> Vec<String> {
 
 /// The same for an approval in any state, and who closed it, when and why.
 fn past_or_pending(approval: &Approval) -> Vec<String> {
-    let (state, style) = (state_name(approval.state()), colour(approval.state()));
+    let (state, style) = (display::state_word(approval.state()), colour(approval.state()));
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
@@ -273,8 +273,11 @@ fn past_or_pending(approval: &Approval) -> Vec<String> {
 
 /// The same for a budget use. `show` takes approvals only, so the context is here too.
 fn budget_use(used: &AllowedEvent) -> Vec<String> {
-    let (state, style) = ("ALLOWED", colour(ApprovalState::Consumed));
-    let context = record::context_json(used.context.as_ref()).unwrap_or_default();
+    let (state, style) = ("allowed", colour(ApprovalState::Consumed));
+    let context = match record::is_erased(used) {
+        true => display::ERASED.to_owned(),
+        false => record::context_json(used.context.as_ref()).unwrap_or_default(),
+    };
     vec![
         format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", Sentence(&used.title)),
         format!("requested {} by {}", times::date(used.time), record::budget_user(used, quoted)),

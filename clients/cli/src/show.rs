@@ -36,9 +36,10 @@ impl Show {
         let text = match output {
             Output::Text => {
                 let rule = authority.rule_of(&approval.action).await?;
-                let earlier = authority.to_compare_with(&approval, &rule).await;
+                let earlier = authority.to_compare_with(&approval, &rule).await?;
                 let unchanged = if self.full { Unchanged::Shown } else { Unchanged::Folded };
-                describe::full(&approval, &rule, earlier.as_ref(), unchanged)?
+                let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;
+                describe::full(&approval, &rule, comparison.as_ref(), unchanged)?
             }
             Output::Json => String::new(),
         };

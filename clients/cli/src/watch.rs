@@ -23,7 +23,7 @@ use super::{
     output::{
         self, LABEL, Output, colour,
         describe::{abbreviate, operation},
-        json, name, print_stderr, state_name, times,
+        json, print_stderr, times,
         wrap::wrapped,
     },
 };
@@ -135,7 +135,7 @@ fn print(output: Output, message: Message, cursor: String) -> Result<(), Command
 fn pending_line(approval: &Approval) -> String {
     let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{}, {left}", requested(approval));
-    line(approval.create_time, state_name(approval.state()), approval, &details)
+    line(approval.create_time, display::state_word(approval.state()), approval, &details)
 }
 
 fn workspace_line(event: &WorkspaceEvent) -> String {
@@ -173,13 +173,19 @@ fn event_line(event: &ApprovalEvent) -> String {
         EventType::Requested => requested(&approval),
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
         EventType::ResultReported => {
-            let result = name(approval.result().as_str_name(), "RESULT_");
+            let result = display::result(approval.result());
             with_note(format!("{result} {}", by(&event.actor)), &event.note)
         }
         _ => with_note(by(&event.actor), &event.note),
     };
-    let kind = name(event.r#type().as_str_name(), "EVENT_TYPE_");
-    line(event.time, kind, &approval, &details)
+    let kind = match event.r#type() {
+        EventType::Consumed => display::state_word(approval.state()).to_owned(),
+        EventType::Replaced => "now stale".to_owned(),
+        kind => {
+            kind.as_str_name().trim_start_matches("EVENT_TYPE_").replace('_', " ").to_lowercase()
+        }
+    };
+    line(event.time, &kind, &approval, &details)
 }
 
 fn requested(approval: &Approval) -> String {

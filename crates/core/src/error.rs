@@ -79,19 +79,19 @@ errors! {
     #[error("no such approval")]
     ApprovalNotFound => NotFound, "APPROVAL_NOT_FOUND";
     /// The approval is not pending any more.
-    #[error("the approval is not pending; it is {}", .0.as_str())]
+    #[error("the approval is not pending; it is {}", .0.word())]
     NotPending(State) => FailedPrecondition, "NOT_PENDING";
     /// There is no unused approval to revoke.
-    #[error("only an approved, unused request can be used or revoked; it is {}", .0.as_str())]
+    #[error("only an approved, unused request can be used or revoked; it is {}", .0.word())]
     NotApproved(State) => FailedPrecondition, "NOT_APPROVED";
     /// There is no denial to lift.
-    #[error("the approval was not denied; it is {}", .0.as_str())]
+    #[error("the approval was not denied; it is {}", .0.word())]
     NotDenied(State) => FailedPrecondition, "NOT_DENIED";
     /// Nothing was executed under the approval.
-    #[error("the approval was not consumed; it is {}", .0.as_str())]
+    #[error("the approval was not used; it is {}", .0.word())]
     NotConsumed(State) => FailedPrecondition, "NOT_CONSUMED";
     /// Another result is on record.
-    #[error("a different result is already recorded: {}", .0.as_str())]
+    #[error("a different result is already recorded: {}", .0.as_str().to_ascii_lowercase())]
     ResultRecorded(OperationResult) => FailedPrecondition, "RESULT_RECORDED";
     /// The approver was shown a different request.
     #[error("request_hash does not match this approval")]

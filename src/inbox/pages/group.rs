@@ -6,6 +6,7 @@
 use approval_api::{
     display::groups::{self, Fields},
     escape::exact,
+    proto::ActionPolicy,
 };
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
@@ -99,7 +100,7 @@ pub(super) fn render_page(
     let lines = cards
         .into_iter()
         .zip(all)
-        .map(|(card, fields)| RequestLine::new(card, fields, &common, &in_title));
+        .map(|(card, fields)| RequestLine::new(card, fields, &common, &in_title, &rule));
     let mut lines: Vec<RequestLine> = lines.collect();
     lines.sort_by_key(|line| (!line.card.buttons.is_mine(), !line.card.is_flagged()));
 
@@ -126,14 +127,29 @@ pub(super) fn render_page(
 }
 
 impl RequestLine {
-    fn new(mut card: Card, mut fields: Fields, common: &Fields, in_title: &[&str]) -> Self {
+    fn new(
+        mut card: Card,
+        mut fields: Fields,
+        common: &Fields,
+        in_title: &[&str],
+        rule: &ActionPolicy,
+    ) -> Self {
         let missing = common.keys().filter(|name| !fields.contains_key(*name));
         let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
+        let has_cut_amount = in_title.iter().any(|name| {
+            let is_cut = |value: &String| groups::is_cut_amount(&card.title, (name, value), rule);
+            fields.get(*name).is_some_and(is_cut)
+        });
         // A title abbreviates long values.
-        let is_in_title = |name: &str| in_title.contains(&name) && !card.title.contains('…');
+        let is_complete = !has_cut_amount && !card.title.contains('…');
+        let is_in_title = |name: &str| is_complete && in_title.contains(&name);
         fields.retain(|name, value| common.get(name) != Some(value) && !is_in_title(name));
-        if length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n')) {
+        let is_long =
+            length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n'));
+        if is_long {
             fields.clear();
+        }
+        if is_long || has_cut_amount {
             card.flags.push(LONG_PARAMETERS_FLAG.to_owned());
         }
         let workspace = (!card.title_has_workspace)

@@ -1,7 +1,7 @@
 //! A budget use in the history. It has no page of its own, so its row shows everything.
 
 use approval_api::{
-    display::{Line, record},
+    display::{ERASED, Line, record},
     escape::Sentence,
     names::Namespace,
 };
@@ -38,7 +38,10 @@ impl BudgetUseRow {
         Ok(Self {
             heading: text::sentence(&policy.title_with(&event.operation(), text::name)),
             requester: text::sentence(&text::requester(&used.actor, &used.on_behalf_of)),
-            context: Sentence(event.used.context.as_str()).to_string(),
+            context: match record::is_erased(&used) {
+                true => ERASED.to_owned(),
+                false => Sentence(event.used.context.as_str()).to_string(),
+            },
             receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
             line: Line {
                 word: "allowed",

@@ -13,7 +13,7 @@ use approval_api::{
     proto::{self, ApprovalState, BudgetLimit},
 };
 use approval_core::{
-    approval::{Approval, State},
+    approval::Approval,
     policy::{Policy, severity::Severity},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -61,6 +61,7 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) identifiers: Vec<(&'static str, String)>,
     pub(in crate::inbox) approvals: Vec<Line>,
     pub(in crate::inbox) state: Line,
+    pub(in crate::inbox) follow_up: Option<Line>,
     /// The time that is left, while it is pending.
     pub(in crate::inbox) time_left: String,
     /// The remaining time if it is short, otherwise empty.
@@ -101,11 +102,16 @@ impl Card {
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
         let time_left = display::time_left(&summary, now);
         let mut identifiers = display::identifiers(&summary);
-        identifiers.insert(0, ("requester", exact(&summary.requested_by)));
+        let requester = if summary.erase_time.is_some() {
+            display::ERASED_REQUESTER.to_owned()
+        } else {
+            identifiers.insert(0, ("requester", exact(&summary.requested_by)));
+            text::requester(&summary.requested_by, &summary.on_behalf_of)
+        };
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
-            requester: sentence(&text::requester(&summary.requested_by, &summary.on_behalf_of)),
+            requester: sentence(&requester),
             title_has_values: summary.title != policy.title_alone(&request.operation),
             title_has_workspace: rule
                 .and_then(|rule| rule.title.as_ref())
@@ -121,6 +127,7 @@ impl Card {
             identifiers,
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
+            follow_up: display::follow_up(&summary),
             obstacle: (summary.state() == ApprovalState::Pending)
                 .then(|| policy.obstacle(approval))
                 .flatten()
@@ -237,8 +244,6 @@ pub(in crate::inbox) struct OperationDetails {
     pub(in crate::inbox) other_approvers: String,
     /// Whether its buttons open the passkey prompt.
     pub(in crate::inbox) needs_passkey: bool,
-    /// The result of an earlier approval for exactly the same operation, if it was used.
-    pub(in crate::inbox) repeats: Option<Line>,
 }
 
 impl OperationDetails {
@@ -254,22 +259,14 @@ impl OperationDetails {
         breadcrumbs: Vec<String>,
         has_receipt: bool,
         policy: &Policy,
-        now: Timestamp,
     ) -> Self {
         let operation = &approval.request.operation;
         let rule = convert::presentation(policy.rule(&operation.action));
         let summary = convert::summary(approval, policy);
-        // Of several calls that wait for one approval, one runs, and the others ask again.
-        let is_repeated = |earlier: &&Approval| {
-            approval.state() == State::Pending
-                && earlier.state() == State::Consumed
-                && earlier.request.operation.request_hash == operation.request_hash
-        };
-        let state = |earlier| display::state(&convert::summary(earlier, policy), now);
-        let comparison = earlier.and_then(|earlier| {
-            let earlier = (&convert::summary(earlier, policy), &earlier.request.operation.context);
-            Comparison::new((&summary, &operation.context), earlier, &rule)
-        });
+        let earlier =
+            earlier.map(|one| (convert::summary(one, policy), &one.request.operation.context));
+        let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
+        let comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             parameters: Parameters::new(&operation.context, &rule),
@@ -282,7 +279,6 @@ impl OperationDetails {
             stops: Vec::new(),
             other_approvers: String::new(),
             needs_passkey: false,
-            repeats: earlier.filter(is_repeated).map(state),
         }
     }
 }

@@ -56,7 +56,8 @@ macro_rules! status {
 /// `approvals AS a`.
 ///
 /// The last run follows. It is also the current one, but a later run is left out if the event does
-/// not show the request as stale: an approver who saw both would not have been warned.
+/// not show the request as stale: an approver who saw both would not have been warned. Last is
+/// the time of erasure, which applies to all events.
 macro_rules! status_after_event {
     () => {
         concat!("e.state, e.version, e.verdicts, a.further_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
@@ -68,7 +69,7 @@ macro_rules! status_after_event {
             $crate::store::approvals::columns::last_run_column!(
                 "e.state",
                 " AND (e.replace_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
-            ))
+            ), ", a.erase_time")
     };
 }
 
@@ -94,7 +95,10 @@ macro_rules! last_run_column {
 /// The columns of `approvals AS a` that complete an event.
 macro_rules! beside_event {
     () => {
-        concat!($crate::store::approvals::columns::request!("a."), ", a.further_reasons")
+        concat!(
+            $crate::store::approvals::columns::request!("a."),
+            ", a.further_reasons, a.erase_time"
+        )
     };
 }
 
@@ -276,15 +280,23 @@ pub(in crate::store) fn approval(columns: &mut Columns<'_>) -> Result<Approval, 
         last_run: None,
         restore_time: None,
         previous_denial: None,
+        erase_time: None,
+        follow_up: None,
     })
 }
 
-/// Reads both parts of an approval, and then the last run of its series and a later restore.
+/// Reads both parts of an approval, and then the last run of its series, a later restore, and its
+/// time of erasure.
 pub(in crate::store) fn approval_with_last_run(
     columns: &mut Columns<'_>,
 ) -> Result<Approval, StoreError> {
     let approval = approval(columns)?;
-    Ok(Approval { last_run: last_run(columns)?, restore_time: columns.next()?, ..approval })
+    Ok(Approval {
+        last_run: last_run(columns)?,
+        restore_time: columns.next()?,
+        erase_time: columns.next()?,
+        ..approval
+    })
 }
 
 pub(in crate::store) fn last_run(

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind};
+use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind, Request};
 use serde_json::{Value, json};
-use tokio_postgres::{Row, Statement, types::ToSql};
+use tokio_postgres::{
+    Row, Statement,
+    types::{Json, ToSql},
+};
 use uuid::Uuid;
 
 use self::columns::{approval_with_last_run, last_run_column, request, status};
@@ -36,14 +39,14 @@ SELECT ",
             request!("a."),
             ", ",
             status!("a."),
-            ", NULL::jsonb AS last_run, NULL::timestamptz AS restore_time
+            ", NULL::jsonb AS last_run, NULL::timestamptz AS restore_time, a.erase_time, NULL::jsonb AS follow_up
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
     SELECT ",
             request!("a."),
             ", ",
             status!("a."),
-            "
+            ", a.erase_time
     FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id ",
             $how,
             "
@@ -68,7 +71,11 @@ SELECT ",
     status!("a."),
     ", ",
     last_run_column!("a.state", ""),
-    "
+    ", a.erase_time, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+    SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
+        THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
+    FROM approval_authority.events AS e WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
+) END AS follow_up
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id"
 );
@@ -85,6 +92,15 @@ CROSS JOIN LATERAL (
 ) AS a
 ORDER BY o.approval_id";
 
+/// The limit bounds the time for each notification in a busy workspace.
+const LAST_APPROVED: &str = "-- last_approved(): among the requests of a workspace just before one
+SELECT a.id FROM (
+    SELECT a.id, a.action, a.state FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.workspace_id = $2 AND a.id < $3
+    ORDER BY a.namespace DESC, a.workspace_id DESC, a.id DESC LIMIT 1000
+) AS a
+WHERE a.action = $4 AND a.state IN ('APPROVED', 'CONSUMED') ORDER BY a.id DESC LIMIT 1";
+
 impl Store {
     pub async fn approval(
         &self,
@@ -93,6 +109,19 @@ impl Store {
     ) -> Result<Option<Approval>, StoreError> {
         let lease = self.lookup_connection().await?;
         Ok(find(&lease, &[(namespace.clone(), id)]).await?.into_values().next())
+    }
+
+    /// The newest earlier request for the same workspace and action that was approved, among the
+    /// workspace's last 1,000.
+    pub async fn last_approved(&self, before: &Request) -> Result<Option<Approval>, StoreError> {
+        let Request { namespace, id, operation, .. } = before;
+        let (workspace, action) = (operation.workspace_id.as_str(), operation.action.as_str());
+        let lease = self.reading_connection().await?;
+        let rows =
+            lease.rows(LAST_APPROVED, &[&namespace.as_str(), &workspace, id, &action]).await?;
+        let Some(row) = rows.first() else { return Ok(None) };
+        let key = (namespace.clone(), Columns::of(row).next()?);
+        Ok(find(&lease, &[key]).await?.into_values().next())
     }
 
     /// The unused approvals of all namespaces that one of these principals has approved.
@@ -151,8 +180,10 @@ pub(super) async fn read(
     let rows = connection.query(statement, &[&namespaces, &ids]).await?;
     rows.iter()
         .map(|row| {
-            let approval = approval_with_last_run(&mut Columns::of(row))?;
-            Ok((approval.key(), approval))
+            let mut columns = Columns::of(row);
+            let approval = approval_with_last_run(&mut columns)?;
+            let follow_up = columns.next::<Option<Json<_>>>()?.map(|Json(follow_up)| follow_up);
+            Ok((approval.key(), Approval { follow_up, ..approval }))
         })
         .collect()
 }

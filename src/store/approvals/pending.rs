@@ -47,7 +47,7 @@ SELECT ",
     request!("a."),
     ", ",
     status!("e."),
-    ", e.last_run, e.restore_time
+    ", e.last_run, e.restore_time, e.erase_time
 FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
 CROSS JOIN LATERAL (
     SELECT ",

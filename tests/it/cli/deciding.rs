@@ -54,7 +54,7 @@ async fn approve_shows_the_whole_request_before_it_asks() {
         "| Approve this? [y/N] y",
         r"because\u{1b}[2J\u{1b}[1;1H\u{9b}2J\u{202e}ecilA\u{2069}\u{200b}",
         "\r\n           Approve this? [y/N] y",
-        "PENDING until tomorrow ",
+        "pending until tomorrow ",
         "; 23 h left",
         "Deletes a workspace and all that is in it",
         "\nApprove: Delete workspace w1\r\n           with {",
@@ -152,7 +152,29 @@ async fn an_approval_that_changed_since_it_was_shown_is_refused() {
     terminal.types("y\n");
     let (code, screen) = terminal.ends().await;
     assert_eq!(code, Some(6), "{screen}");
-    assert!(screen.contains("it is DENIED"), "{screen}");
+    assert!(screen.contains("the request is already denied"), "{screen}");
+}
+
+#[tokio::test]
+async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
+    let (_database, server) = TestServer::new().await;
+    let approval = pending(&server, "w1").await;
+    let alice = Person::of("alice", server.address);
+    let deny = |name| ["deny", name, "--reason", "no"];
+    let mut during_prompt = alice.types(&deny(&approval.id));
+    during_prompt.shows(PROMPT).await;
+    server.caller("bob").await.approve(&approval.id).await;
+    during_prompt.types("y\n");
+    let revoke = format!("approval-authority revoke {}", approval.id);
+    for terminal in [during_prompt, alice.types(&deny(&approval.id)), alice.types(&deny("w1"))] {
+        let (code, screen) = terminal.ends().await;
+        let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert_eq!(code, Some(6), "{screen}");
+        assert!(
+            screen.contains("denial was not recorded") && screen.ends_with(&revoke),
+            "{screen}"
+        );
+    }
 }
 
 #[tokio::test]

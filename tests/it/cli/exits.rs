@@ -34,7 +34,7 @@ async fn each_outcome_has_its_exit_code() {
         (0, "alice", &["pending"], ""),
         (0, "backend", &["require", "w1", "list_secrets"], ""),
         (1, "alice", &["show", nobody], "no such approval"),
-        (1, "alice", &["show", "what?"], "PENDING or APPROVED in workspace \"what?\""),
+        (1, "alice", &["show", "what?"], "pending or approved in workspace \"what?\""),
         (2, "alice", &["approve", &open.id], "--request-hash"),
         (2, "backend", &["require", "w1", "No Action"], "action"),
         (2, "backend", &["require", "w1", "a", "--context", "[1]"], "context"),
@@ -58,8 +58,8 @@ async fn each_outcome_has_its_exit_code() {
         (5, "backend", &["require", "w2", "delete_workspace"], ""),
         (5, "viewer", &approve, "someone else has to decide"),
         (5, "alice", &["approve", &own, "--request-hash", &own_hash], "someone else"),
-        (6, "alice", &too_late, "it is DENIED"),
-        (6, "alice", &["revoke", &open.id, "--reason", "x"], "it is PENDING"),
+        (6, "alice", &too_late, "already denied"),
+        (6, "alice", &["revoke", &open.id, "--reason", "x"], "it is pending"),
     ];
     for (code, subject, arguments, words) in table {
         let ran = Person::of(subject, server.address).runs(arguments).await;
@@ -184,7 +184,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     }
     let approved = alice.runs(&approve).await;
     assert_eq!(approved.code, Some(6), "{approved:?}");
-    assert!(approved.err.contains("it is now REVOKED"), "{approved:?}");
+    assert!(approved.err.contains("it is now revoked"), "{approved:?}");
 
     let backend = Person::of("backend", server.address);
     let backend_2 = Person::of("backend-2", server.address);

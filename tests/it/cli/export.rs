@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use approval_api::{display::record::Record, names::Namespace};
 use approval_client::proto::{
-    BudgetUses, DecideRequest, Decision, ListApprovalsRequest, ReportResultRequest,
-    RequireApprovalRequest, Result as Reported,
+    BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest,
+    ReportResultRequest, RequireApprovalRequest, Result as Reported,
 };
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
@@ -64,10 +64,13 @@ async fn row_says_what_ran_and_who_allowed_it() {
     set_clock(&database, "2100-03-01 09:02:00").await;
     backend.ask(refund("w1", "A-1", 500)).await.expect("consumed");
     let result = Reported::Failed.into();
-    let report = ReportResultRequest { approval_id, result, ..Default::default() };
+    let detail = "the card has expired".to_owned();
+    let report = ReportResultRequest { approval_id, result, detail, ..Default::default() };
     backend.approvals.clone().report_result(report).await.expect("reported");
-    alice.deny(&hold(&backend, "w1", "A-2").await).await;
+    let approval_id = alice.deny(&hold(&backend, "w1", "A-2").await).await.id;
     set_clock(&database, "2100-03-01 09:03:00").await;
+    let lift = LiftDenialRequest { approval_id, reason: "a slip".to_owned(), ..Default::default() };
+    server.caller("bob").await.approvals.clone().lift_denial(lift).await.expect("lifted");
     let formulas = RequireApprovalRequest {
         on_behalf_of: "@sam".to_owned(),
         reason: "=1+1\n=2+2".to_owned(),
@@ -94,6 +97,9 @@ async fn row_says_what_ran_and_who_allowed_it() {
         ("approver_reasons", r#"tokens:alice: "saw the photo""#),
         ("outcome", "consumed"),
         ("result", "failed"),
+        ("result_reported_by", "tokens:backend"),
+        ("result_note", "the card has expired"),
+        ("lifted_by", ""),
         ("request_hash", &approval.request_hash),
         ("policy_digest", &approval.policy_digest),
     ] {
@@ -101,6 +107,8 @@ async fn row_says_what_ran_and_who_allowed_it() {
     }
     let cells = ["outcome", "approvers", "closed_by", "ran_utc"].map(|name| &denied[name]);
     assert_eq!(cells, ["denied", "", "tokens:alice", ""]);
+    let cells = ["lifted_utc", "lifted_by", "lift_reason", "result_note"].map(|name| &denied[name]);
+    assert_eq!(cells, ["2100-03-01 09:03:00", "tokens:bob", "a slip", ""]);
     let cells = ["outcome", "budget", "amount", "ran_utc", "context"].map(|name| &used[name]);
     let context = r#"{"amount":15,"order":"A-3"}"#;
     assert_eq!(cells, ["allowed", "refunds", "15", "2100-03-01 09:03:00", context]);

@@ -21,7 +21,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
     let ambiguous = alice.runs(&["show", &one.id[..6]]).await;
     assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");
     for Approval { id, workspace_id, .. } in [&one, &two] {
-        let line = format!("{}  PENDING  Delete workspace {workspace_id}, 23 h left", &id[28..]);
+        let line = format!("{}  pending  Delete workspace {workspace_id}, 23 h left", &id[28..]);
         assert!(ambiguous.err.contains(&line), "{ambiguous:?}");
     }
     let hash = &one.request_hash;
@@ -37,7 +37,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
     assert!(shown.out.contains(&one.id), "{shown:?}");
     let over = alice.runs(&["approve", short(&two), "--request-hash", &two.request_hash]).await;
     assert_eq!(over.code, Some(6), "{over:?}");
-    assert!(over.err.contains("it is DENIED"), "{over:?}");
+    assert!(over.err.contains("already denied"), "{over:?}");
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn a_workspace_names_its_only_approval() {
     let refused = alice.runs(&approve).await;
     assert_eq!(refused.code, Some(2), "{refused:?}");
     for one in [&approval, &second] {
-        let line = format!("\n{}  PENDING  {}, ", short(one), one.title);
+        let line = format!("\n{}  pending  {}, ", short(one), one.title);
         assert!(refused.err.contains(&line), "{refused:?}");
     }
     server.caller("bob").await.deny(&second.id).await;
@@ -62,7 +62,7 @@ async fn a_workspace_names_its_only_approval() {
     assert_eq!(approved.code, Some(0), "a closed one does not count: {approved:?}");
     let nothing = alice.runs(&approve).await;
     assert_eq!(nothing.code, Some(1), "{nothing:?}");
-    assert!(nothing.err.contains("PENDING in workspace payments-staging"), "{nothing:?}");
+    assert!(nothing.err.contains("pending in workspace payments-staging"), "{nothing:?}");
 }
 
 #[tokio::test]

@@ -113,12 +113,12 @@ async fn lists_show_requester_operation_reason_and_time() {
     let listed = alice.runs(&["list"]).await.out;
     let lines: Vec<&str> = listed.lines().collect();
     assert_eq!(lines.len(), 2, "{listed}");
-    let denied = format!("{}   DENIED     Write a secret in w2  requested ", short(&second));
+    let denied = format!("{}   denied     Write a secret in w2  requested ", short(&second));
     assert!(lines[0].starts_with(&denied), "newest first: {listed}");
     assert!(lines[0].contains(r"\u{1b}[2J\nlong long") && lines[0].contains("…\""), "{listed}");
     assert!(lines[0].contains("  denied by tokens:bob, "), "{listed}");
     assert!(lines[0].ends_with(": \"as discussed\""), "{listed}");
-    assert!(lines[1].starts_with(&format!("{}   PENDING  ", short(&approval))), "{listed}");
+    assert!(lines[1].starts_with(&format!("{}   pending  ", short(&approval))), "{listed}");
     let denied = alice.runs(&["list", "--state", "denied", "--action", "secret_write"]).await.out;
     assert!(denied.contains(short(&second)) && !denied.contains(short(&approval)), "{denied}");
     let newest = alice.runs(&["list", "--limit", "1"]).await.out;
@@ -166,7 +166,7 @@ id         ID
 hash       HASH
 policy     HASH
 ";
-    let state = "state      PENDING until DAY TIME; 23 h left\n";
+    let state = "state      pending until DAY TIME; 23 h left\n";
     let expected = format!("Delete workspace w1\n\n{operation}{state}{ids}");
     assert_eq!(without_times(&shown, &approval), expected);
 
@@ -175,7 +175,7 @@ policy     HASH
     alice.runs(&["revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
     let state = "\
-state      REVOKED by tokens:alice, DAY TIME: the wrong one
+state      revoked by tokens:alice, DAY TIME: the wrong one
 approved   by tokens:bob, DAY TIME: as discussed
 ";
     let expected = format!("Delete workspace w1\n\n{state}{operation}{ids}");
@@ -227,7 +227,7 @@ async fn all_pages_of_a_list_are_read() {
     let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
     let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
     let found = alice.runs(&["revoke", &id(0), "--reason", "x"]).await;
-    assert!(found.err.contains("it is PENDING"), "{found:?}");
+    assert!(found.err.contains("it is pending"), "{found:?}");
     let too_old = alice.runs(&["revoke", &id(509), "--reason", "x"]).await;
     assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
 }

@@ -96,9 +96,9 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::SelfApproval, 5, "alice", &approve_own, "on_behalf_of could refer to you; if"),
         (Reason::LoginRequired, 4, "alice", &confirm, "run `approval-authority login --again`"),
         (Reason::HashMismatch, 6, "alice", &another, "request_hash does not match this approval"),
-        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is PENDING"),
-        (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is PENDING"),
-        (Reason::NotConsumed, 6, "alice", &settle, "was not consumed; it is PENDING"),
+        (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is pending"),
+        (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is pending"),
+        (Reason::NotConsumed, 6, "alice", &settle, "was not used; it is pending"),
         (Reason::TooManyPending, 7, "backend", &["require", "w1", "secret_write"], "1 pending"),
         (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "not list this action"),
     ])
@@ -112,7 +112,7 @@ async fn each_error_reason_has_its_exit_code() {
     ask(attempt).await;
     let reused = ["require", "w3", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
-        (Reason::NotPending, 6, "bob", &approve, "not pending; it is CONSUMED"),
+        (Reason::NotPending, 6, "bob", &approve, "not recorded: the request is already used"),
         (Reason::IdempotencyKeyReused, 2, "backend", &reused, "used for another operation"),
     ])
     .await;
@@ -125,7 +125,7 @@ async fn each_error_reason_has_its_exit_code() {
     let spent = ["require", "w1", "delete_workspace", "--idempotency-key", "attempt"];
     runs.run_cases(&[
         (Reason::IdempotencyKeySpent, 6, "backend", &spent, "key is spent"),
-        (Reason::ResultRecorded, 6, "alice", &settle, "already recorded: SUCCEEDED"),
+        (Reason::ResultRecorded, 6, "alice", &settle, "already recorded: succeeded"),
     ])
     .await;
 

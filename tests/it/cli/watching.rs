@@ -62,12 +62,12 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let mut log_lines = log_of(&mut text.child);
     let short = |id: &str| format!("{}  Delete workspace w", &id[28..]);
     let first = text.line().await;
-    assert!(first.contains("  PENDING          ") && first.contains(&short(&before)), "{first}");
+    assert!(first.contains("  pending          ") && first.contains(&short(&before)), "{first}");
     assert!(first.contains("by tokens:backend: \"because\", 23 h left"), "{first}");
 
     let during = id(&backend.require("w2", "delete_workspace").await);
     let second = text.line().await;
-    assert!(second.contains("REQUESTED") && second.contains(&short(&during)), "{second}");
+    assert!(second.contains("requested") && second.contains(&short(&during)), "{second}");
 
     server.signal(Signal::SIGKILL);
     server.child.wait().await.expect("killed");
@@ -77,7 +77,7 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
     server.caller("alice").await.deny(&during).await;
     let third = text.line().await;
-    assert!(third.contains("DENIED") && third.contains(&short(&during)), "{third}");
+    assert!(third.contains("denied") && third.contains(&short(&during)), "{third}");
     assert!(third.contains("by tokens:alice: \"as discussed\""), "{third}");
     until(&mut log_lines, "reconnected").await;
 
@@ -108,7 +108,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
     terminal
         .shows(r#"Delete workspace w1\u{200d}  by tokens:backend: "\u{1b}[2J\u{202e}\n""#)
         .await;
-    assert!(terminal.screen.contains("\u{1b}[33mREQUESTED"), "{:?}", terminal.screen);
+    assert!(terminal.screen.contains("\u{1b}[33mrequested"), "{:?}", terminal.screen);
     assert!(!terminal.screen.contains("\u{1b}[2J"), "{:?}", terminal.screen);
 
     let mut json = Watcher::start(&viewer, &["--from", "oldest", "-o", "json"]);
@@ -118,13 +118,13 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
     let mut after = Watcher::start(&viewer, &["--after", first["cursor"].as_str().expect("one")]);
     let next = after.line().await;
     assert!(
-        next.contains("APPROVED") && next.contains("by tokens:alice: \"as discussed\""),
+        next.contains("approved") && next.contains("by tokens:alice: \"as discussed\""),
         "{next}"
     );
     let revoke = ["revoke", &one, "--reason", "a slip"];
     assert_eq!(Person::of("bob", server.address).runs(&revoke).await.code, Some(0));
     let last = after.line().await;
-    assert!(last.contains("REVOKED") && last.contains("by tokens:bob: \"a slip\""), "{last}");
+    assert!(last.contains("revoked") && last.contains("by tokens:bob: \"a slip\""), "{last}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -279,3 +279,26 @@ async fn select_all_skips_requests_that_need_a_closer_look() {
     site.ask(request("w1", "guarded")).await;
     check(&selected("guarded").await.1, &["action=\"/review\""], &["Deny all", "Select all"]);
 }
+
+#[tokio::test]
+async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
+    let rules = r#"
+        [actions.refund]
+        title = "Refund {amount} in {workspace}"
+        members = { amount = "text", currency = "text" }
+        money.amount = { currency = "currency", major_units = true }
+"#;
+    let site = Site::with_policy(rules).await;
+    let padded = format!("{}19.00", "0".repeat(24));
+    let mut ids = Vec::new();
+    for amount in ["10.00", "11.00", "12.00", "90000.00", &padded] {
+        let context = json!({ "amount": amount, "currency": "EUR" });
+        ids.push(id(&site.ask(request_with("w1", "refund", context)).await));
+    }
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read("/?action=refund&requester=tokens:backend&select=all").await;
+    let is_selected =
+        |id: &String| page.lines().any(|line| line.contains(id) && line.contains(" checked>"));
+    assert_eq!(ids.iter().map(is_selected).collect::<Vec<_>>(), [true, true, true, false, false]);
+    check(&page, &[&padded], &[]);
+}

@@ -3,6 +3,7 @@
 mod attacks;
 pub mod browser;
 mod deciding;
+mod earlier;
 mod groups;
 mod history;
 mod insights;

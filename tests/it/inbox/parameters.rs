@@ -19,7 +19,13 @@ use crate::{
 };
 
 const DIFFS: &str = "Diffs and highlights";
-const MANIFEST: &str = include_str!("fixtures/deployment.yaml");
+
+/// Long enough to be folded.
+fn manifest() -> String {
+    let arguments = (1..=60).map(|number| format!("            - --option-{number}\n"));
+    let arguments = arguments.collect::<Vec<_>>().concat();
+    format!("{}          args:\n{arguments}", include_str!("fixtures/deployment.yaml"))
+}
 
 fn migration() -> RequireApprovalRequest {
     let step = |number| match number {
@@ -38,11 +44,11 @@ fn terraform_plan() -> RequireApprovalRequest {
 }
 
 fn scale_to(replicas: u32) -> RequireApprovalRequest {
-    let after = MANIFEST.replace("replicas: 12", &format!("replicas: {replicas}"));
-    request_with("prod", "apply_manifest", json!({ "before": MANIFEST, "after": after }))
+    let after = manifest().replace("replicas: 12", &format!("replicas: {replicas}"));
+    request_with("prod", "apply_manifest", json!({ "before": manifest(), "after": after }))
 }
 
-async fn show(site: &Site, arguments: &[&str]) -> String {
+pub(super) async fn show(site: &Site, arguments: &[&str]) -> String {
     let alice = Person::of("alice", site.process.address);
     let shown = alice.runs(&[&["show"][..], arguments].concat()).await;
     assert_eq!(shown.code, Some(0), "{shown:?}");
@@ -127,7 +133,7 @@ async fn diff_is_only_a_view_of_both_values() {
     check(&show(&site, &[&held.id, "--full"]).await, &["readinessProbe"], &["unchanged lines"]);
 
     site.process.caller("bob").await.approve(&held.id).await;
-    let after = MANIFEST.replace("replicas: 12", "replicas: 0");
+    let after = manifest().replace("replicas: 12", "replicas: 0");
     let other_claim = json!({ "before": after, "after": after });
     let other_claim = site.ask(request_with("prod", "apply_manifest", other_claim)).await;
     assert_eq!(other_claim.outcome(), Outcome::Pending);
@@ -166,6 +172,13 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
     execute(&site.backend, &bob, command("ls", "/a")).await;
     for unrelated in [deploy("web", 1), command("date", "/a")] {
         views(unrelated).await.iter().for_each(|view| check(view, &[], &["Compared with"]));
+    }
+    for view in views(command("id", "/a")).await {
+        check(
+            &view,
+            &["Not compared with the last approved request", "another title: Run ls"],
+            &[],
+        );
     }
     for view in views(command("ls", "/b")).await {
         check(&view, &["Compared with the last approved request", "1 line removed, 1 added"], &[]);

@@ -154,7 +154,7 @@ async fn line_breaks_are_kept_and_a_repeated_request_shows_the_earlier_run() {
     site.backend.ask(asked.clone()).await.expect("consumed");
     let again = site.backend.ask(asked).await.expect("asked again");
     let page = alice.read(&format!("/approvals/{}", id(&again))).await;
-    check(&page, &["This operation already ran once. Used by", "result: not reported"], &[]);
+    check(&page, &["This operation already ran at", "result: not reported"], &[]);
 }
 
 #[tokio::test]

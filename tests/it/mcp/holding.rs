@@ -125,7 +125,7 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
     let withdrawal = WithdrawApprovalRequest { approval_id, ..Default::default() };
     let mut backend = scene.server.caller("backend").await;
     backend.approvals.withdraw_approval(withdrawal).await.expect("withdrawn");
-    assert!(text(&client.receive().await).contains("it is WITHDRAWN"));
+    assert!(text(&client.receive().await).contains("it is withdrawn"));
 
     client.send(write(2, "b.txt")).await;
     scene.pending("b.txt").await;

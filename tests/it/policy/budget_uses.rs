@@ -97,7 +97,7 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
     ] {
         let out = person.runs(&[&["list"], filter].concat()).await.out;
         let shown =
-            ["ALLOWED    Refund order A-17", "within the budget refunds, amount 15", &context];
+            ["allowed    Refund order A-17", "within the budget refunds, amount 15", &context];
         assert_eq!(shown.map(|text| out.contains(text)), [has_use; 3], "{filter:?}: {out}");
         assert_eq!(out.contains(&held[28..]), has_approval, "{filter:?}: {out}");
     }

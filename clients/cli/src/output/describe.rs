@@ -26,13 +26,23 @@ pub(crate) const SHORT_ID_DIGITS: usize = 8;
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
 
+/// Compares an approval with the earlier one, if there is one.
+pub(crate) fn compare(
+    approval: &Approval,
+    earlier: Option<&Approval>,
+    rule: &ActionPolicy,
+) -> Result<Option<Comparison>, CommandFailure> {
+    let earlier_context = earlier.map(canonical).transpose()?;
+    let earlier = earlier.zip(earlier_context.as_ref());
+    Ok(Comparison::new((approval, &canonical(approval)?), earlier, rule))
+}
+
 /// The complete approval, and the policy's description of its action. The most important comes
-/// first: for an open approval the operation, and for a closed one its outcome. `earlier` is the
-/// approval to compare it with.
+/// first: for an open approval the operation, and for a closed one its outcome.
 pub(crate) fn full(
     approval: &Approval,
     rule: &ActionPolicy,
-    earlier: Option<&Approval>,
+    comparison: Option<&Comparison>,
     unchanged: Unchanged,
 ) -> Result<String, CommandFailure> {
     // The approval's own list also covers an unlisted action, whose rule is unknown here.
@@ -40,7 +50,8 @@ pub(crate) fn full(
     let context = canonical(approval)?;
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
-    for notice in display::notices::notices(approval) {
+    let warning = comparison.and_then(|comparison| comparison.warning.clone());
+    for notice in display::notices::notices(approval).into_iter().chain(warning) {
         let label = if notice.is_warning { "warning" } else { "note" };
         lines.add(label, &notice.text(TimeZone::system()));
     }
@@ -58,15 +69,16 @@ pub(crate) fn full(
         lines.add("reason", &prose(reason));
     }
     lines.add("warning", &display::denials(approval));
-    lines.add("context", &context::full(&context, rule, unchanged));
-    let comparison = earlier.and_then(|earlier| {
-        Comparison::new((approval, &context), (earlier, &canonical(earlier).ok()?), rule)
-    });
-    if let Some(Comparison { heading, time, changes }) = comparison {
-        let changes = changes.map_or("No differences".to_owned(), |changes| {
-            format!("{}\n{}", changes.summary(), context::block(&changes, unchanged))
-        });
-        lines.add("history", &format!("{heading}, {}: {changes}", times::moment(Some(time))));
+    if approval.erase_time.is_some() {
+        lines.add("context", display::ERASED);
+    } else {
+        lines.add("context", &context::full(&context, rule, unchanged));
+    }
+    if let Some(Comparison { heading, time, summary, changes, .. }) = comparison {
+        let time = time.map(|time| times::moment(Some(time))).unwrap_or_default();
+        let changes = changes.as_ref().map(|block| context::block(block, unchanged));
+        let (time, changes) = (after(", ", &time), after("\n", &changes.unwrap_or_default()));
+        lines.add("history", &format!("{heading}{time}: {summary}{changes}"));
     }
     if is_open {
         lines.add_state(approval);
@@ -154,6 +166,10 @@ pub(crate) fn shorten(mut text: String) -> String {
 
 /// Checks that the hash, which the decision is bound to, matches the text that is shown.
 pub(crate) fn verify_hash(approval: &Approval) -> Result<(), CommandFailure> {
+    // Erasure removes both. Only a pending request can be decided, and that is never erased.
+    if approval.erase_time.is_some() && approval.state() != ApprovalState::Pending {
+        return Ok(());
+    }
     let context = canonical(approval)?;
     let hash = || {
         let workspace = WorkspaceId::parse(&approval.workspace_id)?;
@@ -190,9 +206,9 @@ impl Lines {
         };
         let format_line =
             |line: &Line, time: &str| statement(line, time, &Visible(&line.reason).to_string());
-        let (word, rest) = (state.word.to_uppercase(), format_line(&state, &time));
+        let (word, rest) = (state.word, format_line(&state, &time));
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
-        for line in display::approvals(approval) {
+        for line in display::approvals(approval).chain(display::follow_up(approval)) {
             self.add(line.word, &format_line(&line, &times::moment(line.time)));
         }
     }

@@ -24,19 +24,6 @@ pub(super) const LABEL: Style = Style::new().dimmed();
 /// Titles of operations.
 pub(super) const TITLE: Style = Style::new().bold();
 
-/// The name of a state, such as `PENDING`.
-pub(super) fn state_name(state: ApprovalState) -> &'static str {
-    name(state.as_str_name(), "APPROVAL_STATE_")
-}
-
-/// The name of an enum's value without the common prefix. People read `CONSUMED` as `USED`.
-pub(super) fn name(value: &'static str, prefix: &str) -> &'static str {
-    match value.strip_prefix(prefix).unwrap_or(value) {
-        "CONSUMED" => "USED",
-        name => name,
-    }
-}
-
 /// The output format.
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {

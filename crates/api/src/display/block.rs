@@ -10,8 +10,8 @@ const CONTEXT_LINES: usize = 2;
 /// Fewer lines are not worth a fold.
 const MIN_FOLDED_LINES: usize = 4;
 
-/// A value without changes is shown in full up to this length. Its position says nothing about how
-/// dangerous a line is, and no list of highlights is complete.
+/// A value is shown in full up to this length, also in a diff. A line's position says nothing about
+/// how dangerous it is, no list of highlights is complete, and the requester writes both sides.
 const MAX_UNFOLDED_LINES: usize = 100;
 
 /// The lines that stay visible at the start of a longer value, and at the end of a string.
@@ -47,11 +47,24 @@ pub struct Section {
 
 impl Block {
     pub(super) fn of_value(lines: Vec<Line>) -> Self {
-        Self { sections: fold(merge_bullets(lines)), is_diff: false, timed_out: false }
+        let lines = merge_bullets(lines);
+        let length = lines.iter().filter(|line| line.change != Change::Removed).count();
+        let sections = match length {
+            0..=MAX_UNFOLDED_LINES => vec![Section { lines, is_folded: false }],
+            _ => fold(lines),
+        };
+        Self { sections, is_diff: false, timed_out: false }
     }
 
+    /// A diff of two values that the requester sent.
     pub(super) fn of_diff(lines: Vec<Line>, timed_out: bool) -> Self {
         Self { is_diff: true, timed_out, ..Self::of_value(lines) }
+    }
+
+    /// A diff with an earlier request. It is folded at any length, because the request's own
+    /// parameters are shown beside it.
+    pub(super) fn of_comparison(lines: Vec<Line>, timed_out: bool) -> Self {
+        Self { sections: fold(merge_bullets(lines)), is_diff: true, timed_out }
     }
 
     pub fn lines(&self) -> impl Iterator<Item = &Line> {
@@ -160,7 +173,7 @@ fn visible(lines: &[Line]) -> Vec<bool> {
     let has_changes = lines.iter().any(|line| line.change != Change::Same);
     let by_position = lines.iter().enumerate().map(|(at, line)| {
         let is_at_end = at < HEAD_LINES || line.is_verbatim() && at + TAIL_LINES >= count;
-        !has_changes && (count <= MAX_UNFOLDED_LINES || is_at_end)
+        !has_changes && is_at_end
     });
     let mut visible: Vec<bool> = by_position.collect();
     let Outline { parents, identities } = Outline::new(&Vec::from_iter(lines));

@@ -41,10 +41,6 @@ impl Diff {
         }
         Self { lines: differ.lines, timed_out }
     }
-
-    pub(super) fn changed_lines(&self) -> usize {
-        self.lines.iter().filter(|line| line.change != Change::Same).count()
-    }
 }
 
 struct Differ {

@@ -9,10 +9,10 @@ use std::{fmt::Write, io};
 
 use csv::{QuoteStyle, Terminator, WriterBuilder};
 
-use super::record::{Record, context_json, utc};
+use super::record::{Record, context_json, is_erased, utc};
 use crate::{
     escape::{is_invisible, is_misleading, quoted},
-    proto::{AllowedEvent, Approval, Decision, Result as OperationResult},
+    proto::{AllowedEvent, Approval, ApprovalState, Decision, Result as OperationResult, Struct},
 };
 
 macro_rules! columns {
@@ -34,7 +34,8 @@ macro_rules! columns {
 columns! {
     id requested_utc decided_utc ran_utc closed_utc workspace action title context requester person
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
-    request_hash policy_digest
+    request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
+    erased_utc
 }
 
 /// The first line of an export.
@@ -72,6 +73,10 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
         .collect();
     let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
+    let follow_up = |state| {
+        approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
+    };
+    let [report, lift] = [ApprovalState::Consumed, ApprovalState::Denied].map(follow_up);
     Ok(Row {
         id: approval.id.clone(),
         requested_utc: utc(approval.create_time),
@@ -81,7 +86,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         workspace: approval.workspace_id.clone(),
         action: approval.action.clone(),
         title: approval.title.clone(),
-        context: json_cell(&context_json(approval.context.as_ref())?),
+        context: context_cell(approval.context.as_ref(), approval.erase_time.is_some())?,
         requester: approval.requested_by.clone(),
         person: approval.on_behalf_of.clone(),
         reason: super::reasons(approval).collect::<Vec<_>>().join("\n"),
@@ -96,6 +101,12 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         close_reason: approval.close_reason.clone(),
         request_hash: approval.request_hash.clone(),
         policy_digest: approval.policy_digest.clone(),
+        result_reported_by: report.actor,
+        result_note: report.note,
+        lifted_utc: utc(lift.time),
+        lifted_by: lift.actor,
+        lift_reason: lift.note,
+        erased_utc: utc(approval.erase_time),
         ..Row::default()
     })
 }
@@ -108,7 +119,7 @@ fn use_row(used: &AllowedEvent) -> Result<Row, String> {
         workspace: used.workspace_id.clone(),
         action: used.action.clone(),
         title: used.title.clone(),
-        context: json_cell(&context_json(used.context.as_ref())?),
+        context: context_cell(used.context.as_ref(), is_erased(used))?,
         requester: used.actor.clone(),
         person: used.on_behalf_of.clone(),
         reason: used.reason.clone(),
@@ -119,6 +130,11 @@ fn use_row(used: &AllowedEvent) -> Result<Row, String> {
         policy_digest: used.policy_digest.clone(),
         ..Row::default()
     })
+}
+
+/// Empty if the context was erased, because `{}` would say that there were no parameters.
+fn context_cell(context: Option<&Struct>, is_erased: bool) -> Result<String, String> {
+    Ok(if is_erased { String::new() } else { json_cell(&context_json(context)?) })
 }
 
 /// Whether a spreadsheet could read the text as a formula. It may drop leading spaces and quotes.

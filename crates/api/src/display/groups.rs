@@ -125,7 +125,7 @@ pub fn unusual<'a>(operations: impl Iterator<Item = (&'a str, &'a Context)>) -> 
     let medians = medians(&all);
     let is_outlier = |(name, value): (&String, &String)| {
         let compared = magnitude(value).zip(medians.get(name.as_str()));
-        compared.is_some_and(|(value, median)| value > OUTLIER_FACTOR * median.max(1.0))
+        compared.is_some_and(|(value, median)| value > OUTLIER_FACTOR * median)
     };
     let is_unusual = |(fields, traits): (&Fields, &Vec<_>)| {
         traits.iter().filter(|one| is_majority(trait_counts[one])).count() < majority_traits
@@ -148,7 +148,7 @@ fn traits(fields: &Fields) -> Vec<(&str, Trait<'_>)> {
 }
 
 fn pattern(value: &str) -> String {
-    if magnitude(value).is_some() {
+    if serde_json::from_str::<f64>(value).is_ok() {
         return if value.starts_with('-') { "-#" } else { "#" }.to_owned();
     }
     let mut pattern = String::new();
@@ -167,11 +167,29 @@ fn pattern(value: &str) -> String {
     pattern
 }
 
+/// The size of the number in a value. Amounts are often strings, so it may have quotes, separators
+/// and a unit: `"$90,000.00"`. `None` if the digits are part of a name, such as `preview-1001`.
 fn magnitude(value: &str) -> Option<f64> {
-    serde_json::from_str(value).ok().map(f64::abs)
+    let is_digit = |c: char| c.is_ascii_digit();
+    let (start, last) = (value.find(is_digit)?, value.rfind(is_digit)?);
+    let prefix = value[..start].rsplit([' ', '"']).next()?;
+    let is_currency = prefix.len() == 3 && prefix.bytes().all(|c| c.is_ascii_uppercase());
+    if prefix.contains(char::is_alphabetic) && !is_currency {
+        return None;
+    }
+    value[start..=last].replace([',', '_', '\'', ' '], "").parse().ok()
 }
 
-/// The median magnitude of each numeric field.
+/// Whether a title cuts off the digits of one of its [`fields`]. Money is cut off, or quoted,
+/// unless it is a plain number.
+pub fn is_cut_amount(title: &str, (name, value): (&str, &str), rule: &ActionPolicy) -> bool {
+    if rule.money.contains_key(name) {
+        return value.starts_with('"');
+    }
+    title.contains('…') && magnitude(value).is_some() && !title.contains(value.trim_matches('"'))
+}
+
+/// The median magnitude of each numeric field, or 1 if that is 0.
 fn medians(all: &[Fields]) -> HashMap<&str, f64> {
     let mut numbers: HashMap<&str, Vec<f64>> = HashMap::new();
     for (name, value) in all.iter().flatten() {
@@ -181,7 +199,8 @@ fn medians(all: &[Fields]) -> HashMap<&str, f64> {
     }
     let medians = numbers.into_iter().map(|(name, mut numbers)| {
         numbers.sort_by(f64::total_cmp);
-        (name, numbers[numbers.len() / 2])
+        let median = numbers[numbers.len() / 2];
+        (name, if median > 0.0 { median } else { 1.0 })
     });
     medians.collect()
 }
@@ -237,6 +256,24 @@ mod tests {
             let parsed: Vec<_> = contexts.iter().map(|one| Context::from_canonical(one)).collect();
             let marks = unusual(parsed.iter().map(|context| ("w1", context)));
             assert_eq!(positions(marks), expected, "{contexts:?}");
+        }
+    }
+
+    #[test]
+    fn large_amount_is_unusual_in_any_spelling() {
+        for amounts in [
+            ["10.00", "11.00", "90000.00", "12.00"],
+            ["10.00", "11.00", "0090000.00", "12.00"],
+            ["10", "11", "9e4", "12"],
+            ["10,00 EUR", "11,00 EUR", "90000,00 EUR", "12,00 EUR"],
+            ["$10", "$11", "$90000", "$12"],
+            ["USD10", "USD11", "USD90000", "USD12"],
+            ["0.001", "0.002", "9.000", "0.003"],
+        ] {
+            let json = amounts.map(|amount| format!(r#"{{"amount":"{amount}"}}"#));
+            let contexts = json.map(|json| Context::from_canonical(&json));
+            let marks = unusual(contexts.iter().map(|context| ("w1", context)));
+            assert_eq!(positions(marks), [2], "{amounts:?}");
         }
     }
 

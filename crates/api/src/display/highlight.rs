@@ -1,6 +1,6 @@
 //! Finds the lines that contain one of an action's `highlight` strings.
 
-use std::ops::Range;
+use std::{mem, ops::Range};
 
 use super::tree::Line;
 use crate::escape::{is_invisible, is_mark};
@@ -11,45 +11,98 @@ pub(super) struct Highlighter<'a> {
     patterns: Vec<(&'a str, String)>,
 }
 
+/// A line that has one of the strings, or a part of it.
+pub(super) struct Match<'a> {
+    /// The line's index.
+    pub(super) line: usize,
+    /// The string, as written.
+    pub(super) pattern: &'a str,
+    /// The normalised words of the string that are on this line.
+    words: String,
+    /// Whether the string continues on a later line.
+    continues: bool,
+}
+
 impl<'a> Highlighter<'a> {
     pub(super) fn new(patterns: &'a [String]) -> Self {
         let patterns = patterns.iter().map(|text| (text.as_str(), normalise(text)));
-        Self { patterns: patterns.collect() }
+        Self { patterns: patterns.filter(|(_, normal)| !normal.trim().is_empty()).collect() }
     }
 
-    /// The strings that a line contains. Its ends count as spaces, so `DROP ` also matches a
-    /// statement that continues on the next line.
-    pub(super) fn matches(&self, line: &Line) -> Vec<&'a str> {
+    /// Searches the lines of one value as one text, in linear time. Each line break counts as a
+    /// space, so `DELETE FROM` matches across lines, and `rm -rf` across the items of a list.
+    pub(super) fn matches<'l>(&self, lines: impl IntoIterator<Item = &'l Line>) -> Vec<Match<'a>> {
         if self.patterns.is_empty() {
             return Vec::new();
         }
-        let source = normalise(&format!(" {} ", line.source));
-        let found = self.patterns.iter().filter(|(_, pattern)| source.contains(pattern.as_str()));
-        found.map(|(written, _)| *written).collect()
+        let (mut text, mut spans) = (" ".to_owned(), Vec::new());
+        for (index, line) in lines.into_iter().enumerate() {
+            let normal = normalise(&line.source);
+            let words = normal.trim();
+            if !words.is_empty() {
+                spans.push((index, text.len()..text.len() + words.len()));
+                text.extend([words, " "]);
+            }
+        }
+        let mut matches: Vec<Match<'a>> = Vec::new();
+        for &(pattern, ref normal) in &self.patterns {
+            let mut from = 0;
+            while let Some(at) = text[from..].find(normal.as_str()) {
+                // Without the spaces around the match, which the next one may share.
+                let start = from + at + usize::from(normal.starts_with(' '));
+                let end = start + normal.trim().len();
+                let later = &spans[spans.partition_point(|(_, span)| span.end <= start)..];
+                for (line, span) in later.iter().take_while(|(_, span)| span.start < end) {
+                    if matches
+                        .last()
+                        .is_none_or(|last| (last.line, last.pattern) != (*line, pattern))
+                    {
+                        let words = text[start.max(span.start)..end.min(span.end)].to_owned();
+                        matches.push(Match {
+                            line: *line,
+                            pattern,
+                            words,
+                            continues: span.end < end,
+                        });
+                    }
+                }
+                from = end;
+            }
+        }
+        matches
     }
 
-    pub(super) fn mark(&self, line: &mut Line) {
-        let Some(pattern) = self.matches(line).first().copied() else { return };
-        line.is_highlighted = true;
-        // An escape within the match leaves the line marked, but without emphasis.
-        if let Some(range) = find(&line.text, pattern) {
-            line.emphasis = range;
+    /// Marks the matches in the lines of one value.
+    pub(super) fn mark<'l>(&self, lines: impl IntoIterator<Item = &'l mut Line>) {
+        let mut lines: Vec<&mut Line> = lines.into_iter().collect();
+        for found in self.matches(lines.iter().map(|line| &**line)) {
+            let line = &mut *lines[found.line];
+            if !mem::replace(&mut line.is_highlighted, true) {
+                // An escape within the match leaves the line marked, but without emphasis.
+                line.emphasis = found.range_in(&line.text).unwrap_or(line.emphasis.clone());
+            }
         }
     }
 }
 
-/// The first match in an escaped text, without the spaces around the pattern. `DROP ` skips
-/// `dropped`, because an excerpt around that word would make the warning look like a false alarm.
-fn find(text: &str, pattern: &str) -> Option<Range<usize>> {
-    // A space may be shown as a mark or an escape, and a value may end in a quote.
-    let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
-    let (text, word) = (text.to_ascii_lowercase(), pattern.trim().to_ascii_lowercase());
-    let (at, _) = text.match_indices(word.as_str()).find(|(at, _)| {
-        let (before, after) = (&text[..*at], &text[*at + word.len()..]);
-        (!pattern.starts_with(char::is_whitespace) || before.chars().next_back().is_none_or(is_gap))
-            && (!pattern.ends_with(char::is_whitespace) || after.chars().next().is_none_or(is_gap))
-    })?;
-    Some(at..at + word.len())
+impl Match<'_> {
+    /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
+    /// would make the warning look like a false alarm.
+    fn range_in(&self, text: &str) -> Option<Range<usize>> {
+        // A space may be shown as a mark or an escape, and a value may end in a quote.
+        let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
+        let (text, Self { pattern, words, continues, .. }) = (text.to_ascii_lowercase(), self);
+        let mut ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
+        if *continues {
+            return ranges.last();
+        }
+        ranges.find(|range| {
+            let (before, after) =
+                (text[..range.start].chars().next_back(), text[range.end..].chars().next());
+            (!pattern.starts_with(char::is_whitespace) || before.is_none_or(is_gap))
+                && (!pattern.ends_with(char::is_whitespace) || after.is_none_or(is_gap))
+        })
+    }
 }
 
 /// Folds case, drops invisible characters, and turns each run of white space into one space.

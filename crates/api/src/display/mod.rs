@@ -8,7 +8,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 use crate::{
     escape::{Visible, quoted},
     names::Namespace,
-    proto::{Approval, ApprovalState, Decision, Result as OperationResult},
+    proto::{Approval, ApprovalState, Decision, FollowUp, Result as OperationResult},
 };
 
 pub mod block;
@@ -26,12 +26,18 @@ mod tree;
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
+/// Stands for a context that was erased.
+pub const ERASED: &str = "erased";
+
+/// Stands for a requester whose name was erased.
+pub const ERASED_REQUESTER: &str = "someone (erased)";
+
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// What happened: `denied`.
     pub word: &'static str,
-    /// The acting principal. Empty if the authority acted, or nobody has yet.
+    /// The acting principal. Empty if the authority acted, nobody has yet, or the name was erased.
     pub by: String,
     /// When it happened. `None` for the state of an open approval.
     pub time: Option<ProtoTimestamp>,
@@ -66,37 +72,69 @@ pub fn time_left(approval: &Approval, now: Timestamp) -> String {
 /// The state: how it ended, or how many approvals are missing and how much time is left.
 pub fn state(approval: &Approval, now: Timestamp) -> Line {
     let left = time_left(approval, now);
-    let (word, note) = match approval.state() {
+    let note = match approval.state() {
         ApprovalState::Pending => {
             let from = match approval.approvers_from.as_slice() {
                 [] => String::new(),
                 groups => format!("one approver from each of: {}, ", quoted(&groups.join(", "))),
             };
             match (approval.verdicts.len(), approval.approvals_required) {
-                (given, needed @ 2..) => {
-                    ("pending", format!("{given} of {needed} approvals, {from}{left}"))
-                }
-                _ => ("pending", format!("{from}{left}")),
+                (given, needed @ 2..) => format!("{given} of {needed} approvals, {from}{left}"),
+                _ => format!("{from}{left}"),
             }
         }
-        ApprovalState::Approved => ("approved", format!("it can run once, {left}")),
-        ApprovalState::Denied if allows_retry(approval) => {
-            ("denied", "it can be requested again".to_owned())
-        }
-        ApprovalState::Denied => ("denied", String::new()),
-        ApprovalState::Consumed => ("used", format!("result: {}", result(approval.result()))),
-        ApprovalState::Expired => ("expired", why_expired(approval).to_owned()),
-        ApprovalState::Withdrawn => ("withdrawn", String::new()),
-        ApprovalState::Revoked => ("revoked", String::new()),
-        ApprovalState::Unspecified => ("unspecified", String::new()),
+        ApprovalState::Approved => format!("it can run once, {left}"),
+        ApprovalState::Denied if allows_retry(approval) => "it can be requested again".to_owned(),
+        ApprovalState::Consumed => format!("result: {}", result(approval.result())),
+        ApprovalState::Expired => why_expired(approval).to_owned(),
+        ApprovalState::Denied
+        | ApprovalState::Withdrawn
+        | ApprovalState::Revoked
+        | ApprovalState::Unspecified => String::new(),
     };
     Line {
-        word,
-        by: quoted(&approval.closed_by),
+        word: state_word(approval.state()),
+        by: actor(approval, &approval.closed_by),
         time: approval.close_time,
         note,
         reason: approval.close_reason.clone(),
     }
+}
+
+/// A state as people read it.
+pub fn state_word(state: ApprovalState) -> &'static str {
+    match state {
+        ApprovalState::Pending => "pending",
+        ApprovalState::Approved => "approved",
+        ApprovalState::Denied => "denied",
+        ApprovalState::Consumed => "used",
+        ApprovalState::Expired => "expired",
+        ApprovalState::Withdrawn => "withdrawn",
+        ApprovalState::Revoked => "revoked",
+        ApprovalState::Unspecified => "unspecified",
+    }
+}
+
+/// What followed the final state: the denial was lifted, or a result was reported with a detail.
+pub fn follow_up(approval: &Approval) -> Option<Line> {
+    let FollowUp { actor: by, time, note } = approval.follow_up.as_ref()?;
+    let word = match approval.state() {
+        ApprovalState::Denied => "lifted",
+        _ if note.is_empty() => return None,
+        _ => "reported",
+    };
+    Some(Line {
+        word,
+        by: actor(approval, by),
+        time: *time,
+        note: String::new(),
+        reason: note.clone(),
+    })
+}
+
+/// A principal in a [`Line`]. An erased approval has only placeholders.
+fn actor(approval: &Approval, principal: &str) -> String {
+    if approval.erase_time.is_some() { String::new() } else { quoted(principal) }
 }
 
 /// Whether an approval was denied without a cooldown.
@@ -113,7 +151,8 @@ pub fn previous_denial(approval: &Approval) -> String {
     }
 }
 
-fn result(result: OperationResult) -> &'static str {
+/// A result as people read it.
+pub fn result(result: OperationResult) -> &'static str {
     match result {
         OperationResult::Unspecified => "not reported",
         OperationResult::Succeeded => "succeeded",
@@ -170,7 +209,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
     let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
     given.map(|verdict| Line {
         word: "approved",
-        by: quoted(&verdict.approver),
+        by: actor(approval, &verdict.approver),
         time: verdict.time,
         note: String::new(),
         reason: verdict.reason.clone(),
@@ -195,6 +234,9 @@ pub fn requester(approval: &Approval) -> String {
 
 /// Like [`requester`], but formats names with `name`.
 pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
+    if approval.erase_time.is_some() {
+        return ERASED_REQUESTER.to_owned();
+    }
     let requester = name(&approval.requested_by);
     match approval.on_behalf_of.as_str() {
         "" => requester,
@@ -245,7 +287,7 @@ pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
         ("workspace", approval.workspace_id.as_str()),
         ("action", &approval.action),
         ("id", &approval.id),
-        ("hash", &approval.request_hash),
+        ("hash", if approval.erase_time.is_some() { "" } else { &approval.request_hash }),
         ("policy", &approval.policy_digest),
         ("condition", &approval.condition),
         ("budget", approval.budget_excess.as_ref().map_or("", |excess| &excess.budget)),

@@ -1,4 +1,4 @@
-//! Notices at the top of a request: the last run of its series, and the budget limit it exceeds.
+//! Notices at the top of a request: what ran before, the budget limit it exceeds, and its erasure.
 
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
@@ -17,7 +17,7 @@ pub struct Notice {
     pub time: Option<Timestamp>,
     /// The words after it.
     pub after: String,
-    /// A last-run notice is a warning only if the request is stale. All other notices are warnings.
+    /// Whether it is a reason not to approve, or only a note.
     pub is_warning: bool,
 }
 
@@ -30,10 +30,10 @@ impl Notice {
     }
 }
 
-/// The notices about a pending request, the most important first.
+/// The notices about an approval, the most important first.
 pub fn notices(approval: &Approval) -> Vec<Notice> {
     if approval.state() != ApprovalState::Pending {
-        return Vec::new();
+        return approval.erase_time.map(erased).into_iter().collect();
     }
     let last_run = approval.last_run.as_ref();
     let replacing = last_run.filter(|run| approval.replace_time.is_some() && !run.same_operation);
@@ -48,6 +48,9 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         }
     });
     let earlier = last_run.filter(|_| replacing.is_none()).map(|run| {
+        if run.same_operation {
+            return already_ran(run.time, run.result());
+        }
         let subject = match approval.replaces.as_slice() {
             [] => "workspace".to_owned(),
             fields => Visible(&fields.join(" and ")).to_string(),
@@ -73,6 +76,32 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     let excess =
         approval.budget_excess.iter().filter(|excess| excess.limit() != BudgetLimit::Stale);
     stale.into_iter().chain(restored).chain(excess.map(beyond_budget)).chain(earlier).collect()
+}
+
+/// Warns that a pending request repeats `earlier`, the last approved request for its workspace and
+/// action. Of several calls that wait for one approval, one runs, and the others ask again. In a
+/// series, [`notices`] has this warning.
+pub fn repetition(approval: &Approval, earlier: &Approval) -> Option<Notice> {
+    let is_repeated = approval.state() == ApprovalState::Pending
+        && approval.last_run.is_none()
+        && earlier.state() == ApprovalState::Consumed
+        && earlier.request_hash == approval.request_hash;
+    is_repeated.then(|| already_ran(earlier.close_time, earlier.result()))
+}
+
+fn already_ran(time: Option<Timestamp>, result: proto::Result) -> Notice {
+    let before = "This operation already ran at ".to_owned();
+    Notice {
+        before,
+        time,
+        after: format!("; result: {}.", super::result(result)),
+        is_warning: true,
+    }
+}
+
+fn erased(time: Timestamp) -> Notice {
+    let before = "Its names, reasons and parameters were erased at ".to_owned();
+    Notice { before, time: Some(time), after: ".".to_owned(), is_warning: false }
 }
 
 fn title(run: Option<&Run>) -> String {

@@ -42,6 +42,11 @@ pub fn context_json(context: Option<&Struct>) -> Result<String, String> {
     Ok(context.as_ref().map_or("{}", |context| context.as_str()).to_owned())
 }
 
+/// Whether the person, the reason and the context of a budget use were erased.
+pub fn is_erased(used: &AllowedEvent) -> bool {
+    used.request_hash.bytes().all(|digit| digit == b'0')
+}
+
 /// Who used a budget: `tokens:backend for sam`. `name` formats a name for use in a sentence.
 pub fn budget_user(used: &AllowedEvent, name: fn(&str) -> String) -> String {
     match used.on_behalf_of.as_str() {

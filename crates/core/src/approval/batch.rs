@@ -340,7 +340,7 @@ fn end_if_stopped(
 ) -> Vec<Event> {
     let ends_it = |stop: &&Stop| stop.ends(approval) && stop.concerns_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
-    let end = Command::End { by: Some(stop.stopped_by.clone()), reason: Some(stop.reason.clone()) };
+    let end = Command::End { by: Some(stop.stopped_by.clone()) };
     transition::apply(approval, &end, people, now).events
 }
 

@@ -107,6 +107,19 @@ string_enum!(
 );
 
 impl State {
+    /// The state as people read it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Pending => "pending",
+            Self::Approved => "approved",
+            Self::Denied => "denied",
+            Self::Consumed => "used",
+            Self::Expired => "expired",
+            Self::Withdrawn => "withdrawn",
+            Self::Revoked => "revoked",
+        }
+    }
+
     /// Whether the approval can still change state.
     pub fn is_open(self) -> bool {
         match self {
@@ -399,6 +412,19 @@ pub struct Approval {
     /// The reason of the [denial without a cooldown](Self::allows_retry) that this request follows.
     /// Only the gate's answer has it: a requester that polls never sees that denial itself.
     pub previous_denial: Option<Text>,
+    /// When the schema's owner erased its names, reasons and context.
+    pub erase_time: Option<Timestamp>,
+    /// Only for display: no rule reads it, and a batch does not load it.
+    pub follow_up: Option<Box<FollowUp>>,
+}
+
+/// The last event after an approval's final state: a report of its result, or the lifting of its
+/// denial.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct FollowUp {
+    pub actor: Principal,
+    pub time: Timestamp,
+    pub note: Option<Text>,
 }
 
 impl Approval {

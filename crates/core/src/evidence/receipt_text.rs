@@ -346,9 +346,9 @@ cooldown until 1970-01-01 01:00:00 UTC";
 
     #[test]
     fn only_a_request_that_ran_out_of_time_is_called_expired() {
-        let stopped = json!({"salt": null, "actor": "corp:alice", "note": "a drill"});
+        let stopped = json!({"salt": null, "actor": "corp:alice"});
         for (event_time, private, expected) in [
-            (0, stopped, "corp:alice ended the request with a stop: a drill"),
+            (0, stopped, "corp:alice ended the request with a stop"),
             (0, json!({"salt": null}), "because a backup was restored"),
             (0, Value::Null, "(the name is not in this file) ended the request before it expired"),
             (HOUR, json!({"salt": null}), "the approval expired"),

@@ -88,6 +88,8 @@ fn events() -> Vec<Event> {
             last_run: None,
             restore_time: None,
             previous_denial: None,
+            erase_time: None,
+            follow_up: None,
         },
         actor: Some(principal(actor)),
         note: None,

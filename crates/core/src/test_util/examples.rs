@@ -77,6 +77,8 @@ impl Approval {
             last_run: None,
             restore_time: None,
             previous_denial: None,
+            erase_time: None,
+            follow_up: None,
         }
     }
 

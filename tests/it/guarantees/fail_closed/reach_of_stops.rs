@@ -11,14 +11,14 @@ use approval_authority::{
     store::log,
 };
 use approval_client::proto::{
-    LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest, StopResponse,
-    watch_approvals_response::Message,
+    ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest,
+    StopResponse, watch_approvals_response::Message,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use super::stops::{is_stopped, resume, stop, stops, until_stopped};
+use super::stops::{is_stopped, resume, stop, stops, until_state, until_stopped};
 use crate::{
     database::Database,
     documents::recipe,
@@ -329,6 +329,25 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
         }
         assert_eq!(received, expected);
     }
+}
+
+#[tokio::test]
+async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
+    let (database, server) = TestServer::new().await;
+    let (alice, backend) = (server.caller("alice").await, server.caller("backend").await);
+    let pending = id(&backend.require("w1", "delete_workspace").await);
+    let approved = id(&backend.require("w2", "delete_workspace").await);
+    alice.approve(&approved).await;
+    stop(&alice, "", "tokens:backend").await.expect("stopped");
+    until_state(&alice, &pending, ApprovalState::Expired).await;
+    until_state(&alice, &approved, ApprovalState::Revoked).await;
+    // The CSV, streams, webhooks and receipts all come from these rows.
+    let copies =
+        "SELECT count(*) FROM (SELECT a::text AS row FROM approval_authority.approvals AS a
+        UNION ALL SELECT e::text FROM approval_authority.events AS e WHERE e.type <> 'STOPPED'
+    ) AS r WHERE r.row LIKE '%runs wild%'";
+    assert_eq!(database.count(copies).await, 0);
+    assert_eq!(stops(&alice).await[0].reason, "an agent runs wild");
 }
 
 /// To lift a denial or a stop gives permissions back.

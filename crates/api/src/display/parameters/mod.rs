@@ -1,7 +1,10 @@
 //! An operation's parameters as approvers read them, with the action's `diff`, `highlight` and
 //! `money` applied. This is only a view: the request hash covers the context as it was sent.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    iter::once,
+};
 
 use serde_json::Value;
 
@@ -65,28 +68,28 @@ pub struct Highlights {
 impl Parameters {
     pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
         let highlighter = Highlighter::new(&rule.highlight);
-        let marked = |mut lines: Vec<Line>| {
-            lines.iter_mut().for_each(|line| highlighter.mark(line));
-            lines
-        };
         let (values, [old, new]) = split(context, rule);
-        let rows = values.into_iter().map(|Leaf { name, mut line, lines }| {
-            highlighter.mark(&mut line);
-            Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(marked(lines))) }
+        let rows = values.into_iter().map(|Leaf { name, mut line, mut lines }| {
+            highlighter.mark(once(&mut line).chain(&mut lines));
+            Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
         });
         let mut rows: Vec<Row> = rows.collect();
         sort(&mut rows, &rule.required_context);
         let diff = match rule.diff.as_slice() {
             [before, after] if old.is_some() || new.is_some() => {
-                let Diff { lines, timed_out } =
+                let Diff { mut lines, timed_out } =
                     Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
+                // Each side by itself, or a removed line could split a match in the new value.
+                for other_side in [Change::Removed, Change::Added] {
+                    highlighter.mark(lines.iter_mut().filter(|line| line.change != other_side));
+                }
                 let claim = format!("\"{before}\" is the requester's claim, and is not verified");
                 let note = match (&old, &new) {
                     (None, _) => format!("The requester sent no \"{before}\""),
                     (_, None) => format!("The requester sent no \"{after}\". {claim}"),
                     (Some(_), Some(_)) => claim,
                 };
-                let block = Block::of_diff(marked(lines), timed_out);
+                let block = Block::of_diff(lines, timed_out);
                 Some(FieldDiff { name: format!("{before} → {after}"), note, block })
             }
             _ => None,
@@ -118,19 +121,20 @@ impl Highlights {
     pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
         let highlighter = Highlighter::new(&rule.highlight);
         let mut found = BTreeSet::new();
-        let mut is_match = |line: &Line| {
-            let matches = highlighter.matches(line);
-            found.extend(matches.iter().copied());
-            !matches.is_empty()
+        let mut matching_lines = |lines: Vec<&Line>| -> BTreeSet<usize> {
+            let matches = highlighter.matches(lines);
+            found.extend(matches.iter().map(|one| one.pattern));
+            matches.iter().map(|one| one.line).collect()
         };
         let (values, sides) = split(context, rule);
-        let lines = values.iter().flat_map(|leaf| leaf.lines.iter().chain([&leaf.line]));
-        let in_rows = lines.filter(|line| is_match(line)).count();
+        let rows = values.iter().map(|leaf| once(&leaf.line).chain(&leaf.lines).collect());
+        let in_rows: usize = rows.map(|lines| matching_lines(lines).len()).sum();
         let mut in_diff: HashMap<(usize, String), [usize; 2]> = HashMap::new();
         for (side, node) in sides.iter().enumerate() {
-            let lines = node.iter().flat_map(|node| node.lines(Label::None, 0));
-            for line in lines.filter(&mut is_match) {
-                in_diff.entry((line.depth, line.text)).or_default()[side] += 1;
+            let lines: Vec<Line> =
+                node.iter().flat_map(|node| node.lines(Label::None, 0)).collect();
+            for at in matching_lines(lines.iter().collect()) {
+                in_diff.entry((lines[at].depth, lines[at].text.clone())).or_default()[side] += 1;
             }
         }
         let in_diff: usize = in_diff.values().map(|[old, new]| old.max(new)).sum();
@@ -230,4 +234,4 @@ fn sort(rows: &mut [Row], required: &[String]) {
 #[cfg(test)]
 mod fuzz_tests;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

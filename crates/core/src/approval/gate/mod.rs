@@ -72,7 +72,7 @@ pub fn require(
         if open.has_expired(now) {
             events.push(expire(open, now));
         } else if let Some(stop) = inputs.stops.iter().find(|stop| ends(stop, open, call, people)) {
-            events.extend(end(open, Some(&stop.stopped_by), Some(&stop.reason), now));
+            events.extend(end(open, Some(&stop.stopped_by), now));
         } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
         } else {
@@ -360,6 +360,8 @@ fn create_request(
         last_run: None,
         restore_time: None,
         previous_denial: None,
+        erase_time: None,
+        follow_up: None,
     };
     let requester = &call.operation.requested_by;
     let requested = change(&initial, EventKind::Requested, Some(requester), now, |_| {});

@@ -195,7 +195,7 @@ impl System {
             Sweep(on) => {
                 let approval = self.world.approvals.get(on)?;
                 let stop = self.world.stop.as_ref().filter(|stop| stop.ends(approval))?;
-                (on, Command::End { by: Some(stop.stopped_by.clone()), reason: None })
+                (on, Command::End { by: Some(stop.stopped_by.clone()) })
             }
         };
         (on < self.world.approvals.len()).then_some((on, command))

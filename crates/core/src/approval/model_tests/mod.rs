@@ -283,7 +283,7 @@ impl Model for Approvals {
             ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
                 if stop.ends(&before.world.approvals[on]) {
-                    after.world.apply(on, &Command::End { by: None, reason: None });
+                    after.world.apply(on, &Command::End { by: None });
                 }
             }
         }

@@ -52,7 +52,6 @@ pub enum Command {
     End {
         /// The approver who stopped it. `None`: the database was restored.
         by: Option<Principal>,
-        reason: Option<Text>,
     },
     /// Counts the verdicts again, because the policy has changed.
     Recount,
@@ -155,7 +154,7 @@ pub fn apply(
         Command::Report { reporter, result, detail } => {
             report(approval, reporter, *result, detail, now)
         }
-        Command::End { by, reason } => Ok(end(approval, by.as_ref(), reason.as_ref(), now)),
+        Command::End { by } => Ok(end(approval, by.as_ref(), now)),
         Command::Recount => Ok(recount(approval, people, now)),
     };
     match changed {
@@ -343,17 +342,12 @@ fn report(
 
 /// Cancels an open approval because of a stop, or after a restore, which can reopen approvals that
 /// were consumed since the backup. Callers must request them again.
-pub(super) fn end(
-    approval: &Approval,
-    by: Option<&Principal>,
-    reason: Option<&Text>,
-    now: Timestamp,
-) -> Option<Event> {
+///
+/// A stop's reason is not copied, because not everybody who sees the approval may read it.
+pub(super) fn end(approval: &Approval, by: Option<&Principal>, now: Timestamp) -> Option<Event> {
     match approval.state() {
-        State::Pending => {
-            Some(close(approval, EventKind::Expired, State::Expired, by, reason, now))
-        }
-        State::Approved => Some(revoke_by(approval, by, reason, now)),
+        State::Pending => Some(close(approval, EventKind::Expired, State::Expired, by, None, now)),
+        State::Approved => Some(revoke_by(approval, by, None, now)),
         State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
             None
         }

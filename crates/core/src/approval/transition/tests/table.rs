@@ -10,7 +10,7 @@ fn commands() -> [Command; 8] {
         revoke("alice"),
         lift("alice"),
         report("backend", OperationResult::Succeeded),
-        Command::End { by: None, reason: None },
+        Command::End { by: None },
         Command::Recount,
     ]
 }

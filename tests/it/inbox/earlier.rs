@@ -1,0 +1,91 @@
+//! What the page, the terminal and messages say about the past: earlier requests, and erasure.
+
+use approval_api::names::Namespace;
+use approval_client::proto::{ReportResultRequest, Result as Reported};
+use serde_json::json;
+
+use super::{
+    Site,
+    parameters::show,
+    reading::{Reader, check},
+    recipes::with_chat,
+};
+use crate::{
+    cli::{Person, export::rows},
+    harness::{id, request_with},
+    policy::series::execute,
+};
+
+/// The page of an approval, and the output of `show`.
+async fn views(site: &Site, id: &str) -> [String; 2] {
+    let alice = Reader::new(site, "alice", &["approvers"]).await;
+    [alice.read(&format!("/approvals/{id}")).await, show(site, &[id]).await]
+}
+
+#[tokio::test]
+async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
+    let site = Site::with_policy("\n[actions.edit]\ndiff = ['before', 'after']\n").await;
+    let edit = |before: &str, after: &str| {
+        request_with("w1", "edit", json!({ "before": before, "after": after }))
+    };
+    execute(&site.backend, &site.process.caller("bob").await, edit("a\nb", "a\nc")).await;
+    let claimed = format!("a\n{0}open the vault\n{0}c", "# a comment\n".repeat(10));
+    let held = id(&site.ask(edit(&claimed, &format!("{claimed}\nd"))).await);
+    for view in views(&site, &held).await {
+        let shown =
+            ["differs from the last approved", "open the vault", "Compared with", "open the vault"];
+        check(&view, &shown, &["unchanged lines"]);
+    }
+}
+
+#[tokio::test]
+async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
+    for series in ["", "replaces = []\n"] {
+        let (site, mut chat, _endpoint) =
+            with_chat(&format!("\n[actions.pay]\n{series}"), "REQUESTED").await;
+        let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
+        let approval_id = id(&site.ask(pay.clone()).await);
+        check(&chat.next().await.json().to_string(), &["Pay in w1"], &["already ran"]);
+        site.process.caller("bob").await.approve(&approval_id).await;
+        check(&chat.next().await.json().to_string(), &["Approved: Pay in w1"], &[]);
+        site.ask(pay.clone()).await;
+        let (result, detail) = (Reported::Failed.into(), "the bank is closed".to_owned());
+        let report = ReportResultRequest {
+            approval_id: approval_id.clone(),
+            result,
+            detail,
+            ..Default::default()
+        };
+        site.backend.approvals.clone().report_result(report).await.expect("reported");
+
+        let again = id(&site.ask(pay).await);
+        let [page, terminal] = views(&site, &again).await;
+        for view in [page, terminal, chat.next().await.json()["text"].to_string()] {
+            check(&view, &["This operation already ran at", "result: failed"], &[]);
+            assert_eq!(view.matches("already ran").count(), 1, "{view}");
+        }
+        for view in views(&site, &approval_id).await {
+            check(&view, &["result: failed", "the bank is closed"], &[]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn erased_approval_says_so_and_shows_no_placeholders() {
+    let site = Site::with_policy("\n[actions.pay]\n").await;
+    let pay = request_with("w1", "pay", json!({ "invoice": 7 }));
+    let used = id(&site.ask(pay.clone()).await);
+    site.process.caller("bob").await.approve(&used).await;
+    site.ask(pay).await;
+    let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
+    let erased = owner.erase(&namespace, used.parse().expect("an id")).await;
+    assert_eq!(erased.expect("an answer"), Ok(()));
+
+    let misleading = ["no parameters", "No reason", "erased:", "<bdi>1</bdi>", &"0".repeat(64)];
+    for view in views(&site, &used).await {
+        check(&view, &["were erased at", "someone (erased)"], &misleading);
+    }
+    let viewer = Person::of("viewer", site.process.address);
+    let row = rows(&viewer.runs(&["list", "--output", "csv"]).await.out).remove(0);
+    assert!(row["context"].is_empty() && !row["erased_utc"].is_empty(), "{row:?}");
+}
