@@ -51,7 +51,13 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     // A symbolic link stays, and its target is replaced.
     let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     let is_target = |path: &PathBuf| fs::canonicalize(dir.join(path)).is_ok_and(|it| it == target);
-    if target.exists() && !target.is_file() || paths.iter().any(is_target) {
+    let target_dir = directory_of(&target)?;
+    let cannot_write = || format!("cannot write in {}", target_dir.display());
+    let real_dir = fs::canonicalize(&target_dir).with_context(cannot_write)?;
+    // There it could replace a file of PostgreSQL, and would be lost with the database.
+    let has_target = |dir: &PathBuf| fs::canonicalize(dir).is_ok_and(|it| real_dir.starts_with(it));
+    let is_in_database = config.database.data_dir.as_ref().is_some_and(has_target);
+    if target.exists() && !target.is_file() || paths.iter().any(is_target) || is_in_database {
         bail!("it is not a regular file, or belongs to the installation; choose another name");
     }
 
@@ -66,8 +72,7 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     if owner.store.has_unfinished_history().await? {
         bail!("a restore is unfinished; run `migrate --new-history` first");
     }
-    let (programs, target_dir) = (Programs::find(&config.database)?, directory_of(&target)?);
-    let cannot_write = || format!("cannot write in {}", target_dir.display());
+    let programs = Programs::find(&config.database)?;
     let dump = tempfile::tempfile_in(&target_dir).with_context(cannot_write)?;
     programs.dump(&dump)?;
     drop(owner);

@@ -46,15 +46,16 @@ async fn restore(arguments: &RestoreArgs) -> Result<()> {
     let archive = Archive::read(file, &config::temp_dir())
         .with_context(|| format!("cannot read {} as an archive from `backup`", file.display()))?;
     let dir = directory_of(config_file)?;
+    let last_step = format!("migrate --new-history{}", if *stopped { " --stopped" } else { "" });
     // If the configuration is there already, a refused restore creates no files.
     let (config, owner) = if let Ok(config) = Config::load(config_file) {
-        let owner = open_empty(&config).await?;
+        let owner = open_empty(&config, &last_step).await?;
         create_missing(&archive.files, &dir)?;
         (config, owner)
     } else {
         create_missing(&archive.files, &dir)?;
         let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
-        let owner = open_empty(&config).await?;
+        let owner = open_empty(&config, &last_step).await?;
         (config, owner)
     };
     Programs::find(&config.database)?.load(archive.dump()?).context("cannot load the database")?;
@@ -67,17 +68,22 @@ async fn restore(arguments: &RestoreArgs) -> Result<()> {
         }
         begin_histories(&config, &owner.store, *stopped).await
     };
-    let flag = if *stopped { " --stopped" } else { "" };
-    finish.await.with_context(|| {
-        format!("the restore is unfinished; fix this error and run `migrate --new-history{flag}`")
-    })
+    finish
+        .await
+        .with_context(|| format!("the restore is unfinished; fix this error and run `{last_step}`"))
 }
 
-/// Opens the database, and refuses one that a dump cannot be loaded into.
-async fn open_empty(config: &Config) -> Result<OwnerStore> {
+/// Opens the database, and refuses one that a dump cannot be loaded into. `last_step` is the
+/// command that finishes an interrupted restore.
+async fn open_empty(config: &Config, last_step: &str) -> Result<OwnerStore> {
     let data_dir = config.database.data_dir.as_deref();
     let database = match data_dir {
         Some(dir) => {
+            // A PostgreSQL whose directory was renamed still writes its control file to the old
+            // path, which would destroy the restored database.
+            if PrivateDatabase::is_served(dir) {
+                bail!("stop the server first");
+            }
             // From now on, `serve` creates no database here, even if this command fails.
             PrivateDatabase::mark_used(dir);
             let database = PrivateDatabase::start(dir, IfMissing::Create).await?;
@@ -94,8 +100,8 @@ async fn open_empty(config: &Config) -> Result<OwnerStore> {
         // A database with other tables has no marker to read.
         if owner.store.has_unfinished_history().await.unwrap_or(false) {
             bail!(
-                "the database is not empty, because a restore is unfinished; run `migrate \
-                 --new-history` to finish that one, or {remedy}"
+                "the database is not empty, because a restore is unfinished; run `{last_step}` \
+                 to finish that one, or {remedy}"
             );
         }
         bail!("the database is not empty; {remedy}");

@@ -6,12 +6,15 @@
 //! - `setup.lock`: `serve` holds it until the schema is ready, and a command until it exits. Others
 //!   wait for it.
 //! - `server.lock`: the process that runs PostgreSQL holds it. Nobody waits for it.
+//!
+//! Both move with the directory. So a server also locks `postgres.used`, which `restore` checks.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{File, OpenOptions, TryLockError},
     io::ErrorKind,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 use anyhow::{Context, Error, Result, anyhow};
@@ -49,6 +52,7 @@ pub(in crate::commands) struct PrivateDatabase {
     cluster: Cluster,
     _server_lock: File,
     setup_lock: File,
+    marker_lock: OnceLock<File>,
     dir: PathBuf,
     /// Whether the database was created just now, and has no schema yet.
     pub(in crate::commands) is_new: bool,
@@ -85,8 +89,14 @@ impl PrivateDatabase {
         // A restore may have begun, and failed, while we waited for the lock.
         let must_exist = must_exist();
         let is_new = !must_exist && cluster.create_database(PRIVATE_DATABASE).await?;
-        let database =
-            Self { cluster, _server_lock: server_lock, setup_lock, dir: dir.to_owned(), is_new };
+        let database = Self {
+            cluster,
+            _server_lock: server_lock,
+            setup_lock,
+            marker_lock: OnceLock::new(),
+            dir: dir.to_owned(),
+            is_new,
+        };
         if must_exist && !database.has_migration(|state| state != MigrationState::Missing).await? {
             return Err(missing(dir));
         }
@@ -110,6 +120,12 @@ impl PrivateDatabase {
         }
     }
 
+    /// Whether a server is running, even if its directory has been renamed since it started.
+    pub(in crate::commands) fn is_served(dir: &Path) -> bool {
+        File::open(Self::used_marker(dir))
+            .is_ok_and(|marker| matches!(marker.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     /// Applies missing migrations as the owner, and creates the service's login.
     pub(in crate::commands) async fn migrate(&self) -> Result<()> {
         let applied = self.owners_store()?.migrate().await.context("cannot migrate the schema")?;
@@ -122,6 +138,12 @@ impl PrivateDatabase {
 
     /// Lets the owner's commands use the database while this process keeps running it.
     pub(in crate::commands) fn share(&self) -> Result<()> {
+        // The marker may be missing or locked by anybody, and neither may keep a server down.
+        if let Ok(marker) = File::open(Self::used_marker(&self.dir))
+            && marker.try_lock().is_ok()
+        {
+            self.marker_lock.get_or_init(|| marker);
+        }
         Ok(self.setup_lock.unlock()?)
     }
 

@@ -89,6 +89,19 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
 }
 
 #[tokio::test]
+async fn restore_notices_a_server_whose_database_was_set_aside() {
+    let site = Installation::new(&[]).await;
+    let (server, _) = site.serve().await;
+    site.succeeds(&["backup", ARCHIVE]).await;
+    let (postgres, aside) = (site.dir.join("postgres"), site.dir.join("postgres.old"));
+    fs::rename(&postgres, &aside).expect("renamed");
+    assert_refused(&site.run(&["restore", ARCHIVE]).await, "stop the server first");
+    assert!(!postgres.exists());
+    fs::rename(&aside, &postgres).expect("renamed");
+    terminate(server).await;
+}
+
+#[tokio::test]
 async fn failed_backup_keeps_the_last_archive() {
     let (site, _) = Installation::backed_up().await;
     let (archive, backup) = (site.archive(), ["backup", ARCHIVE]);
@@ -96,7 +109,9 @@ async fn failed_backup_keeps_the_last_archive() {
     for (script, why) in [("exit 1", "pg_dump failed"), (truncated, "cannot read the new dump")] {
         assert_refused(&site.run_with_stub("pg_dump", script, &backup).await, why);
     }
-    assert_refused(&site.run(&["backup", "evidence.key"]).await, "belongs to the installation");
+    for file in ["evidence.key", "postgres/data/PG_VERSION", "postgres/backup.tar.gz"] {
+        assert_refused(&site.run(&["backup", file]).await, "belongs to the installation");
+    }
     fs::rename(site.dir.join("hiding-key"), site.dir.join("aside")).expect("renamed");
     assert_refused(&site.run(&backup).await, "hiding-key");
     fs::rename(site.dir.join("aside"), site.dir.join("hiding-key")).expect("renamed");
@@ -164,6 +179,8 @@ async fn no_server_starts_before_a_restore_has_finished() {
     for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
         assert_refused(&site.run(command).await, "`migrate --new-history`");
     }
+    let stopped = site.run(&["restore", ARCHIVE, "--stopped"]).await;
+    assert_refused(&stopped, "`migrate --new-history --stopped`");
     site.succeeds(&["migrate", "--new-history"]).await;
     let (_server, address) = site.serve().await;
     let restored = site.caller(address, "backend").await.get(&held).await;
