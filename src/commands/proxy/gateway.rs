@@ -203,6 +203,9 @@ impl Gateway {
             self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
         };
         let report = report(sent.as_ref().map(Response::status), is_exclusive);
+        if report.is_none() {
+            METRICS.approvals_in_doubt.inc();
+        }
         drop(next.send(Step::Reply(match sent {
             Ok(response) => self.reply(record, response),
             Err(failure) => reject(record, failure.into()),
@@ -244,8 +247,11 @@ fn report(
 ) -> Option<(proto::Result, String)> {
     Some(match sent {
         Ok(status) if status.is_success() => (proto::Result::Succeeded, format!("HTTP {status}")),
-        Ok(status) if status.is_client_error() => (proto::Result::Failed, format!("HTTP {status}")),
-        // A backend can fail or redirect after it has done the work.
+        Ok(status) if status.is_client_error() && is_exclusive => {
+            (proto::Result::Failed, format!("HTTP {status}"))
+        }
+        // A backend can fail or redirect after it has done the work. It also refuses a request
+        // while another one with its key runs, whose success can replace only an unknown result.
         Ok(status) => (proto::Result::Unknown, format!("HTTP {status}")),
         Err(Failure::NoResponse) => (proto::Result::Unknown, "no response".to_owned()),
         Err(Failure::NotSent(why)) if is_exclusive => {

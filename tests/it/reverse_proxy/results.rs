@@ -4,8 +4,14 @@ use approval_client::proto::{self, ApprovalState};
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
-use super::{DELETE, ReverseProxy, Scene, read_until};
-use crate::{poll, port::unused_address, relay::Relay, server::until};
+use super::{DELETE, RawBackend, ReverseProxy, Scene, read_until};
+use crate::{
+    poll,
+    port::unused_address,
+    relay::Relay,
+    server::{admin_of, until},
+    telemetry::numbers,
+};
 
 const KEY: (&str, &str) = ("idempotency-key", "k1");
 
@@ -75,7 +81,9 @@ async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_onc
 #[tokio::test]
 async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_pass() {
     let scene = Scene::new().await;
-    let mut proxy = scene.proxy_to(unused_address(), &["--user", "agent"]).await;
+    let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0"];
+    let mut proxy = scene.proxy_to(unused_address(), &arguments).await;
+    let admin = admin_of(&mut proxy.log).await;
     let idempotent = "DELETE /idempotent/w1";
     for (line, headers) in [(DELETE, &[][..]), (DELETE, &[KEY]), (idempotent, &[])] {
         let id = scene.approve(&proxy, line).await;
@@ -85,8 +93,30 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
     let id = scene.approve(&proxy, idempotent).await;
     let answer = proxy.send(idempotent, &[("idempotency-key", "k2")], "").await;
     assert_eq!(answer.outcome(), "502 not_sent");
+    assert_eq!(numbers(admin).await["approval_proxy_approvals_in_doubt_total"], 1.0);
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
     proxy.child.wait().await.expect("an exit");
     assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Unspecified);
+}
+
+#[tokio::test]
+async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let line = "DELETE /idempotent/w1";
+    let id = scene.approve(&proxy, line).await;
+    let head = format!("{line} HTTP/1.1\r\nhost: api\r\nidempotency-key: k1\r\n\r\n");
+    let _first = proxy.open(&head).await;
+    let (mut running, _) = backend.accept("\r\n\r\n").await;
+    let _second = proxy.open(&head).await;
+    let (mut duplicate, _) = backend.accept("\r\n\r\n").await;
+
+    let conflict = b"HTTP/1.1 409 Conflict\r\ncontent-length: 0\r\n\r\n";
+    duplicate.write_all(conflict).await.expect("sent");
+    assert_eq!(scene.result(&id).await, proto::Result::Unknown);
+    running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
+    while scene.result(&id).await != proto::Result::Succeeded {
+        poll::pause().await;
+    }
 }
