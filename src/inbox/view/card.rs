@@ -183,8 +183,11 @@ impl Card {
 /// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
 fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let limit = summary.budget_excess.as_ref().map(proto::BudgetExcess::limit);
+    let is_repeated = summary.last_run.as_ref().is_some_and(|run| run.same_operation);
     let flags = [
         summary.replace_time.map(|_| "Stale".to_owned()),
+        is_repeated.then(|| "Already ran".to_owned()),
+        summary.restore_time.map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
@@ -296,6 +299,19 @@ mod tests {
         ] {
             let excess = proto::BudgetExcess { limit: limit.into(), ..Default::default() };
             let summary = proto::Approval { budget_excess: Some(excess), ..Default::default() };
+            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
+        }
+    }
+
+    #[test]
+    fn warnings_about_the_last_run_are_flagged() {
+        for (same_operation, restore_time, expected) in [
+            (false, None, ""),
+            (true, None, "Already ran"),
+            (false, Some(Default::default()), "Backup restored"),
+        ] {
+            let last_run = Some(proto::Run { same_operation, ..Default::default() });
+            let summary = proto::Approval { last_run, restore_time, ..Default::default() };
             assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
         }
     }

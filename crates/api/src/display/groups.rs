@@ -169,7 +169,15 @@ fn pattern(value: &str) -> String {
 
 /// The size of the number in a value. Amounts are often strings, so it may have quotes, separators
 /// and a unit: `"$90,000.00"`. `None` if the digits are part of a name, such as `preview-1001`.
+/// A list on one line has the size of its largest item.
 fn magnitude(value: &str) -> Option<f64> {
+    match value.strip_prefix('[') {
+        Some(items) => items.split(", ").filter_map(scalar_magnitude).max_by(f64::total_cmp),
+        None => scalar_magnitude(value),
+    }
+}
+
+fn scalar_magnitude(value: &str) -> Option<f64> {
     let is_digit = |c: char| c.is_ascii_digit();
     let (start, last) = (value.find(is_digit)?, value.rfind(is_digit)?);
     let prefix = value[..start].rsplit([' ', '"']).next()?;
@@ -275,6 +283,14 @@ mod tests {
             let marks = unusual(contexts.iter().map(|context| ("w1", context)));
             assert_eq!(positions(marks), [2], "{amounts:?}");
         }
+    }
+
+    #[test]
+    fn large_amount_in_a_list_is_unusual() {
+        let amounts = ["10.00", "11.00", "90000.00", "12.00"];
+        let json = amounts.map(|amount| format!(r#"{{"amounts":["1.50","{amount}"]}}"#));
+        let contexts = json.map(|json| Context::from_canonical(&json));
+        assert_eq!(positions(unusual(contexts.iter().map(|context| ("w1", context)))), [2]);
     }
 
     #[test]

@@ -63,8 +63,10 @@ impl Comparison {
         let Some((earlier, earlier_context)) = earlier else {
             return match run {
                 Some(run) if run.approval_id.is_empty() => skipped("A budget allowed it"),
+                // The terminal looks for the earlier approval only if this one is pending.
+                _ if !is_pending => None,
                 Some(_) => skipped("Its approval is not available"),
-                None if is_pending && !rule.diff.is_empty() => skipped("None was found"),
+                None if !rule.diff.is_empty() => skipped("None was found"),
                 None => None,
             };
         };

@@ -74,3 +74,11 @@ fn missing_comparison_says_why() {
     );
     assert_eq!(Comparison::new((&now.0, &now.1), None, &plain), None);
 }
+
+#[test]
+fn decided_request_does_not_call_the_last_run_unavailable() {
+    let last_run = Some(Run { approval_id: "1".to_owned(), ..Run::default() });
+    let state = ApprovalState::Approved.into();
+    let approved = Approval { state, last_run, ..Approval::default() };
+    assert_eq!(Comparison::new((&approved, &context(&json!({}))), None, &rule(&[])), None);
+}
