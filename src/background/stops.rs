@@ -165,6 +165,7 @@ impl Stops {
         operation: &Operation,
         subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
+        let ignores_case = operation.may_ignore_case;
         loop {
             let stops = self.in_force().await?;
             let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
@@ -176,7 +177,7 @@ impl Stops {
             }
             for workspace in operation.workspaces().filter(|_| !below.is_empty()) {
                 let path = self.store.path(namespace, workspace).await?;
-                if let Some(stop) = below.iter().find(|stop| path.contains(&stop.workspace_id)) {
+                if let Some(stop) = below.iter().find(|stop| stop.is_on_path(&path, ignores_case)) {
                     return Err(Error::stopped(stop));
                 }
             }

@@ -45,6 +45,8 @@ pub(super) struct Observed {
     /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
     /// Otherwise a sender could evade a stop with a spelling that would be refused, such as `//`.
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
+    /// Whether stops apply to these workspaces in either case.
+    pub(super) ignores_case: bool,
     pub(super) may_upgrade: bool,
 }
 
@@ -68,7 +70,8 @@ impl Observed {
                 backend.only_workspace().map(|workspace| vec![workspace])
             }
         };
-        Self { call: None, stops, workspaces, may_upgrade }
+        let ignores_case = matches!(treatment, Treatment::Gated(gated) if gated.may_ignore_case);
+        Self { call: None, stops, workspaces, ignores_case, may_upgrade }
     }
 }
 
@@ -76,11 +79,11 @@ impl AuthorizationService {
     /// Responds without the gate, so it creates no approval and uses no budget.
     pub(super) async fn observe(
         &self,
-        Observed { call, stops, workspaces, may_upgrade }: Observed,
+        Observed { call, stops, workspaces, ignores_case, may_upgrade }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Result<Pass, Rejection>, Error> {
-        let is_stopped = self.is_any_over(&stops, workspaces.as_deref()).await?;
+        let is_stopped = self.is_any_over(&stops, workspaces.as_deref(), ignores_case).await?;
         let outcome = match call {
             _ if is_stopped => Some((Outcome::Stopped, None)),
             None => None,
@@ -102,6 +105,7 @@ impl AuthorizationService {
         &self,
         stops: &[Stop],
         workspaces: Option<&[WorkspaceId]>,
+        ignores_case: bool,
     ) -> Result<bool, Error> {
         for stop in stops {
             let Some(workspaces) = workspaces.filter(|_| !stop.is_everywhere()) else {
@@ -109,7 +113,7 @@ impl AuthorizationService {
             };
             for workspace in workspaces {
                 let path = self.approvals.store.path(&stop.namespace, workspace).await?;
-                if path.contains(&stop.workspace_id) {
+                if stop.is_on_path(&path, ignores_case) {
                     return Ok(true);
                 }
             }

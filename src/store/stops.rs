@@ -42,7 +42,8 @@ const NEWEST: &str = "-- newest_approval(): when it was requested
 SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
 
 /// The stops that apply to the workspaces of some calls. The tree is only read while a workspace is
-/// stopped.
+/// stopped. As in [`Stop::is_on_path`], case means ASCII: in the collation "C", `lower` changes
+/// nothing else.
 macro_rules! of_workspaces {
     ($name:literal, $which:literal) => {
         concat!(
@@ -52,10 +53,13 @@ SELECT q.ordinal, ",
             stop!(),
             "
 FROM approval_authority.stops AS s
-JOIN unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (namespace, workspace_id, ordinal) ON q.namespace = s.namespace
+JOIN unnest($1::text[], $2::text[], $3::boolean[]) WITH ORDINALITY AS q (namespace, workspace_id, ignores_case, ordinal)
+    ON q.namespace = s.namespace
 WHERE ",
             $which,
-            " AND (s.workspace_id = '*' OR s.workspace_id IN (
+            " AND (s.workspace_id = '*'
+    OR (q.ignores_case AND lower(s.workspace_id) = lower(q.workspace_id COLLATE \"C\"))
+    OR s.workspace_id IN (
     WITH RECURSIVE up (id) AS (
         SELECT q.workspace_id COLLATE \"C\"
         UNION
@@ -70,7 +74,7 @@ WHERE ",
 const OF_CALLS: &str = of_workspaces!("-- stops_of_calls(): those with an effect", "NOT s.is_over");
 
 const SINCE: &str =
-    of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $3");
+    of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");
 
 const ALL: &str = concat!(
     "-- stops(): of all organisations, and whether older approvals may still be open
@@ -280,7 +284,9 @@ pub(super) async fn of_calls(
         let index = indexes[ordinal_to_index(columns.next()?, indexes.len())?];
         Ok((index, stop(&mut columns)?))
     };
-    on.rows(OF_CALLS, &[&namespaces, &workspaces]).await?.iter().map(read).collect()
+    let ignores_case: Vec<bool> =
+        indexes.iter().map(|&index| calls[index].operation.may_ignore_case).collect();
+    on.rows(OF_CALLS, &[&namespaces, &workspaces, &ignores_case]).await?.iter().map(read).collect()
 }
 
 /// The stops of each approval's workspace that are not over.
@@ -303,7 +309,8 @@ async fn of_workspace(
     workspace: &WorkspaceId,
 ) -> Result<Vec<Stop>, StoreError> {
     let (namespace, workspace) = ([namespace.as_str()], [workspace.as_str()]);
-    let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..]]).await?;
+    let ignores_case = [false];
+    let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..], &&ignores_case[..]]).await?;
     rows.iter().map(|row| stop(&mut Columns::after(row, 1))).collect()
 }
 
@@ -323,7 +330,8 @@ pub(super) async fn add_stops_of_retries(
     for (call, time, stops) in attempts {
         let workspaces: Vec<&str> = call.operation.workspaces().map(WorkspaceId::as_str).collect();
         let namespaces = vec![call.namespace.as_str(); workspaces.len()];
-        let rows = on.rows(SINCE, &[&namespaces, &workspaces, &time]).await?;
+        let ignores_case = vec![call.operation.may_ignore_case; workspaces.len()];
+        let rows = on.rows(SINCE, &[&namespaces, &workspaces, &ignores_case, &time]).await?;
         for row in &rows {
             stops.push(stop(&mut Columns::after(row, 1))?);
         }

@@ -222,6 +222,7 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
         is_named_whole: false,
         is_ambiguous: false,
         other_workspaces: Vec::new(),
+        may_ignore_case: false,
         other_denial_hashes: Vec::new(),
         requested_by: columns.name(Principal::parse)?,
         on_behalf_of: match columns.next()? {

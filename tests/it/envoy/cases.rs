@@ -6,7 +6,7 @@ use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
 use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
-    harness::TestServer,
+    harness::{TestServer, request},
     server::{Process, policy_text, tokens_text},
 };
 
@@ -235,6 +235,31 @@ async fn key_of_another_spelling_is_not_replayed_after_a_stop() {
     let repeated = refund().await;
     assert_eq!(repeated.outcome(), "409 repeated");
     assert!(repeated.body.contains("was let through. Its result is unknown"), "{repeated:?}");
+}
+
+#[tokio::test]
+async fn stop_ignores_case_only_behind_a_proxy() {
+    let scene = Scene::new().await;
+    let budgeted = with_budget(9) + "idempotent = true\n";
+    scene.server.reload(&budgeted, &tokens_text()).await;
+    scene.server.caller("admin").await.put_workspace("Acme", "").await.expect("a workspace");
+    let headers = [("content-type", "application/json"), ("idempotency-key", "a")];
+    let keyed = async || scene.envoy.send("POST /refunds/acme", &headers, r#"{"amount":10}"#).await;
+    assert_eq!(keyed().await.status, 200);
+
+    let stop_id = stop(&scene.alice, "Acme", "").await.expect("stopped");
+    for policy in [policy_text() + REFUNDS, budgeted] {
+        scene.server.reload(&policy, &tokens_text()).await;
+        for workspace in ["Acme", "acme", "ACME", "aCme.json"] {
+            assert_eq!(refund(&scene, workspace).await.outcome(), "403 refused", "{workspace}");
+        }
+        assert_eq!(refund(&scene, "acme2").await.status, 200);
+    }
+    let backend = scene.server.caller("backend").await;
+    backend.ask(request("acme", "delete_workspace")).await.expect("another workspace");
+
+    resume(&scene.alice, &stop_id).await.expect("resumed");
+    assert_eq!(keyed().await.outcome(), "409 repeated");
 }
 
 with_each_front!(

@@ -1,15 +1,21 @@
 //! An approval that a check has consumed never disappears in silence.
 
+use std::sync::Arc;
+
+use approval_authority::transport::tls;
 use approval_client::proto::{self, ApprovalState};
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
 
-use super::{DELETE, RawBackend, ReverseProxy, Scene, read_until};
+use super::{Backend, DELETE, ROUTES, RawBackend, ReverseProxy, Scene, read_until};
 use crate::{
+    certificates::Authority,
+    database::Database,
     poll,
     port::unused_address,
+    proxy::{CommitAction, Proxy},
     relay::Relay,
-    server::{admin_of, until},
+    server::{Process, admin_of, policy_text, until},
     telemetry::numbers,
 };
 
@@ -76,6 +82,64 @@ async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_onc
     assert!(response.contains("x-approval-status: outcome_unknown"), "{response}");
     until(&mut relayed.0.log, "may have consumed an approval").await;
     assert_eq!(scene.backend.count(), 1);
+}
+
+/// The authority cannot find out whether the commit of a repeated answer has succeeded.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_once() {
+    let database = Database::new().await;
+    let commits = Proxy::new(&database.url).await;
+    let mut server = Process::with_config(&commits.url, &(policy_text() + ROUTES), "").await;
+    let admin = server.admin().await;
+    let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
+    let scene = Scene { server, backend, alice, database };
+    let relayed = relayed(&scene).await;
+    let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
+    let recover_after = async |earlier: f64| {
+        while unknown().await <= earlier {
+            poll::pause().await;
+        }
+        commits.next(&[]);
+    };
+
+    // Only the request id of the check that has consumed the approval can still pass.
+    let (mut client, id) = consume(&scene, &relayed, "\r\n").await;
+    commits.each(|| CommitAction::AnswerLost);
+    relayed.1.cut();
+    relayed.1.pause(false);
+    recover_after(0.0).await;
+    read_until(&mut client, "done").await;
+    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    assert_eq!(scene.backend.count(), 1);
+
+    // Here the first answer is the unknown one. Without a retry, the client would get 503.
+    let proxy = &relayed.0;
+    let id = scene.approve(proxy, DELETE).await;
+    assert_eq!(proxy.send(DELETE, &[KEY], "").await.status, 200);
+    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    let earlier = unknown().await;
+    commits.each(|| CommitAction::AnswerLost);
+    let (answer, ()) = tokio::join!(proxy.send(DELETE, &[KEY], ""), recover_after(earlier));
+    assert_eq!(answer.outcome(), "409 outcome_unknown");
+    assert_eq!(scene.backend.count(), 2);
+}
+
+#[tokio::test]
+async fn untrusted_certificate_is_reported_as_not_sent() {
+    let (scene, dir) = (Scene::new().await, tempfile::tempdir().expect("a directory"));
+    let certified = Authority::new("servers").certify(&["localhost"]);
+    let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
+    let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
+    let ca = dir.path().join("other.pem").display().to_string();
+    std::fs::write(&ca, Authority::new("other").pem()).expect("written");
+    let to = format!("https://localhost:{}", backend.address.port());
+    let arguments = ["--backend", "api", "--user", "agent", "--to", &to, "--to-ca", &ca];
+    let proxy = ReverseProxy::with(scene.server.address, &arguments).await;
+
+    let id = scene.approve(&proxy, DELETE).await;
+    assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "502 not_sent");
+    assert_not_sent(&scene, &id).await;
+    assert_eq!(backend.count(), 0);
 }
 
 #[tokio::test]

@@ -14,17 +14,23 @@ use crate::{
 
 const ARCHIVE: &str = "../backup.tar.gz";
 
+const SIGN_IN: &str = "INSERT INTO approval_authority.sessions
+    (key_hash, principal, groups, may_approve, use_time)
+    VALUES (sha256('a cookie'), 'corp:alice', '[]', true, approval_authority.clock())";
+
 #[track_caller]
 fn assert_refused(output: &CommandOutput, why: &str) {
     assert!(output.code == Some(1) && output.err.contains(why), "{why}: {output:?}");
 }
 
 impl Installation {
-    /// With one pending request, whose id is returned, and a backup. The server is stopped.
+    /// With a session of the inbox, a pending request, whose id is returned, and a backup. The
+    /// server is stopped.
     async fn backed_up() -> (Self, String) {
         let site = Self::new(&[]).await;
         let (server, address) = site.serve().await;
         let held = id(&site.caller(address, "backend").await.require("w1", "deploy").await);
+        site.connect_as_owner().await.batch_execute(SIGN_IN).await.expect("a session");
         terminate(server).await;
         site.succeeds(&["backup", ARCHIVE]).await;
         (site, held)
@@ -84,6 +90,9 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     let stops = "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL";
     let stops = new.connect_as_owner().await.query_one(stops, &[]).await.expect("a count");
     assert_eq!(stops.get::<_, i64>(0), 1);
+    let sessions = "SELECT count(*) FROM approval_authority.sessions";
+    let sessions = new.connect_as_owner().await.query_one(sessions, &[]).await.expect("a count");
+    assert_eq!(sessions.get::<_, i64>(0), 0, "they may have ended since the backup");
     new.succeeds(&["backup", ARCHIVE]).await;
     assert_refused(&new.run(&["restore", ARCHIVE]).await, "stop the server first");
 }

@@ -152,6 +152,9 @@ pub struct Operation {
     /// For a proxied request: other workspaces that the backend may act on, such as `w1` for `W1`
     /// or `w1.json`. Not stored.
     pub other_workspaces: Vec<WorkspaceId>,
+    /// For a proxied request whose sender spells the workspace: the backend may ignore its case, so
+    /// a stop of `Acme` applies to `acme`. Not stored.
+    pub may_ignore_case: bool,
     /// The denial hashes of such other spellings. No budget allows the operation while one of them
     /// is denied or blocked. Not stored.
     pub other_denial_hashes: Vec<RequestHash>,
@@ -181,6 +184,7 @@ impl Operation {
             is_named_whole: false,
             is_ambiguous: false,
             other_workspaces: Vec::new(),
+            may_ignore_case: false,
             other_denial_hashes: Vec::new(),
             requested_by,
             on_behalf_of,

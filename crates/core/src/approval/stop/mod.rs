@@ -86,6 +86,14 @@ impl Stop {
         is_everywhere(&self.workspace_id)
     }
 
+    /// Whether it names a workspace on a `path`: a workspace, followed by its ancestors. With
+    /// `ignores_case`, the first may differ in the case of ASCII letters.
+    pub fn is_on_path(&self, path: &[WorkspaceId], ignores_case: bool) -> bool {
+        let is_alike =
+            |own: &WorkspaceId| own.as_str().eq_ignore_ascii_case(self.workspace_id.as_str());
+        path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
+    }
+
     /// Whether it applies to one requester in all workspaces.
     pub fn targets_requester_everywhere(&self) -> bool {
         self.is_everywhere() && self.requester.is_some()

@@ -10,10 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use approval_api::{
-    digest::{Context, RequestHash},
-    names::{Action, BackendName, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
-};
+use approval_api::names::{Action, BackendName, Namespace};
 use aws_lc_rs::hmac;
 use serde::Serialize;
 
@@ -31,6 +28,7 @@ use self::{
 };
 pub use self::{
     closed::ClosedPath,
+    gated::GatedRequest,
     request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
     source::Source,
     stdio::StdioMessage,
@@ -38,7 +36,6 @@ pub use self::{
     tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
     wait::Wait,
 };
-use crate::approval::Operation;
 
 mod body;
 mod closed;
@@ -47,6 +44,7 @@ mod credentials;
 mod form_fields;
 #[cfg(test)]
 mod fuzz_tests;
+mod gated;
 mod index;
 mod longer_paths;
 pub mod observe;
@@ -160,50 +158,6 @@ pub enum Treatment {
     Gated(Box<GatedRequest>),
     /// It is refused.
     Refused(Refusal),
-}
-
-/// A request that needs an approval.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GatedRequest {
-    pub namespace: Namespace,
-    pub workspace_id: WorkspaceId,
-    /// As in [`Operation::other_workspaces`].
-    pub other_workspaces: Vec<WorkspaceId>,
-    pub action: Action,
-    /// Everything that the approval is bound to.
-    pub context: Context,
-    /// A denial applies to all requests with this hash.
-    pub denial_hash: RequestHash,
-    /// As in [`Operation::other_denial_hashes`].
-    pub other_denial_hashes: Vec<RequestHash>,
-    /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
-    /// a request that has any. The sender chose their names, so escape them.
-    pub unnamed: Vec<String>,
-    /// As in [`Operation::is_ambiguous`].
-    pub is_ambiguous: bool,
-    /// A summary of the request, for approvers.
-    pub reason: Text,
-    /// How long the request waits for a decision if it is held.
-    pub wait: Wait,
-    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
-    pub idempotent: bool,
-}
-
-impl GatedRequest {
-    /// The operation, if this principal asks for it.
-    pub fn operation(&self, requester: Principal, on_behalf_of: Option<OnBehalfOf>) -> Operation {
-        let (workspace_id, action) = (self.workspace_id.clone(), self.action.clone());
-        let operation =
-            Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
-        Operation {
-            denial_hash: self.denial_hash,
-            is_named_whole: self.unnamed.is_empty(),
-            is_ambiguous: self.is_ambiguous,
-            other_workspaces: self.other_workspaces.clone(),
-            other_denial_hashes: self.other_denial_hashes.clone(),
-            ..operation
-        }
-    }
 }
 
 /// Why a request is refused.

@@ -120,6 +120,7 @@ impl GateRule {
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
             other_workspaces: other_workspaces(&workspace_id, &spellings),
+            may_ignore_case: self.workspace_id.constant().is_none(),
             workspace_id: WorkspaceId::parse(workspace_id)
                 .map_err(|why| format!("the workspace {why}"))?,
             action: self.action.clone(),

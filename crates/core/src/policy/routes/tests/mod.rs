@@ -1,4 +1,4 @@
-use approval_api::digest::sha256_hex;
+use approval_api::{digest::sha256_hex, names::Principal};
 use serde_json::{Value, json};
 
 use super::*;
