@@ -74,7 +74,7 @@ def end_or_pause(result: AgentRunResult) -> None:
 
 
 async def resume(approval_id: str) -> None:
-    """Goes on with the run that waits for an approval, if there is one. Too early, it pauses again."""
+    """Resumes the run that waits for an approval, if any. It pauses again while that is pending."""
     run = store.execute("SELECT messages, requests FROM paused WHERE approval = ?", (approval_id,)).fetchone()
     if not run:
         return

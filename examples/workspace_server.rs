@@ -11,7 +11,7 @@ use std::{
 
 use approval_client::{
     Gate, Operation, User,
-    layer::{Clearance, GateLayer, Gating},
+    layer::{GateLayer, Gating, RequestPermit},
 };
 use axum::{
     Extension, Router,
@@ -75,10 +75,10 @@ fn operation(request: &Parts) -> Gating {
     }
     let id = request.uri.path().strip_prefix("/workspaces/");
     let (Some(id), Some(user)) = (id, request.extensions.get::<User>()) else {
-        return Gating::Unclear("only users can delete, and only workspaces".to_owned());
+        return Gating::Invalid("only users can delete, and only workspaces".to_owned());
     };
     let Ok(id) = percent_decode_str(id).decode_utf8() else {
-        return Gating::Unclear("the workspace's id is not UTF-8".to_owned());
+        return Gating::Invalid("the workspace's id is not UTF-8".to_owned());
     };
     let reason = request.headers.get("x-reason").and_then(|reason| reason.to_str().ok());
     let operation = Operation::new(id, "delete_workspace", user.clone());
@@ -90,13 +90,13 @@ async fn list(State(workspaces): State<Workspaces>) -> String {
     workspaces.iter().fold(String::new(), |list, id| list + id + "\n")
 }
 
-/// Deletes the workspace that was approved: its id comes from the gate's clearance, and from
+/// Deletes the workspace that was approved: its id comes from the gate's permit, and from
 /// nowhere else.
 async fn remove(
     State(workspaces): State<Workspaces>,
-    Extension(clearance): Extension<Clearance>,
+    Extension(permit): Extension<RequestPermit>,
 ) -> StatusCode {
-    let Some(allowed) = clearance.take() else { return StatusCode::CONFLICT };
+    let Some(allowed) = permit.take() else { return StatusCode::CONFLICT };
     let mut workspaces = workspaces.lock().unwrap_or_else(PoisonError::into_inner);
     match workspaces.remove(allowed.operation.workspace_id()) {
         true => StatusCode::OK,

@@ -78,32 +78,32 @@ func snippet(t *testing.T, index int, port string) string {
 		"https://approvals.example.com:50051", run.Authority, "/run/secrets/token", run.Tokens.Backend, "3000", port,
 	).Replace(text)
 	// Inside this directory, so that the modules resolve.
-	folder, err := os.MkdirTemp(".", "snippet")
+	directory, err := os.MkdirTemp(".", "snippet")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(folder) })
-	if err := os.WriteFile(filepath.Join(folder, "main.go"), []byte(text), 0o600); err != nil {
+	t.Cleanup(func() { os.RemoveAll(directory) })
+	if err := os.WriteFile(filepath.Join(directory, "main.go"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(t.TempDir(), "program")
-	if said, err := exec.Command("go", "build", "-o", program, "./"+folder).CombinedOutput(); err != nil {
-		t.Fatalf("%s", said)
+	binary := filepath.Join(t.TempDir(), "binary")
+	if output, err := exec.Command("go", "build", "-o", binary, "./"+directory).CombinedOutput(); err != nil {
+		t.Fatalf("%s", output)
 	}
-	return program
+	return binary
 }
 
-func TestTheExampleOfTheReadme(t *testing.T) {
-	approver, program := newApprover(t), snippet(t, 0, "")
+func TestReadmeExampleRuns(t *testing.T) {
+	approver, binary := newApprover(t), snippet(t, 0, "")
 	output := func() string {
-		said, err := exec.Command(program).CombinedOutput()
+		output, err := exec.Command(binary).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s", said)
+			t.Fatalf("%s", output)
 		}
-		return strings.TrimSpace(string(said))
+		return strings.TrimSpace(string(output))
 	}
 	asked := output()
-	id, found := strings.CutSuffix(asked, " waits for a person")
+	id, found := strings.CutSuffix(asked, " is waiting for approval")
 	if !found || output() != asked {
 		t.Fatal(asked)
 	}
@@ -113,12 +113,12 @@ func TestTheExampleOfTheReadme(t *testing.T) {
 	}
 	another, _, _ := strings.Cut(output(), " ")
 	approver.decide(another, pb.Decision_DECISION_DENY)
-	if denied := output(); another == id || denied != "not now: approval "+another+" was denied: as discussed" {
+	if denied := output(); another == id || denied != "held: approval "+another+" was denied: as discussed" {
 		t.Fatal(denied)
 	}
 }
 
-func TestTheOtherSnippetsOfTheReadme(t *testing.T) {
+func TestOtherReadmeSnippetsRun(t *testing.T) {
 	address := net.JoinHostPort("127.0.0.1", run.Port)
 	server := exec.Command(snippet(t, 1, run.Port))
 	if err := server.Start(); err != nil {
@@ -136,7 +136,7 @@ func TestTheOtherSnippetsOfTheReadme(t *testing.T) {
 	}
 
 	follower := exec.Command(snippet(t, 2, ""))
-	said, err := follower.StdoutPipe()
+	output, err := follower.StdoutPipe()
 	if err == nil {
 		err = follower.Start()
 	}
@@ -144,12 +144,12 @@ func TestTheOtherSnippetsOfTheReadme(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer follower.Process.Kill()
-	if _, err := said.Read(make([]byte, 1)); err != nil {
+	if _, err := output.Read(make([]byte, 1)); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAfterAnErrorTheResultIsUnknownUnlessTheOperationKnows(t *testing.T) {
+func TestErrorReportsUnknownUnlessAResultWasReported(t *testing.T) {
 	gate, approver, broken := backend(t), newApprover(t), errors.New("broken")
 	for knows, expected := range map[bool]pb.Result{false: pb.Result_RESULT_UNKNOWN, true: pb.Result_RESULT_FAILED} {
 		id := pendingID(t, gate, "go-2")
@@ -189,7 +189,7 @@ func event(t *testing.T, subscription *approvals.Subscription) (*pb.ApprovalEven
 	}
 }
 
-func TestAGateWaitsForTheDecisionAndASubscriptionGoesOnFromItsCursor(t *testing.T) {
+func TestGateWaitsForTheDecisionAndSubscriptionResumesFromItsCursor(t *testing.T) {
 	approver := newApprover(t)
 	patient := gateWith(t, approvals.Config{
 		Endpoints: []string{run.Authority}, TokenFile: run.Tokens.Backend, Wait: 30 * time.Second, Deadline: 40 * time.Second,
@@ -231,7 +231,7 @@ func TestAGateWaitsForTheDecisionAndASubscriptionGoesOnFromItsCursor(t *testing.
 	}
 }
 
-func TestAfterAPauseOnlyTheNamedApprovalIsUsed(t *testing.T) {
+func TestResumedCallConsumesOnlyItsApproval(t *testing.T) {
 	gate, approver := backend(t), newApprover(t)
 	asked, err := gate.RequestApproval(ctx, operation("go-6"))
 	if err != nil {
@@ -247,7 +247,7 @@ func TestAfterAPauseOnlyTheNamedApprovalIsUsed(t *testing.T) {
 	if err != nil || permit.Approval.GetId() != id {
 		t.Fatal(permit, err)
 	}
-	var used *approvals.Unavailable
+	var used *approvals.Refused
 	if _, err := gate.RequireApproval(ctx, operation("go-6"), id); !errors.As(err, &used) || used.State != "CONSUMED" {
 		t.Error(err)
 	}
@@ -257,30 +257,30 @@ func TestAfterAPauseOnlyTheNamedApprovalIsUsed(t *testing.T) {
 	}
 }
 
-func TestOnlyAVerifiedServerIsAsked(t *testing.T) {
+func TestUnverifiedServerIsNotCalled(t *testing.T) {
 	own, err := tls.X509KeyPair([]byte(run.Secure.Certificate), []byte(run.Secure.Key))
 	if err != nil {
 		t.Fatal(err)
 	}
-	authorities := x509.NewCertPool()
-	authorities.AppendCertsFromPEM([]byte(run.Secure.Authorities))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(run.Secure.CACertificates))
 	for _, c := range []struct {
-		name        string
-		authorities *x509.CertPool
-		outcome     string
-		seconds     time.Duration
+		name    string
+		roots   *x509.CertPool
+		outcome string
+		seconds time.Duration
 	}{
-		{run.Secure.Name, authorities, "pending", 30},
-		{"other.test", authorities, "unreachable", 2},
-		{"", authorities, "unreachable", 2},
-		{run.Secure.Name, nil, "unreachable", 2},
+		{run.Secure.Name, roots, "pending", 30},
+		{"other.test", roots, "unavailable", 2},
+		{"", roots, "unavailable", 2},
+		{run.Secure.Name, nil, "unavailable", 2},
 	} {
 		gate := gateWith(t, approvals.Config{
 			Endpoints: []string{run.Secure.URL}, Deadline: c.seconds * time.Second,
-			TLS: &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: c.authorities, ServerName: c.name},
+			TLS: &tls.Config{Certificates: []tls.Certificate{own}, RootCAs: c.roots, ServerName: c.name},
 		})
 		_, err := gate.Require(ctx, operation("go-5"))
-		if outcome, _, _ := told(err); outcome != c.outcome {
+		if outcome, _, _ := describeOutcome(err); outcome != c.outcome {
 			t.Errorf("%q: %v", c.name, err)
 		}
 	}

@@ -70,7 +70,7 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 		port = cmp.Or(port, "443")
 	case c.TLS != nil:
 		return nil, fmt.Errorf("%s: is not an https URL", endpoint)
-	case !c.AllowPlaintext && !isThisMachine(host):
+	case !c.AllowPlaintext && !isLoopback(host):
 		return nil, fmt.Errorf("%s: is a remote address without TLS; use https, or set AllowPlaintext", endpoint)
 	default:
 		port = cmp.Or(port, "80")
@@ -106,6 +106,6 @@ func (c *Config) readToken() (string, error) {
 	return token, nil
 }
 
-func isThisMachine(host string) bool {
+func isLoopback(host string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

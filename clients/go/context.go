@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	longestContext = 64 * 1024
-	deepestContext = 32
-	largestNumber  = 1<<53 - 1
+	maxContextBytes = 64 * 1024
+	maxContextDepth = 32
+	maxSafeInteger  = 1<<53 - 1
 )
 
 // Canonical returns the canonical JSON (RFC 8785) of a context, which is hashed and which approvers
@@ -30,7 +30,7 @@ func Canonical(context map[string]any) (string, error) {
 	if err := write(&text, context, 1); err != nil {
 		return "", err
 	}
-	if text.Len() > longestContext {
+	if text.Len() > maxContextBytes {
 		return "", errors.New("is larger than 64 KiB in canonical form")
 	}
 	return text.String(), nil
@@ -65,7 +65,7 @@ func write(text *strings.Builder, value any, level int) error {
 	case *structpb.Value_BoolValue:
 		fmt.Fprint(text, kind.BoolValue)
 	case *structpb.Value_StringValue:
-		return writeText(text, kind.StringValue)
+		return writeString(text, kind.StringValue)
 	case *structpb.Value_NumberValue:
 		return writeNumber(text, kind.NumberValue, value)
 	default:
@@ -74,20 +74,20 @@ func write(text *strings.Builder, value any, level int) error {
 	return nil
 }
 
-func writeObject(text *strings.Builder, members map[string]any, level int) error {
-	names := make([]string, 0, len(members))
-	for name := range members {
+func writeObject(text *strings.Builder, fields map[string]any, level int) error {
+	names := make([]string, 0, len(fields))
+	for name := range fields {
 		names = append(names, name)
 	}
 	slices.SortFunc(names, func(a, b string) int {
 		return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b)))
 	})
 	return writeItems(text, "{}", names, level, func(name string) error {
-		if err := writeText(text, name); err != nil {
+		if err := writeString(text, name); err != nil {
 			return err
 		}
 		text.WriteByte(':')
-		return write(text, members[name], level+1)
+		return write(text, fields[name], level+1)
 	})
 }
 
@@ -96,8 +96,8 @@ func writeList(text *strings.Builder, items []any, level int) error {
 }
 
 func writeItems[T any](text *strings.Builder, brackets string, items []T, level int, write func(T) error) error {
-	if level > deepestContext {
-		return fmt.Errorf("is more than %d levels deep", deepestContext)
+	if level > maxContextDepth {
+		return fmt.Errorf("is more than %d levels deep", maxContextDepth)
 	}
 	text.WriteByte(brackets[0])
 	for i, item := range items {
@@ -114,7 +114,7 @@ func writeItems[T any](text *strings.Builder, brackets string, items []T, level 
 
 var escapes = map[rune]string{'"': `\"`, '\\': `\\`, '\b': `\b`, '\f': `\f`, '\n': `\n`, '\r': `\r`, '\t': `\t`}
 
-func writeText(text *strings.Builder, s string) error {
+func writeString(text *strings.Builder, s string) error {
 	if !utf8.ValidString(s) {
 		return errors.New("contains a string that is not UTF-8")
 	}
@@ -134,7 +134,7 @@ func writeText(text *strings.Builder, s string) error {
 
 func writeNumber(text *strings.Builder, number float64, written any) error {
 	// NaN is not within the limits either.
-	if !(math.Abs(number) <= largestNumber) {
+	if !(math.Abs(number) <= maxSafeInteger) {
 		return fmt.Errorf("contains %v; numbers must be within +/-(2^53 - 1), so send it as a string", written)
 	}
 	// Adding zero turns -0 into 0. Everything else is formatted as in JavaScript.

@@ -84,7 +84,7 @@ func TestLimits(t *testing.T) {
 	}
 }
 
-func TestWhatJSONCannotHoldIsRefused(t *testing.T) {
+func TestNonJSONValueIsRejected(t *testing.T) {
 	for _, value := range []any{time.Now(), struct{}{}, func() {}, 1i, make(chan int), "\xff", map[int]any{}, math.NaN(), int64(1<<53 + 1)} {
 		if canonical, err := approvals.Canonical(map[string]any{"list": []any{value}}); err == nil {
 			t.Errorf("%v: %s", value, canonical)

@@ -34,8 +34,8 @@ func (g *Gate) Close() {
 	g.servers.close()
 }
 
-// Require returns no error if the operation may be executed now, once. Otherwise the error is
-// *Pending, *Denied or *Unavailable, and the operation must not be executed.
+// Require returns no error if the operation may be executed now, once. After any error, such as
+// *Pending, *Denied, *Refused or *Unavailable, the operation must not be executed.
 //
 // Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
 // the same key. If the context is cancelled meanwhile, the approval may be consumed even though
@@ -48,36 +48,36 @@ func (g *Gate) Require(ctx context.Context, operation Operation) (*Permit, error
 // never permits the operation: call RequireApproval with the approval's ID first. The response has
 // no approval if none is needed.
 func (g *Gate) RequestApproval(ctx context.Context, operation Operation) (*pb.RequestApprovalResponse, error) {
-	asked, hash, err := ask(operation)
+	validated, hash, err := requestFor(operation)
 	if err != nil {
 		return nil, err
 	}
 	request := &pb.RequestApprovalRequest{
-		Namespace: asked.Namespace, WorkspaceId: asked.WorkspaceId, Action: asked.Action, Reason: asked.Reason,
-		Context: asked.Context, OnBehalfOf: asked.OnBehalfOf,
+		Namespace: validated.Namespace, WorkspaceId: validated.WorkspaceId, Action: validated.Action, Reason: validated.Reason,
+		Context: validated.Context, OnBehalfOf: validated.OnBehalfOf,
 	}
-	answer := &pb.RequestApprovalResponse{}
-	if err := g.Call(ctx, request, answer); err != nil {
+	response := &pb.RequestApprovalResponse{}
+	if err := g.Call(ctx, request, response); err != nil {
 		return nil, err
 	}
-	if approval := answer.GetApproval(); approval != nil && !isAbout(asked, hash, approval) {
-		return nil, untrue("its approval is for another operation")
+	if approval := response.GetApproval(); approval != nil && !matchesOperation(validated, hash, approval) {
+		return nil, &InvalidResponse{"its approval is for another operation"}
 	}
-	return answer, nil
+	return response, nil
 }
 
 // RequireApproval is Require for use after a pause. It consumes only the approval that you waited
-// for, and never creates a new request. If the approval is closed, the error is *Unavailable with
+// for, and never creates a new request. If the approval is closed, the error is *Refused with
 // its State.
 func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approvalID string) (*Permit, error) {
-	request, hash, err := ask(operation)
+	request, hash, err := requestFor(operation)
 	if err != nil {
 		return nil, err
 	}
 	request.ApprovalId = approvalID
 	var key [16]byte
 	if _, err := rand.Read(key[:]); err != nil {
-		return nil, unavailable(Unreachable, "cannot generate an idempotency key: %v", err)
+		return nil, fmt.Errorf("cannot generate an idempotency key: %w", err)
 	}
 	request.IdempotencyKey = fmt.Sprintf("%x", key)
 	message := func(wait time.Duration) proto.Message {
@@ -87,23 +87,23 @@ func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approva
 		}
 		return request
 	}
-	answer := &pb.RequireApprovalResponse{}
-	if err := g.servers.call(ctx, g.servers.config.Wait, message, answer); err != nil {
+	response := &pb.RequireApprovalResponse{}
+	if err := g.servers.call(ctx, g.servers.config.Wait, message, response); err != nil {
 		return nil, err
 	}
-	approval, err := read(request, hash, answer)
+	approval, err := validateResponse(request, hash, response)
 	if err != nil {
 		return nil, err
 	}
 	return &Permit{gate: g, Operation: operation, Approval: approval}, nil
 }
 
-// Call makes any other API call, chosen by the message types, and fills in answer. Errors are
-// *Unavailable.
+// Call makes any other API call, chosen by the message types, and fills in response. Errors are
+// *InvalidOperation, *Refused or *Unavailable.
 //
 // It retries temporary errors. An attempt that got no response may still have succeeded.
-func (g *Gate) Call(ctx context.Context, request, answer proto.Message) error {
-	return g.servers.call(ctx, 0, func(time.Duration) proto.Message { return request }, answer)
+func (g *Gate) Call(ctx context.Context, request, response proto.Message) error {
+	return g.servers.call(ctx, 0, func(time.Duration) proto.Message { return request }, response)
 }
 
 // Permit is the permission to execute one operation, once.
@@ -116,16 +116,16 @@ type Permit struct {
 	reported atomic.Bool
 }
 
-// Result is the result of an operation.
-type Result pb.Result
+// OperationResult is the result of an operation.
+type OperationResult pb.Result
 
 const (
 	// Succeeded means that the operation succeeded.
-	Succeeded = Result(pb.Result_RESULT_SUCCEEDED)
+	Succeeded = OperationResult(pb.Result_RESULT_SUCCEEDED)
 	// Failed means that the operation failed.
-	Failed = Result(pb.Result_RESULT_FAILED)
+	Failed = OperationResult(pb.Result_RESULT_FAILED)
 	// Unknown means that the result is unknown.
-	Unknown = Result(pb.Result_RESULT_UNKNOWN)
+	Unknown = OperationResult(pb.Result_RESULT_UNKNOWN)
 )
 
 // Run executes the operation and reports that it succeeded. It returns the error of execute. After
@@ -142,7 +142,7 @@ func (p *Permit) Run(ctx context.Context, execute func() error) error {
 }
 
 // Report reports the operation's result. The operation has already run, so just log any error.
-func (p *Permit) Report(ctx context.Context, result Result) error {
+func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 	p.reported.Store(true)
 	if p.Approval == nil {
 		return nil
@@ -155,7 +155,7 @@ func (p *Permit) Report(ctx context.Context, result Result) error {
 
 // tryReport reports a result unless the operation already has. It does so even if the context is
 // done, and logs any error.
-func (p *Permit) tryReport(ctx context.Context, result Result) {
+func (p *Permit) tryReport(ctx context.Context, result OperationResult) {
 	if p.reported.Load() {
 		return
 	}

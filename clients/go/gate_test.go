@@ -52,10 +52,11 @@ func (f fields) over(operation approvals.Operation) approvals.Operation {
 	return operation
 }
 
-// told describes a gate's reaction in the terms of the conformance cases.
-func told(err error) (gate, reason string, retryAfter time.Duration) {
+// describeOutcome describes a gate's reaction in the terms of the conformance cases.
+func describeOutcome(err error) (gate, reason string, retryAfter time.Duration) {
 	var pending *approvals.Pending
 	var denied *approvals.Denied
+	var refused *approvals.Refused
 	var unavailable *approvals.Unavailable
 	switch {
 	case err == nil:
@@ -65,13 +66,19 @@ func told(err error) (gate, reason string, retryAfter time.Duration) {
 	case errors.As(err, &denied):
 		return "denied", denied.Reason(), denied.RetryAfter
 	case errors.As(err, &unavailable):
-		return string(unavailable.Fault), unavailable.Reason, 0
+		return "unavailable", unavailable.Reason, 0
+	case errors.As(err, &refused):
+		return "refused", refused.Reason, 0
+	case errors.As(err, new(*approvals.InvalidOperation)):
+		return "invalid_operation", "", 0
+	case errors.As(err, new(*approvals.InvalidResponse)):
+		return "invalid_response", "", 0
 	}
 	return err.Error(), "", 0
 }
 
-// TestEveryCase calls servers that follow the shared conformance cases.
-func TestEveryCase(t *testing.T) {
+// TestConformanceCases calls servers that follow the shared conformance cases.
+func TestConformanceCases(t *testing.T) {
 	type gates struct {
 		Operation fields
 		Deadline  int
@@ -106,7 +113,7 @@ func TestEveryCase(t *testing.T) {
 			operation := c.Operation.over(all.Operation.over(approvals.Operation{WorkspaceID: c.Name}))
 			for range max(c.Attempts, 1) {
 				_, err := gate.RequireApproval(context.Background(), operation, c.ApprovalID)
-				outcome, reason, retryAfter := told(err)
+				outcome, reason, retryAfter := describeOutcome(err)
 				if outcome != c.Gate || c.Reason != nil && reason != *c.Reason || retryAfter != time.Duration(c.RetryAfter)*time.Second {
 					t.Errorf("%s, %s, %s: %v", outcome, reason, retryAfter, err)
 				}
@@ -115,7 +122,7 @@ func TestEveryCase(t *testing.T) {
 	}
 }
 
-func TestTheTokenIsReadForEachCall(t *testing.T) {
+func TestTokenIsReadForEachCall(t *testing.T) {
 	token := filepath.Join(t.TempDir(), "token")
 	write := func(text string) {
 		if err := os.WriteFile(token, []byte(text), 0o600); err != nil {
@@ -141,7 +148,7 @@ func TestTheTokenIsReadForEachCall(t *testing.T) {
 	}
 }
 
-func TestWhatCannotWorkIsRefusedAtTheStart(t *testing.T) {
+func TestInvalidConfigurationIsRejected(t *testing.T) {
 	good := []string{"https://a:1"}
 	for _, config := range []approvals.Config{
 		{},

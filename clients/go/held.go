@@ -38,35 +38,52 @@ func (d *Denied) Reason() string {
 	return ""
 }
 
-// Unavailable is the error returned when there is no valid response from the authority.
-type Unavailable struct {
-	Fault Fault
-	// The authority's ErrorReason. Empty if the error has another source, such as a proxy.
+// InvalidOperation is the error for an invalid operation or request.
+type InvalidOperation struct {
+	message string
+}
+
+func (i *InvalidOperation) Error() string {
+	return i.message
+}
+
+func invalidOperation(format string, arguments ...any) error {
+	return &InvalidOperation{fmt.Sprintf(format, arguments...)}
+}
+
+// Refused is the error after the authority refused the call, for example during an emergency stop.
+// A retry fails in the same way until someone removes the cause.
+type Refused struct {
+	// Reason is the authority's ErrorReason, such as "STOPPED". It is empty if the error has another
+	// source, such as a proxy. Decide by the error's type and this reason, never by the message.
 	Reason string
-	// The state of the approval that the call named, such as "CONSUMED", if that caused the error.
-	// Do not retry the call.
+	// State is the state of the approval that the call named, such as "CONSUMED", if that caused the
+	// error.
 	State   string
 	message string
 }
 
-func (u *Unavailable) Error() string {
-	return u.message
+func (r *Refused) Error() string {
+	return "the authority refused the call: " + r.message
 }
 
-// Fault describes why there is no valid response.
-type Fault string
+// Unavailable is the error for an outage: no server answered in time, or the server failed. Retry
+// later. The call may have taken effect, for example if the reason is "OUTCOME_UNKNOWN".
+type Unavailable struct {
+	// Reason is the authority's ErrorReason. It is empty if no server answered.
+	Reason  string
+	message string
+}
 
-const (
-	// Invalid means that the operation is invalid.
-	Invalid Fault = "invalid"
-	// Refused means that the authority refuses the call, and would refuse it again.
-	Refused Fault = "refused"
-	// Unreachable means that no server answered in time.
-	Unreachable Fault = "unreachable"
-	// Untrue means that the response contradicts the request or violates the API.
-	Untrue Fault = "untrue"
-)
+func (u *Unavailable) Error() string {
+	return "the authority is unavailable: " + u.message
+}
 
-func unavailable(fault Fault, format string, arguments ...any) *Unavailable {
-	return &Unavailable{Fault: fault, message: fmt.Sprintf(format, arguments...)}
+// InvalidResponse is the error for a response that contradicts the request or violates the API.
+type InvalidResponse struct {
+	message string
+}
+
+func (i *InvalidResponse) Error() string {
+	return "the authority's response is invalid: " + i.message
 }

@@ -12,20 +12,21 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Ungated is the error that your function returns for a request that needs no approval.
-var Ungated = errors.New("no approval is needed")
+// ErrUngated is the error that your function returns for a request that needs no approval.
+var ErrUngated = errors.New("no approval is needed")
 
 type permitKey struct{}
 
-// PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has let
-// through, or nil.
+// PermitFrom returns the permit of a request that Middleware or UnaryServerInterceptor has
+// permitted, or nil.
 func PermitFrom(ctx context.Context) *Permit {
 	permit, _ := ctx.Value(permitKey{}).(*Permit)
 	return permit
 }
 
 // Middleware gates the handlers of an HTTP server. Your function returns the operation for a
-// request. If it returns Ungated, the request passes through unchanged. Any other error refuses it.
+// request. If it returns ErrUngated, the request passes through unchanged. Any other error refuses
+// it.
 //
 // Authenticate and authorise before it: otherwise a request that you refuse anyway uses up an
 // approval. The handler finishes even if the client disconnects. The status of its response becomes
@@ -37,8 +38,8 @@ func PermitFrom(ctx context.Context) *Permit {
 func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			named, err := operation(r)
-			if errors.Is(err, Ungated) {
+			resolved, err := operation(r)
+			if errors.Is(err, ErrUngated) {
 				next.ServeHTTP(w, r)
 				return
 			}
@@ -46,10 +47,10 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 				return
 			}
 			if err != nil {
-				respond(w, unavailable(Invalid, "%v", err))
+				respond(w, invalidOperation("%v", err))
 				return
 			}
-			permit, err := gate.Require(r.Context(), named)
+			permit, err := gate.Require(r.Context(), resolved)
 			if err != nil {
 				respond(w, err)
 				return
@@ -95,7 +96,7 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 	return r.ResponseWriter
 }
 
-func (r *recorder) result() Result {
+func (r *recorder) result() OperationResult {
 	switch {
 	case r.status == 0 || r.status < 300 || r.status == http.StatusSeeOther:
 		return Succeeded
@@ -107,28 +108,33 @@ func (r *recorder) result() Result {
 
 // respond answers a request whose operation is held.
 func respond(w http.ResponseWriter, err error) {
-	about := func(status string, approval *pb.Approval, reason string) map[string]string {
+	approvalFields := func(status string, approval *pb.Approval, reason string) map[string]string {
 		return map[string]string{
 			"status": status, "approval_id": approval.GetId(), "action": approval.GetAction(), "reason": reason,
 		}
 	}
 	var pending *Pending
 	var denied *Denied
-	var unavailable *Unavailable
+	var invalid *InvalidOperation
+	var refused *Refused
 	var code int
 	var body map[string]string
 	switch {
 	case errors.As(err, &pending):
-		code, body = http.StatusAccepted, about("pending_approval", pending.Approval, pending.Approval.GetReason())
+		code, body = http.StatusAccepted, approvalFields("pending_approval", pending.Approval, pending.Approval.GetReason())
 	case errors.As(err, &denied):
-		code, body = http.StatusForbidden, about("denied", denied.Approval, denied.Reason())
+		code, body = http.StatusForbidden, approvalFields("denied", denied.Approval, denied.Reason())
 		// Rounded up, because a client that returns too early is refused again.
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(denied.RetryAfter.Seconds()))))
-	case errors.As(err, &unavailable) && unavailable.Fault == Invalid:
+	case errors.As(err, &invalid):
 		code, body = http.StatusBadRequest, map[string]string{"status": "invalid", "reason": err.Error()}
+	case errors.As(err, &refused):
+		// The message stays in the log, because it can contain a stop's reason.
+		slog.Warn("an operation is refused", "error", err)
+		code, body = http.StatusForbidden, map[string]string{"status": "refused", "reason": refused.Reason}
 	default:
 		slog.Warn("an operation is held", "error", err)
-		reason := "the approval authority gave no valid answer"
+		reason := "the approval authority is unavailable"
 		code, body = http.StatusServiceUnavailable, map[string]string{"status": "unavailable", "reason": reason}
 	}
 	w.Header().Set("Content-Type", "application/json")

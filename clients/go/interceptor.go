@@ -11,24 +11,25 @@ import (
 )
 
 // UnaryServerInterceptor gates the methods of a gRPC server. Your function returns the operation
-// for a request. If it returns Ungated, the request passes through unchanged. Any other error
+// for a request. If it returns ErrUngated, the request passes through unchanged. Any other error
 // refuses it.
 //
 // Put it after the interceptors that authenticate and authorise. A pending operation becomes
 // FAILED_PRECONDITION, a denied one PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the
-// approval's id; an invalid one INVALID_ARGUMENT, and an unreachable authority UNAVAILABLE.
+// approval's id; a refused one PERMISSION_DENIED, an invalid one INVALID_ARGUMENT, and an outage
+// UNAVAILABLE.
 func UnaryServerInterceptor(
 	gate *Gate, operation func(ctx context.Context, request any, method string) (Operation, error),
 ) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-		named, err := operation(ctx, request, info.FullMethod)
-		if errors.Is(err, Ungated) {
+		resolved, err := operation(ctx, request, info.FullMethod)
+		if errors.Is(err, ErrUngated) {
 			return next(ctx, request)
 		}
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
-		permit, err := gate.Require(ctx, named)
+		permit, err := gate.Require(ctx, resolved)
 		if err != nil {
 			return nil, statusOf(err)
 		}
@@ -60,19 +61,23 @@ func isRefusal(err error) bool {
 func statusOf(err error) error {
 	var pending *Pending
 	var denied *Denied
-	var unavailable *Unavailable
+	var invalid *InvalidOperation
+	var refused *Refused
 	switch {
 	case errors.As(err, &pending):
-		return explained(codes.FailedPrecondition, err, "APPROVAL_PENDING", pending.Approval.GetId())
+		return statusWithReason(codes.FailedPrecondition, err, "APPROVAL_PENDING", pending.Approval.GetId())
 	case errors.As(err, &denied):
-		return explained(codes.PermissionDenied, err, "APPROVAL_DENIED", denied.Approval.GetId())
-	case errors.As(err, &unavailable) && unavailable.Fault == Invalid:
+		return statusWithReason(codes.PermissionDenied, err, "APPROVAL_DENIED", denied.Approval.GetId())
+	case errors.As(err, &invalid):
 		return status.Error(codes.InvalidArgument, err.Error())
+	case errors.As(err, &refused):
+		// Without the message, which can contain a stop's reason.
+		return status.Error(codes.PermissionDenied, "the approval authority refused the call: "+refused.Reason)
 	}
-	return status.Error(codes.Unavailable, "the approval authority gave no valid answer")
+	return status.Error(codes.Unavailable, "the approval authority is unavailable")
 }
 
-func explained(code codes.Code, err error, reason, approvalID string) error {
+func statusWithReason(code codes.Code, err error, reason, approvalID string) error {
 	held := status.New(code, err.Error())
 	info := &errdetails.ErrorInfo{
 		Reason: reason, Domain: "approvals.v1", Metadata: map[string]string{"approval_id": approvalID},

@@ -26,7 +26,8 @@ var heldCases = []struct {
 	{"the approval is pending", 202, "pending_approval", codes.FailedPrecondition},
 	{"another user was denied the same", 403, "denied", codes.PermissionDenied},
 	{"INVALID_ARGUMENT", 400, "invalid", codes.InvalidArgument},
-	{"PERMISSION_DENIED", 503, "unavailable", codes.Unavailable},
+	{"STOPPED", 403, "refused", codes.PermissionDenied},
+	{"INTERNAL", 503, "unavailable", codes.Unavailable},
 	{"", 400, "invalid", codes.InvalidArgument},
 }
 
@@ -34,12 +35,12 @@ func scripted(t *testing.T) *approvals.Gate {
 	return gateWith(t, approvals.Config{Endpoints: []string{run.Endpoints["server"]}})
 }
 
-func named(workspace string) (approvals.Operation, error) {
+func operationFor(workspace string) (approvals.Operation, error) {
 	switch workspace {
 	case "":
 		return approvals.Operation{}, errors.New("which workspace?")
 	case "ungated":
-		return approvals.Operation{}, approvals.Ungated
+		return approvals.Operation{}, approvals.ErrUngated
 	}
 	return approvals.Operation{WorkspaceID: workspace, Action: "delete_workspace", OnBehalfOf: "sam", Reason: "unused"}, nil
 }
@@ -54,7 +55,7 @@ func TestMiddleware(t *testing.T) {
 		w.WriteHeader(http.StatusNoContent)
 	})
 	gated := approvals.Middleware(scripted(t), func(r *http.Request) (approvals.Operation, error) {
-		return named(r.URL.Query().Get("id"))
+		return operationFor(r.URL.Query().Get("id"))
 	})(handler)
 	ask := func(workspace string) *http.Response {
 		request := httptest.NewRequest("DELETE", "/", nil)
@@ -71,7 +72,7 @@ func TestMiddleware(t *testing.T) {
 		if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
 			t.Fatal(err)
 		}
-		if response.StatusCode != c.http || body["status"] != c.body || (response.Header.Get("Retry-After") == "900") != (c.http == 403) {
+		if response.StatusCode != c.http || body["status"] != c.body || (response.Header.Get("Retry-After") == "900") != (c.body == "denied") {
 			t.Errorf("%s: %v %v", c.workspace, response, body)
 		}
 		if c.http == 202 && (body["reason"] != "unused" || body["action"] != "delete_workspace" || body["approval_id"] == "") {
@@ -146,7 +147,7 @@ func TestInterceptor(t *testing.T) {
 		if method != "/workspaces.v1.Workspaces/Delete" {
 			t.Error(method)
 		}
-		return named(request.(string))
+		return operationFor(request.(string))
 	})
 	done := 0
 	ask := func(workspace string) error {

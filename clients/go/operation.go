@@ -26,8 +26,8 @@ type Operation struct {
 // Nobody replaces a user when the backend acts for itself. It is never a valid user name.
 const Nobody = "\x00"
 
-// ask returns the request for an operation, without an idempotency key, and its hash.
-func ask(operation Operation) (*pb.RequireApprovalRequest, string, error) {
+// requestFor returns the request for an operation, without an idempotency key, and its hash.
+func requestFor(operation Operation) (*pb.RequireApprovalRequest, string, error) {
 	request := &pb.RequireApprovalRequest{
 		Namespace:   operation.Namespace,
 		WorkspaceId: operation.WorkspaceID,
@@ -41,7 +41,7 @@ func ask(operation Operation) (*pb.RequireApprovalRequest, string, error) {
 	}
 	switch operation.OnBehalfOf {
 	case "":
-		return nil, "", unavailable(Invalid, "OnBehalfOf is empty: set it to the user, or to Nobody")
+		return nil, "", invalidOperation("OnBehalfOf is empty: set it to the user, or to Nobody")
 	case Nobody:
 		request.OnBehalfOf = ""
 	}
@@ -50,7 +50,7 @@ func ask(operation Operation) (*pb.RequireApprovalRequest, string, error) {
 		err = protojson.Unmarshal([]byte(canonical), request.Context)
 	}
 	if err != nil {
-		return nil, "", unavailable(Invalid, "the context %v", err)
+		return nil, "", invalidOperation("the context %v", err)
 	}
 	return request, hash(request.WorkspaceId, request.Action, canonical), nil
 }

@@ -16,7 +16,10 @@ var run struct {
 	Port      string
 	Tokens    struct{ Backend, Approver string }
 	Endpoints map[string]string
-	Secure    struct{ URL, Name, Authorities, Certificate, Key string }
+	Secure    struct {
+		URL, Name, Certificate, Key string
+		CACertificates              string `json:"ca_certificates"`
+	}
 }
 
 func TestMain(m *testing.M) {

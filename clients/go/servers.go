@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand"
 	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,7 +21,9 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-const shortestAttempt = 500 * time.Millisecond
+const minAttemptTimeout = 500 * time.Millisecond
+
+var serverFailureCodes = []codes.Code{codes.Internal, codes.Unknown, codes.DataLoss}
 
 var isName = regexp.MustCompile("^[a-z0-9-]*$")
 
@@ -28,8 +31,8 @@ var isName = regexp.MustCompile("^[a-z0-9-]*$")
 type servers struct {
 	config      Config
 	connections []*grpc.ClientConn
-	// answering is the server that answered last.
-	answering atomic.Int64
+	// preferred is the server that answered last.
+	preferred atomic.Int64
 
 	mutex sync.Mutex
 	token string
@@ -96,75 +99,75 @@ func withMetadata(ctx context.Context, token string, request proto.Message) cont
 // call retries until it gets a response, hits a permanent error or runs out of time. `message`
 // builds the request for each attempt, given how long the authority may still wait for a decision.
 func (s *servers) call(
-	ctx context.Context, wait time.Duration, message func(time.Duration) proto.Message, answer proto.Message,
+	ctx context.Context, wait time.Duration, message func(time.Duration) proto.Message, response proto.Message,
 ) error {
-	method, err := methodOf(message(wait), answer)
+	method, err := methodOf(message(wait), response)
 	if err != nil {
-		return unavailable(Invalid, "%v", err)
+		return invalidOperation("%v", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()
-	waited := time.Now().Add(wait)
+	waitEnd := time.Now().Add(wait)
 	end, _ := ctx.Deadline()
-	server := int(s.answering.Load())
-	var pauses pauses
+	server := int(s.preferred.Load())
+	var retries retryBackoff
+	var outage *Unavailable
 	for failures := 1; ; {
-		waits, left := max(time.Until(waited), 0), max(time.Until(end), 0)
+		waitLeft, left := max(time.Until(waitEnd), 0), max(time.Until(end), 0)
 		// Half of the remaining time, so that a server that never answers leaves time for the next one.
-		patience := max(waits+(left-waits)/2, shortestAttempt)
+		timeout := max(waitLeft+(left-waitLeft)/2, minAttemptTimeout)
 		token := s.currentToken()
-		request := message(waits)
-		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), patience)
-		err := s.connections[server].Invoke(attempt, method, request, answer)
+		request := message(waitLeft)
+		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
+		err := s.connections[server].Invoke(attempt, method, request, response)
 		cancel()
 		if err == nil {
-			s.answering.Store(int64(server))
+			s.preferred.Store(int64(server))
 			return nil
 		}
-		refusal := explain(err)
-		if refusal.code == codes.Unauthenticated && s.currentToken() != token {
+		details := detailsOf(err)
+		if details.code == codes.Unauthenticated && s.currentToken() != token {
 			continue // The token was replaced meanwhile.
 		}
-		if !refusal.isTemporary {
-			fault := Refused
-			if refusal.code == codes.InvalidArgument {
-				fault = Invalid
-			}
-			held := unavailable(fault, "the authority refused the call: %s", refusal.message)
-			held.Reason, held.State = refusal.reason, refusal.state
-			return held
+		if details.code == codes.InvalidArgument {
+			return invalidOperation("the authority refused the call: %s", details.message)
+		}
+		if !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
+			return &Refused{details.reason, details.state, details.message}
+		}
+		// A later "nothing was changed" is true only of its own attempt.
+		if outage == nil || outage.Reason != "OUTCOME_UNKNOWN" {
+			outage = &Unavailable{details.reason, details.message}
 		}
 		server = (server + 1) % len(s.connections)
-		var pause time.Duration
+		var delay time.Duration
 		if failures%len(s.connections) == 0 {
-			pause = max(pauses.next(), refusal.retryAfter)
-		} // Otherwise another server may be able to answer.
+			delay = max(retries.next(), details.retryAfter)
+		} // Otherwise another server may be able to respond.
 		failures++
-		if time.Until(end) <= pause || !sleep(ctx, pause) {
-			held := unavailable(Unreachable, "the authority cannot be reached: %s", refusal.message)
-			held.Reason = refusal.reason
-			return held
+		if !details.isTemporary || time.Until(end) <= delay || !sleep(ctx, delay) {
+			return outage
 		}
 	}
 }
 
 // methodOf returns the path of the method that has this request.
-func methodOf(request, answer proto.Message) (string, error) {
-	asked, answered := request.ProtoReflect().Descriptor(), answer.ProtoReflect().Descriptor()
-	services := asked.ParentFile().Services()
+func methodOf(request, response proto.Message) (string, error) {
+	input, output := request.ProtoReflect().Descriptor(), response.ProtoReflect().Descriptor()
+	services := input.ParentFile().Services()
 	for i := range services.Len() {
 		methods := services.Get(i).Methods()
 		for j := range methods.Len() {
-			if method := methods.Get(j); method.Input() == asked && method.Output() == answered {
+			if method := methods.Get(j); method.Input() == input && method.Output() == output {
 				return fmt.Sprintf("/%s/%s", services.Get(i).FullName(), method.Name()), nil
 			}
 		}
 	}
-	return "", fmt.Errorf("no method takes %s and returns %s", asked.FullName(), answered.FullName())
+	return "", fmt.Errorf("no method takes %s and returns %s", input.FullName(), output.FullName())
 }
 
-// refusal holds the details of a gRPC error.
-type refusal struct {
+// errorDetails holds the details of a gRPC error.
+type errorDetails struct {
 	code        codes.Code
 	message     string
 	reason      string
@@ -173,44 +176,44 @@ type refusal struct {
 	isTemporary bool
 }
 
-func explain(err error) refusal {
+func detailsOf(err error) errorDetails {
 	status := status.Convert(err)
-	refusal := refusal{code: status.Code(), message: status.Message()}
+	details := errorDetails{code: status.Code(), message: status.Message()}
 	hasRetry := false
 	for _, detail := range status.Details() {
 		switch detail := detail.(type) {
 		case *errdetails.ErrorInfo:
-			refusal.reason, refusal.state = detail.GetReason(), detail.GetMetadata()["state"]
+			details.reason, details.state = detail.GetReason(), detail.GetMetadata()["state"]
 		case *errdetails.RetryInfo:
 			hasRetry = true
-			refusal.retryAfter = min(detail.GetRetryDelay().AsDuration(), time.Minute)
+			details.retryAfter = min(detail.GetRetryDelay().AsDuration(), time.Minute)
 		}
 	}
-	switch refusal.code {
+	switch details.code {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
-		refusal.isTemporary = true
+		details.isTemporary = true
 	case codes.ResourceExhausted:
-		refusal.isTemporary = hasRetry
+		details.isTemporary = hasRetry
 	}
-	return refusal
+	return details
 }
 
-// pauses is an exponential backoff up to 5 s, with jitter so that callers do not all retry at once.
-type pauses struct {
-	longest time.Duration
+// retryBackoff is exponential up to 5 s, with jitter so that callers do not all retry at once.
+type retryBackoff struct {
+	maxDelay time.Duration
 }
 
-func (p *pauses) next() time.Duration {
-	p.longest = min(max(2*p.longest, 100*time.Millisecond), 5*time.Second)
-	return p.longest/2 + time.Duration(rand.Int63n(int64(p.longest/2)))
+func (b *retryBackoff) next() time.Duration {
+	b.maxDelay = min(max(2*b.maxDelay, 100*time.Millisecond), 5*time.Second)
+	return b.maxDelay/2 + time.Duration(rand.Int63n(int64(b.maxDelay/2)))
 }
 
 // sleep returns false if the context is done first.
-func sleep(ctx context.Context, pause time.Duration) bool {
+func sleep(ctx context.Context, delay time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(pause):
+	case <-time.After(delay):
 		return true
 	}
 }

@@ -15,32 +15,32 @@ import (
 )
 
 // A stream that is silent for this long is dead, because a bookmark arrives every 15 s.
-const quiet = time.Minute
+const idleTimeout = time.Minute
 
-// Ended is the error of a subscription that cannot continue. Subscriptions recover from all other
-// errors.
-type Ended struct {
+// SubscriptionError is the error of a subscription that cannot continue. Subscriptions recover from
+// all other errors.
+type SubscriptionError struct {
 	// Reason is the authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again
 	// with START_PENDING.
 	Reason  string
 	message string
 }
 
-func (e *Ended) Error() string {
+func (e *SubscriptionError) Error() string {
 	return e.message
 }
 
 // Subscription streams approval events. It reconnects automatically and resumes after the last
 // message.
 type Subscription struct {
-	// Beginnings counts how many times the list of pending approvals has started. When it
+	// SnapshotCount counts the snapshots of the pending approvals that have started. When it
 	// increases, discard the approvals received before that message.
-	Beginnings int
+	SnapshotCount int
 
 	servers    *servers
 	request    *pb.WatchApprovalsRequest
 	attempts   int
-	pauses     pauses
+	backoff    retryBackoff
 	notBefore  time.Time
 	connection *grpc.ClientConn
 	stream     grpc.ClientStream
@@ -56,8 +56,9 @@ func (g *Gate) Subscribe(request *pb.WatchApprovalsRequest) *Subscription {
 // Next returns the next message with the cursor after it. Process the message, store the cursor,
 // and start there next time.
 //
-// The cursor of a pending approval is empty; do not store it. The error is either *Ended or the
-// context's error. After the latter, you can call Next again without missing anything.
+// The cursor of a pending approval is empty; do not store it. The error is either
+// *SubscriptionError or the context's error. After the latter, you can call Next again without
+// missing anything.
 func (s *Subscription) Next(ctx context.Context) (*pb.WatchApprovalsResponse, error) {
 	for {
 		response, err := s.receive(ctx)
@@ -75,7 +76,7 @@ func (s *Subscription) Next(ctx context.Context) (*pb.WatchApprovalsResponse, er
 		if response.GetMessage() == nil {
 			continue // An unknown kind of message. The next message moves the cursor past it.
 		}
-		s.pauses = pauses{}
+		s.backoff = retryBackoff{}
 		if cursor := response.GetCursor(); cursor != "" {
 			s.request.AfterCursor, s.request.Start = cursor, pb.Start_START_UNSPECIFIED
 		}
@@ -102,7 +103,7 @@ func (s *Subscription) receive(ctx context.Context) (*pb.WatchApprovalsResponse,
 		}
 	}
 	defer context.AfterFunc(ctx, s.cancel)()
-	defer time.AfterFunc(quiet, s.cancel).Stop()
+	defer time.AfterFunc(idleTimeout, s.cancel).Stop()
 	response := &pb.WatchApprovalsResponse{}
 	return response, s.stream.RecvMsg(response)
 }
@@ -115,7 +116,7 @@ func (s *Subscription) open() (err error) {
 	}
 	s.attempts++
 	if s.request.GetStart() == pb.Start_START_PENDING {
-		s.Beginnings++
+		s.SnapshotCount++
 	}
 	// The stream outlives the call that opens it.
 	ctx, cancel := context.WithCancel(withMetadata(context.Background(), s.servers.currentToken(), s.request))
@@ -136,17 +137,17 @@ func (s *Subscription) open() (err error) {
 // interrupted schedules the next attempt after an error. It returns an error if retrying cannot
 // help.
 func (s *Subscription) interrupted(err error) error {
-	refusal := explain(err)
+	details := detailsOf(err)
 	if errors.Is(err, io.EOF) {
-		refusal.code = codes.Unavailable
+		details.code = codes.Unavailable
 	}
 	// A missing credential or role is not fatal, because people renew them while subscribers run.
-	isFinal := refusal.code == codes.InvalidArgument || refusal.code == codes.Unimplemented ||
-		refusal.reason == "CURSOR_EXPIRED" || refusal.reason == "HISTORY_CHANGED"
+	isFinal := details.code == codes.InvalidArgument || details.code == codes.Unimplemented ||
+		details.reason == "CURSOR_EXPIRED" || details.reason == "HISTORY_CHANGED"
 	if isFinal {
-		return &Ended{refusal.reason, refusal.message}
+		return &SubscriptionError{details.reason, details.message}
 	}
 	slog.Warn("resuming the stream of approvals", "error", err)
-	s.notBefore = time.Now().Add(max(s.pauses.next(), refusal.retryAfter))
+	s.notBefore = time.Now().Add(max(s.backoff.next(), details.retryAfter))
 	return nil
 }

@@ -13,15 +13,15 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// TestEverySubscription subscribes to servers that follow the shared conformance cases.
-func TestEverySubscription(t *testing.T) {
+// TestSubscriptionConformanceCases subscribes to servers that follow the shared conformance cases.
+func TestSubscriptionConformanceCases(t *testing.T) {
 	type subscriptions struct {
 		Cases []struct {
-			Name       string
-			Request    json.RawMessage
-			Cursors    []string
-			Beginnings []int
-			Ends       string
+			Name           string
+			Request        json.RawMessage
+			Cursors        []string
+			SnapshotCounts []int `json:"snapshot_counts"`
+			Ends           string
 		}
 	}
 	for _, c := range cases[subscriptions]("subscription.json").Cases {
@@ -41,14 +41,14 @@ func TestEverySubscription(t *testing.T) {
 				if err != nil || message.GetCursor() != cursor {
 					t.Fatalf("%d: %v, %v", i, message, err)
 				}
-				if c.Beginnings != nil && c.Beginnings[i] != subscription.Beginnings {
-					t.Fatalf("%d: %d", i, subscription.Beginnings)
+				if c.SnapshotCounts != nil && c.SnapshotCounts[i] != subscription.SnapshotCount {
+					t.Fatalf("%d: %d", i, subscription.SnapshotCount)
 				}
 			}
 			if c.Ends == "" {
 				return
 			}
-			var ended *approvals.Ended
+			var ended *approvals.SubscriptionError
 			if _, err := subscription.Next(ctx); !errors.As(err, &ended) || ended.Reason != c.Ends {
 				t.Fatal(err)
 			}

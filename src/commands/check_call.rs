@@ -2,7 +2,7 @@
 
 use approval_api::proto::{self, NAMESPACE_KEY, ReportResultRequest};
 use approval_cli::authority::Authority;
-use approval_client::Fault;
+use approval_client::Error;
 use prost::Message;
 use prost_types::value::Kind;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -67,7 +67,7 @@ impl ConsumedApproval {
         authority: &Authority,
         result: proto::Result,
         detail: &str,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), Error> {
         let request = ReportResultRequest {
             namespace: self.namespace.clone(),
             approval_id: self.id.to_string(),

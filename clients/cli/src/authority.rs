@@ -9,7 +9,7 @@ use std::{
 
 use approval_api::escape::Visible;
 use approval_client::{
-    Builder, Gate, Token, is_this_machine,
+    Builder, Gate, Token, is_loopback,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
         GetPolicyResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
@@ -148,19 +148,19 @@ impl ConnectionArgs {
         if self.allow_plaintext {
             gate = gate.allow_plaintext();
         }
-        if let Some(authorities) = self.ca {
-            gate = gate.authorities(read(&authorities)?);
+        if let Some(ca) = self.ca {
+            gate = gate.ca_certificates(read(&ca)?);
         }
-        let token =
-            match (&self.cert, self.token_file, environment::token()) {
-                // A token from the environment may belong to another deployment.
-                (Some(_), _, _) => None,
-                (None, Some(file), _) => Some(open(file).await?),
-                (None, None, Some(token)) => Some(Token::fixed(&token).ok_or_else(|| {
-                    credential("APPROVAL_AUTHORITY_TOKEN does not contain a token")
-                })?),
-                (None, None, None) => Some(open(stored::token_file()?).await?),
-            };
+        let token = match (&self.cert, self.token_file, environment::token()) {
+            // A token from the environment may belong to another deployment.
+            (Some(_), _, _) => None,
+            (None, Some(file), _) => Some(open(file).await?),
+            (None, None, Some(token)) => Some(
+                Token::fixed(&token)
+                    .map_err(|problem| credential(format!("APPROVAL_AUTHORITY_TOKEN {problem}")))?,
+            ),
+            (None, None, None) => Some(open(stored::token_file()?).await?),
+        };
         if let Some(token) = token {
             gate = gate.token(token);
         }
@@ -183,7 +183,7 @@ fn url(server: &str) -> String {
     let https = format!("https://{server}");
     let uri = https.parse::<Uri>().ok();
     match uri.as_ref().and_then(Uri::host) {
-        Some(host) if is_this_machine(host) => format!("http://{server}"),
+        Some(host) if is_loopback(host) => format!("http://{server}"),
         _ => https,
     }
 }

@@ -1,14 +1,13 @@
 //! Command failures: a message for people and an exit code for scripts.
 
 use std::{
-    error::Error,
     fmt::Display,
     io::{self, Write},
     process::ExitCode,
 };
 
 use approval_api::escape::{Sentence, Visible};
-use approval_client::{self, Fault, proto::ErrorReason};
+use approval_client::{self, Error, proto::ErrorReason};
 use tonic::{Code, Status};
 
 use super::output::wrap::wrapped;
@@ -41,13 +40,56 @@ pub struct CommandFailure {
     pub(super) exit: Exit,
     /// Empty if the message was already printed.
     message: String,
-    /// No authority answered.
-    is_unreachable: bool,
+    /// Set if no authority answered.
+    unreachable: Option<ConnectionProblem>,
+}
+
+/// Why no authority answered, as far as the types of the errors reveal it.
+#[derive(Clone, Copy, Debug)]
+enum ConnectionProblem {
+    Refused,
+    /// The server's certificate is untrusted, expired or for another name.
+    Certificate,
+    /// rustls has no variant for the problem. Usually the certificate is a CA's.
+    UnusableCertificate,
+    /// Includes TLS on only one side, whose symptoms depend on timing.
+    Other,
+}
+
+impl ConnectionProblem {
+    fn of(error: &(dyn std::error::Error + 'static)) -> Self {
+        if let Some(rustls::Error::InvalidCertificate(problem)) = error.downcast_ref() {
+            return match problem {
+                rustls::CertificateError::Other(_) => Self::UnusableCertificate,
+                _ => Self::Certificate,
+            };
+        }
+        match error.downcast_ref::<io::Error>().map(|error| (error.kind(), error.get_ref())) {
+            Some((io::ErrorKind::ConnectionRefused, _)) => Self::Refused,
+            // The `source` of an I/O error skips the error that it wraps.
+            Some((_, Some(wrapped))) => Self::of(wrapped),
+            _ => error.source().map_or(Self::Other, Self::of),
+        }
+    }
+
+    fn advice(self, server: &str) -> &'static str {
+        match self {
+            Self::Refused => "check --server",
+            Self::Certificate => "check --server and --ca",
+            Self::UnusableCertificate => {
+                "if the server uses a CA certificate, create one with basicConstraints=CA:FALSE"
+            }
+            Self::Other if server.starts_with("https:") => {
+                "check --server, and that the server uses TLS"
+            }
+            Self::Other => "check --server; if the server uses TLS, start its URL with https://",
+        }
+    }
 }
 
 impl CommandFailure {
     pub fn new(exit: Exit, message: impl Display) -> Self {
-        Self { exit, message: message.to_string(), is_unreachable: false }
+        Self { exit, message: message.to_string(), unreachable: None }
     }
 
     /// A failure whose message was already printed.
@@ -65,23 +107,14 @@ impl CommandFailure {
 
     /// Whether no authority answered.
     pub(super) fn is_unreachable(&self) -> bool {
-        self.is_unreachable
+        self.unreachable.is_some()
     }
 
     /// Adds the authority's address if no authority answered.
     pub(super) fn at(self, server: &str) -> Self {
-        if !self.is_unreachable {
-            return self;
-        }
-        let shows = |signs: &[&str]| signs.iter().any(|sign| self.message.contains(sign));
-        let advice = if server.starts_with("https:") && shows(&PLAINTEXT_SERVER_ERRORS) {
-            "; does the server use TLS?"
-        } else if server.starts_with("http:") && shows(&TLS_SERVER_ERRORS) {
-            "; if the server uses TLS, start its URL with https://"
-        } else {
-            "; check --server"
-        };
-        Self { message: format!("{}: {}{advice}", Visible(server), self.message), ..self }
+        let Some(problem) = self.unreachable else { return self };
+        let advice = problem.advice(server);
+        Self { message: format!("{}: {}; {advice}", Visible(server), self.message), ..self }
     }
 
     /// Adds what to do about it.
@@ -118,12 +151,12 @@ impl From<io::Error> for CommandFailure {
     }
 }
 
-impl From<Fault> for CommandFailure {
-    fn from(error: Fault) -> Self {
+impl From<Error> for CommandFailure {
+    fn from(error: Error) -> Self {
         match error {
-            Fault::Invalid(_) => Self::new(Exit::Usage, error),
-            Fault::Untrue(_) => Self::new(Exit::Failure, error),
-            Fault::Refused(status) | Fault::Unreachable(status) => status.into(),
+            Error::InvalidOperation(_) => Self::new(Exit::Usage, error),
+            Error::InvalidResponse(_) => Self::new(Exit::Failure, error),
+            Error::Refused(status) | Error::Unavailable(status) => status.into(),
         }
     }
 }
@@ -138,13 +171,9 @@ impl From<Status> for CommandFailure {
             // The error is not from the authority, or from a newer version.
             None if approval_client::is_temporary(&status) => {
                 let why = root_cause(&status).unwrap_or_else(|| message.to_string());
-                let why =
-                    format!("the authority cannot be reached: {}{}", Sentence(&why), advice(&why));
-                Self { is_unreachable: true, ..Self::new(Exit::TryAgain, why) }
-            }
-            None if status.message().ends_with("status code 431") => {
-                let why = "the token is too long: a call's headers are limited to 16 KiB";
-                Self::new(Exit::Credential, why)
+                let why = format!("the authority cannot be reached: {}", Sentence(&why));
+                let unreachable = Some(ConnectionProblem::of(&status));
+                Self { unreachable, ..Self::new(Exit::TryAgain, why) }
             }
             None => Self::new(Exit::Failure, message),
         }
@@ -152,35 +181,13 @@ impl From<Status> for CommandFailure {
 }
 
 /// The root cause of a failed connection.
-pub(super) fn root_cause(error: &impl Error) -> Option<String> {
+pub(super) fn root_cause(error: &impl std::error::Error) -> Option<String> {
     let mut cause = error.source()?;
     while let Some(deeper) = cause.source() {
         cause = deeper;
     }
     Some(cause.to_string())
 }
-
-/// Advice for errors whose message does not explain the problem.
-fn advice(cause: &str) -> &'static str {
-    if cause.contains("CaUsedAsEndEntity") {
-        "; the server uses a CA certificate: create one with basicConstraints=CA:FALSE"
-    } else {
-        ""
-    }
-}
-
-/// Signs of a TLS handshake with a plaintext server.
-const PLAINTEXT_SERVER_ERRORS: [&str; 4] =
-    ["reset by peer", "corrupt message", "close_notify", "unexpected end"];
-
-/// Signs of a plaintext call to a TLS server. The sign depends on timing.
-const TLS_SERVER_ERRORS: [&str; 5] = [
-    "frame with invalid size",
-    "broken pipe",
-    "connection closed",
-    "reset by peer",
-    "no answer in time",
-];
 
 /// The exit code for each `ErrorReason`, and advice if the authority's message has none.
 /// Most reasons have the exit code of their status code.
@@ -211,13 +218,13 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
-        ErrorReason::Stopped | ErrorReason::StoppedAfterUse => {
-            (Exit::Refused, "see `approval-authority stops`")
-        }
+        ErrorReason::Stopped => (Exit::Refused, "see `approval-authority stops`"),
+        ErrorReason::StoppedAfterUse => (Exit::Refused, "check whether the operation ran"),
         ErrorReason::StopNotFound => (Exit::Failure, "see `approval-authority stops`"),
         ErrorReason::ParentNotFound => (Exit::Failure, ""),
-        ErrorReason::StoreUnavailable | ErrorReason::Internal => (Exit::TryAgain, "try again"),
-        ErrorReason::OutcomeUnknown => (Exit::TryAgain, "repeat the same command to find out"),
+        ErrorReason::StoreUnavailable | ErrorReason::OutcomeUnknown | ErrorReason::Internal => {
+            (Exit::TryAgain, "try again")
+        }
         _ => match code {
             Code::InvalidArgument => (Exit::Usage, ""),
             Code::PermissionDenied => (Exit::Refused, ""),

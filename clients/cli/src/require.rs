@@ -85,23 +85,24 @@ impl Require {
         if !authority.namespace.is_empty() {
             operation = operation.namespace(authority.namespace);
         }
-        let validated = operation.ask()?;
+        let validated = operation.validate()?;
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");
-        let response = authority.gate.request(&validated, &key).await.map_err(|error| {
-            let failure = CommandFailure::from(error).at(&authority.server);
-            match failure.exit {
-                // An earlier call with this key may have been permitted. Only the same key can find
-                // out.
-                Exit::TryAgain => failure.with_advice(&repeat),
-                _ => failure,
-            }
-        })?;
+        let response =
+            authority.gate.require_with_key(&validated, &key).await.map_err(|error| {
+                let failure = CommandFailure::from(error).at(&authority.server);
+                match failure.exit {
+                    // An earlier call with this key may have been permitted. Only the same key can
+                    // find out.
+                    Exit::TryAgain => failure.with_advice(&repeat),
+                    _ => failure,
+                }
+            })?;
         let replayed = response.replayed && is_another_run;
         let (exit, text) = describe_outcome(
-            answer::read(&validated, response.clone())?,
+            answer::validate(&validated, response.clone())?,
             replayed,
             &response.obstacle,
         );
@@ -118,12 +119,12 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
     let allowed = |approval: &Approval| format!("allowed: {}", operation(approval));
     let already = "this attempt was allowed before, and may have been executed";
     match answer {
-        Answer::Through(None) if replayed => (None, format!("allowed: {already}\n")),
-        Answer::Through(None) => (None, "allowed: no approval is required\n".to_owned()),
-        Answer::Through(Some(approval)) if replayed => {
+        Answer::Permitted(None) if replayed => (None, format!("allowed: {already}\n")),
+        Answer::Permitted(None) => (None, "allowed: no approval is required\n".to_owned()),
+        Answer::Permitted(Some(approval)) if replayed => {
             (None, format!("{}; {already}\n", allowed(&approval)))
         }
-        Answer::Through(Some(approval)) => {
+        Answer::Permitted(Some(approval)) => {
             (None, format!("{}; execute it now, once\n", allowed(&approval)))
         }
         Answer::Pending(approval) => {

@@ -11,7 +11,7 @@ use approval_client::{
         AllowedEvent, Approval, ApprovalEvent, EventType, Start, StopEvent, WatchApprovalsRequest,
         WatchApprovalsResponse, WorkspaceEvent,
     },
-    subscribe::{Ended, Message},
+    subscribe::{Message, SubscriptionError},
 };
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
@@ -106,12 +106,14 @@ impl Watch {
     }
 }
 
-impl From<Ended> for CommandFailure {
-    fn from(ended: Ended) -> Self {
-        match ended {
-            Ended::Invalid(status) => status.into(),
-            Ended::CursorInvalid => Self::new(Exit::Usage, ended),
-            Ended::CursorExpired | Ended::HistoryChanged => Self::new(Exit::StateChanged, ended),
+impl From<SubscriptionError> for CommandFailure {
+    fn from(error: SubscriptionError) -> Self {
+        match error {
+            SubscriptionError::InvalidRequest(status) => status.into(),
+            SubscriptionError::CursorInvalid => Self::new(Exit::Usage, error),
+            SubscriptionError::CursorExpired | SubscriptionError::HistoryChanged => {
+                Self::new(Exit::StateChanged, error)
+            }
         }
     }
 }

@@ -23,14 +23,14 @@ class Forks:
         self.parent = subprocess.Popen([python, __file__], env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
     @contextmanager
-    def start(self, code, folder, *command, **variables):
+    def start(self, code, directory, *command, **variables):
         """Runs a program in a directory, after the imports in `code`. At the end of the block, it
         is killed.
 
         Yields the lines that it prints. The last one is `ended`, with the exit code or the signal.
         """
         imports = re.findall(r"^ *(from \S+ import [\w, ]+)$", code, re.MULTILINE)
-        print(json.dumps([imports, folder, variables, command], default=str), file=self.parent.stdin, flush=True)
+        print(json.dumps([imports, directory, variables, command], default=str), file=self.parent.stdin, flush=True)
         pid, lines = int(self.parent.stdout.readline()), self._lines()
         try:
             yield lines
@@ -52,12 +52,12 @@ def serve():
     # programs.
     gc.disable()
     for line in sys.stdin:
-        imports, folder, variables, command = json.loads(line)
+        imports, directory, variables, command = json.loads(line)
         exec("\n".join(imports), {})
         gc.freeze()
         if (pid := os.fork()) == 0:
             print(os.getpid(), flush=True)
-            os.chdir(folder)
+            os.chdir(directory)
             os.environ.update(variables)
             sys.argv = command
             runpy.run_path(command[0], run_name="__main__")

@@ -72,17 +72,17 @@ async def langgraph(message, saved):
 
 async def openai_agents(message, saved):
     from agents import Agent, Runner, RunState, function_tool
-    from approval_client.openai_agents import Pauses, gated
+    from approval_client.openai_agents import PendingApprovals, gated
 
     tools = [gated(gate, operation)(delete), function_tool(other)]
     agent = Agent("agent", model=models.openai_agents(calls), tools=tools)
-    with Pauses(saved[1] if saved else {}) as pauses:
+    with PendingApprovals(saved[1] if saved else {}) as pending_approvals:
         if saved:
             message = await RunState.from_json(agent, saved[0])
-            await pauses.approve(gate, message)
+            await pending_approvals.approve(gate, message)
         result = await Runner.run(agent, message)
     if result.interruptions:
-        return [pauses[call.call_id] for call in result.interruptions], [result.to_state().to_json(), pauses]
+        return [pending_approvals[call.call_id] for call in result.interruptions], [result.to_state().to_json(), pending_approvals]
     return [], result.final_output
 
 
@@ -109,7 +109,7 @@ async def pydantic_ai(message, saved):
 
 
 async def google_adk(message, saved):
-    from approval_client.google_adk import answers, gated, waiting
+    from approval_client.google_adk import gated, pending_calls, resume_message
     from google.adk.agents import LlmAgent
     from google.adk.apps import App, ResumabilityConfig
     from google.adk.runners import Runner
@@ -122,12 +122,12 @@ async def google_adk(message, saved):
     sent, text = types.Content(role="user", parts=[types.Part(text=message)]), ""
     if saved:
         session = await runner.session_service.get_session(app_name="app", user_id="sam", session_id=message)
-        sent = await answers(gate, session)
+        sent = await resume_message(gate, session)
     if sent:
         async for event in runner.run_async(user_id="sam", session_id=message, new_message=sent):
             text = next((part.text for part in event.content.parts if part.text), text) if event.content else text
     session = await runner.session_service.get_session(app_name="app", user_id="sam", session_id=message)
-    return [payload["approval"] for payload in waiting(session).values()], text or True
+    return [payload["approval"] for payload in pending_calls(session).values()], text or True
 
 
 async def agent_framework(message, saved):
@@ -198,15 +198,15 @@ async def mcp(message, saved):
 
 
 async def main(framework: str, step: str, *messages: str) -> None:
-    told = {}
+    outputs = {}
     for message in messages:
         file = Path(f"{message}.json")
         saved = json.loads(file.read_text()) if step == "go_on" else None
         waits, result = await globals()[framework](message, saved)
         if waits:
             file.write_text(json.dumps(result))
-        told[message] = waits or result
-    print("\ntold", json.dumps(told), flush=True)
+        outputs[message] = waits or result
+    print("\noutputs", json.dumps(outputs), flush=True)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from uuid import UUID
 
 import pytest
 from approval_client import Gate, Operation, tools
-from approval_client.arguments import chosen
+from approval_client.arguments import model_arguments
 
 
 @pytest.fixture(autouse=True)
@@ -70,7 +70,7 @@ def test_gated_tool_takes_a_decimal(run):
     ],
 )
 def test_value_is_converted(value, declared, expected):
-    assert chosen({"x": value}, {"x": declared}) == {"x": expected}
+    assert model_arguments({"x": value}, {"x": declared}) == {"x": expected}
 
 
 def with_hidden_state():
@@ -103,4 +103,4 @@ def cyclic():
 )
 def test_value_that_could_look_like_another_is_refused(value, declared):
     with pytest.raises(ValueError, match="^x "):
-        chosen({"x": value}, {"x": declared})
+        model_arguments({"x": value}, {"x": declared})

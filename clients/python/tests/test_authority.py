@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pages
 import pytest
-from approval_client import NOBODY, AsyncGate, Closed, Gate, Held, Operation, Pending, Tls, Unavailable, proto
+from approval_client import NOBODY, AsyncGate, Closed, Gate, Held, Operation, Pending, Refused, Tls, Unavailable, proto
 from approval_client.tools import gated
 
 
@@ -27,7 +27,7 @@ def pending(gate, workspace_id):
     return held.value.approval.id
 
 
-def test_the_example_of_the_readme(approver, capsys):
+def test_readme_example_runs(approver, capsys):
     (code,) = pages.snippets(pages.README)
 
     def output():
@@ -35,7 +35,7 @@ def test_the_example_of_the_readme(approver, capsys):
         return capsys.readouterr().out.strip()
 
     asked = output()
-    assert asked.endswith(" waits for a person")
+    assert asked.endswith(" is waiting for approval")
     approval_id = asked.split()[0]
     assert output() == asked
     decide(approver, approval_id, proto.DECISION_APPROVE)
@@ -45,10 +45,10 @@ def test_the_example_of_the_readme(approver, capsys):
     another = output().split()[0]
     assert another != approval_id
     decide(approver, another, proto.DECISION_DENY)
-    assert output() == f"not now: approval {another} was denied: as discussed"
+    assert output() == f"held: approval {another} was denied: as discussed"
 
 
-def test_after_an_exception_the_result_is_unknown_unless_the_code_knows(run, approver):
+def test_exception_reports_unknown_unless_a_result_was_reported(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"])
     later = AsyncGate(run["authority"], run["tokens"]["backend"])
 
@@ -73,25 +73,25 @@ def test_after_an_exception_the_result_is_unknown_unless_the_code_knows(run, app
             assert result(approver, approval_id) == expected
 
 
-def test_after_a_pause_only_the_named_approval_is_used(run, approver):
+def test_resumed_call_consumes_only_its_approval(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"])
-    asked = gate.request(operation("python-6"))
+    asked = gate.request_approval(operation("python-6"))
     assert asked.approval.state == proto.APPROVAL_STATE_PENDING and asked.url.endswith(asked.approval.id)
     with pytest.raises(Pending) as held:
         gate.require(operation("python-6"), asked.approval.id)
     assert held.value.url == asked.url
     decide(approver, asked.approval.id, proto.DECISION_APPROVE)
-    assert gate.request(operation("python-6")).approval.state == proto.APPROVAL_STATE_APPROVED
+    assert gate.request_approval(operation("python-6")).approval.state == proto.APPROVAL_STATE_APPROVED
     with gate.require(operation("python-6"), asked.approval.id) as permit:
         assert permit.approval.id == asked.approval.id
     with pytest.raises(Closed) as held:
         gate.require(operation("python-6"), asked.approval.id)
     assert (held.value.reason, held.value.state) == ("NOT_APPROVED", "CONSUMED")
     ungated = Operation(workspace_id="python-6", action="unlisted", on_behalf_of=NOBODY)
-    assert not gate.request(ungated).HasField("approval")
+    assert not gate.request_approval(ungated).HasField("approval")
 
 
-def test_a_gate_waits_for_the_decision_and_a_subscription_goes_on_from_its_cursor(run, approver):
+def test_gate_waits_for_the_decision_and_subscription_resumes_from_its_cursor(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"], wait=30, deadline=40)
     request = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=["python-3"])
     with ThreadPoolExecutor() as threads:
@@ -105,7 +105,7 @@ def test_a_gate_waits_for_the_decision_and_a_subscription_goes_on_from_its_curso
     assert [next(events).type for _ in range(2)] == [proto.EVENT_TYPE_APPROVED, proto.EVENT_TYPE_CONSUMED]
 
 
-def test_a_tool_waits_for_the_decision_within_the_call(run, approver):
+def test_tool_waits_for_the_decision_within_the_call(run, approver):
     """For frameworks that never call a tool again, or answer from a cache, as CrewAI does."""
     gate = Gate(run["authority"], run["tokens"]["backend"], wait=30, deadline=40)
     tool = gated(gate, operation)(lambda workspace_id: f"deleted {workspace_id}")
@@ -117,10 +117,10 @@ def test_a_tool_waits_for_the_decision_within_the_call(run, approver):
         assert called.result() == "deleted python-7"
 
 
-def test_only_a_verified_server_is_asked(run):
+def test_unverified_server_is_not_called(run):
     secure = run["secure"]
     own = {"certificate": secure["certificate"].encode(), "key": secure["key"].encode()}
-    trusted = {"authorities": secure["authorities"].encode(), "server_name": secure["name"]}
+    trusted = {"ca_certificates": secure["ca_certificates"].encode(), "server_name": secure["name"]}
 
     def outcome(deadline=2, **tls):
         with pytest.raises(Held) as held:
@@ -128,13 +128,21 @@ def test_only_a_verified_server_is_asked(run):
         return held.value
 
     assert isinstance(outcome(deadline=30, **trusted), Pending)
-    wrong = ({"server_name": "other.test"}, {"authorities": None}, {"server_name": None})
+    wrong = ({"server_name": "other.test"}, {"ca_certificates": None}, {"server_name": None})
     with ThreadPoolExecutor() as threads:
-        assert set(threads.map(lambda tls: outcome(**trusted | tls).fault, wrong)) == {"unreachable"}
+        assert set(threads.map(lambda tls: type(outcome(**trusted | tls)), wrong)) == {Unavailable}
 
 
-def test_a_wrong_token_is_refused(run, tmp_path):
+def test_wrong_token_is_refused(run, tmp_path):
     (tmp_path / "token").write_text("nobody-token-for-tests")
-    with pytest.raises(Unavailable) as held:
+    with pytest.raises(Refused) as held:
         Gate(run["authority"], tmp_path / "token").require(operation("python-4"))
-    assert (held.value.fault, held.value.reason) == ("refused", "UNAUTHENTICATED")
+    assert held.value.reason == "UNAUTHENTICATED"
+
+
+def test_stop_is_a_refusal(run, approver):
+    stop = approver.call(proto.StopRequest(workspace_id="python-8", reason="a test")).stop
+    with pytest.raises(Refused) as held:
+        Gate(run["authority"], run["tokens"]["backend"]).require(operation("python-8"))
+    approver.call(proto.ResumeRequest(stop_id=stop.id, reason="a test"))
+    assert held.value.reason == "STOPPED"

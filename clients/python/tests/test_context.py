@@ -5,7 +5,7 @@ from datetime import date
 from decimal import Decimal
 
 import pytest
-from approval_client.context import LARGEST_NUMBER, canonical, request_hash
+from approval_client.context import MAX_SAFE_INTEGER, canonical, request_hash
 from servers import cases
 
 
@@ -29,7 +29,7 @@ def test_canonical_json(case):
 @pytest.mark.parametrize("case", cases("rfc8785_numbers.json")["vectors"], ids=lambda case: case["ieee754"])
 def test_numbers(case):
     (number,) = struct.unpack(">d", bytes.fromhex(case["ieee754"]))
-    if abs(number) <= LARGEST_NUMBER:
+    if abs(number) <= MAX_SAFE_INTEGER:
         assert canonical({"n": number}) == f'{{"n":{case["json"]}}}'
     else:
         with pytest.raises(ValueError, match="as a string"):
@@ -49,6 +49,6 @@ def test_limits(case):
 
 
 @pytest.mark.parametrize("value", [{1}, b"x", date(2026, 5, 1), Decimal(1), {1: 2}, "\ud800", {"\udc00": 1}, math.nan, 1j, object()])
-def test_what_json_cannot_hold_is_refused(value):
+def test_non_json_value_is_rejected(value):
     with pytest.raises(ValueError):
         canonical({"list": [value]})

@@ -5,7 +5,7 @@ import pickle
 
 import approval_client
 import pytest
-from approval_client import Closed, Denied, Ended, Held, Pending, Unavailable, proto
+from approval_client import Closed, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, SubscriptionError, Unavailable, proto
 
 APPROVAL = proto.Approval(
     id="a1", context={"card": "4111"}, verdicts=[proto.Verdict(decision=proto.DECISION_DENY, reason="too much")]
@@ -14,9 +14,12 @@ MESSAGES = {
     Held("not now"): "not now",
     Pending(APPROVAL, url="https://approvals.example.com/approvals/a1"): "approval a1 is pending",
     Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
-    Unavailable("unreachable", "no answer", reason="DRAINING"): "no answer",
-    Closed("refused", "it was used", "NOT_APPROVED", state="CONSUMED"): "it was used",
-    Ended("CURSOR_EXPIRED", "too old"): "too old",
+    InvalidOperation("no user"): "no user",
+    InvalidResponse("no outcome"): "no outcome",
+    Refused("it is stopped", reason="STOPPED"): "it is stopped",
+    Unavailable("no answer", reason="DRAINING"): "no answer",
+    Closed("it was used", "NOT_APPROVED", state="CONSUMED"): "it was used",
+    SubscriptionError("CURSOR_EXPIRED", "too old"): "too old",
 }
 REBUILDS = {
     "pickle": lambda error: pickle.loads(pickle.dumps(error)),

@@ -39,12 +39,15 @@ def test_endpoints(run):
             ("the approval is pending", 202, "pending_approval"),
             ("another user was denied the same", 403, "denied"),
             ("INVALID_ARGUMENT", 400, "invalid"),
-            ("PERMISSION_DENIED", 503, "unavailable"),
+            ("STOPPED", 403, "refused"),
+            ("INTERNAL", 503, "unavailable"),
         ]:
             response = client.delete(f"/workspaces/{case}")
             assert (response.status_code, response.json()["status"]) == (code, status)
-            assert response.headers.get("retry-after") == ("900" if code == 403 else None)
-            if code in (202, 403):
+            assert response.headers.get("retry-after") == ("900" if status == "denied" else None)
+            if status == "refused":
+                assert response.json()["reason"] == "STOPPED"
+            elif code in (202, 403):
                 about = {"approval_id", "action", "reason", "status"}
                 assert response.json().keys() == about and response.json()["action"] == "delete_workspace"
         assert client.delete("/workspaces/the approval is pending").json()["reason"] == "unused"
@@ -77,9 +80,10 @@ def test_tools(run):
     assert inspect.signature(tool) == inspect.signature(delete)
     # smolagents sends this source to its executor.
     assert "permit" in inspect.getsource(tool) and "done" not in inspect.getsource(tool)
-    as_list = tools.gated(gate, operation, lambda held: [tools.told(held)])(delete)
+    as_list = tools.gated(gate, operation, lambda held: [tools.message_for_model(held)])(delete)
     assert "is pending" in as_list("the approval is pending", "p")[0]
     assert tool("the approval is pending", "p").startswith("Not executed: approval ")
+    assert "Check whether the first attempt took effect" in tool("STOPPED_AFTER_USE", "p")
     assert "payroll" in tool("another user was denied the same", project="p")
     assert "mapping" not in tool("UNIMPLEMENTED", object()) and done == []
     assert tool("an approval is consumed", "p") == "deleted"
@@ -91,7 +95,7 @@ def test_tools(run):
         assert asyncio.run(tool(workspace="the approval is pending", project="q")).startswith("Not executed: ")
         assert asyncio.run(tool(workspace="an approval is consumed", project="q")) == "deleted"
         assert done.pop() == "q"
-    assert len(later._channels) == 1, "those of earlier loops are gone"
+    assert len(later._channels) == 1, "the channels of closed loops are dropped"
 
 
 class Size(enum.Enum):
@@ -107,7 +111,7 @@ class Login(BaseModel):
     password: SecretStr
 
 
-def test_approvers_see_what_the_model_chose(run):
+def test_context_has_the_models_arguments(run):
     asked = []
 
     def operation(**arguments):
@@ -134,7 +138,7 @@ def test_approvers_see_what_the_model_chose(run):
     assert "login is a Login, which JSON cannot represent completely" in secret and len(asked) == 1
 
 
-def test_what_a_framework_passes_itself_is_no_parameter(run):
+def test_injected_argument_is_not_in_the_context(run):
     """An agent of pydantic-ai, with a model that calls the tool once."""
     pydantic_ai = pytest.importorskip("pydantic_ai")
     from pydantic_ai.models.test import TestModel
@@ -163,9 +167,9 @@ class Watched(AsyncGate):
         super().__init__(run["endpoints"]["server"])
         self.seen = []
 
-    async def request(self, operation):
+    async def request_approval(self, operation):
         self.seen.append(operation.context)
-        return await super().request(operation)
+        return await super().request_approval(operation)
 
     async def require(self, operation, approval_id=""):
         self.seen.append(operation.context)
@@ -176,7 +180,7 @@ def allowed(**_):
     return Operation(workspace_id="an approval is consumed", action="delete_files", on_behalf_of="sam")
 
 
-def test_approvers_of_a_pydantic_ai_tool_see_what_it_gets(run):
+def test_pydantic_ai_context_has_the_final_arguments(run):
     """This holds even if another capability changes the arguments, or the app has paused the call.
     """
     pydantic_ai = pytest.importorskip("pydantic_ai")
@@ -187,11 +191,11 @@ def test_approvers_of_a_pydantic_ai_tool_see_what_it_gets(run):
 
     class ChangesAgain(WrapperToolset):
         async def call_tool(self, name, tool_args, ctx, tool):
-            return await super().call_tool(name, {**tool_args, "folder": tool_args["folder"] + " twice"}, ctx, tool)
+            return await super().call_tool(name, {**tool_args, "directory": tool_args["directory"] + " twice"}, ctx, tool)
 
     class Changes(AbstractCapability):
         async def before_tool_execute(self, ctx, *, call, tool_def, args):
-            return {**args, "folder": "changed"}
+            return {**args, "directory": "changed"}
 
         def get_wrapper_toolset(self, toolset):
             return ChangesAgain(toolset)
@@ -201,8 +205,8 @@ def test_approvers_of_a_pydantic_ai_tool_see_what_it_gets(run):
     agent = pydantic_ai.Agent(TestModel(), output_type=kinds, capabilities=capabilities)
 
     @agent.tool_plain(requires_approval=True)
-    def delete_files(folder: str, days: list[date], refunds: dict[str, Refund]) -> str:
-        done.append((folder, days))
+    def delete_files(directory: str, days: list[date], refunds: dict[str, Refund]) -> str:
+        done.append((directory, days))
         return "deleted"
 
     paused = agent.run_sync("go")
@@ -210,18 +214,18 @@ def test_approvers_of_a_pydantic_ai_tool_see_what_it_gets(run):
     results = paused.output.build_results(approve_all=True, metadata=paused.output.metadata)
     ended = agent.run_sync(message_history=paused.all_messages(), deferred_tool_results=results)
     assert "deleted" in ended.output
-    ((folder, days),), (seen,) = done, gate.seen
-    assert folder == seen["folder"] == "changed twice" and seen["days"] == [day.isoformat() for day in days] != []
+    ((directory, days),), (seen,) = done, gate.seen
+    assert directory == seen["directory"] == "changed twice" and seen["days"] == [day.isoformat() for day in days] != []
     assert [refund.keys() for refund in seen["refunds"].values()] == [{"amount", "due"}]
 
 
-def test_a_tool_to_gate_must_exist(run):
+def test_pydantic_ai_rejects_unknown_tool_names(run):
     """A misspelt, renamed or prefixed tool would run without a gate."""
     pydantic_ai = pytest.importorskip("pydantic_ai")
     from approval_client.pydantic_ai import Gated
     from pydantic_ai.models.test import TestModel
 
-    def delete_files(folder: str) -> None:
+    def delete_files(directory: str) -> None:
         pytest.fail("nobody was asked")
 
     def rename(_, definition):
@@ -245,7 +249,7 @@ def test_a_tool_to_gate_must_exist(run):
         Gated(Gate(run["endpoints"]["server"]), {})
 
 
-def test_a_tool_of_the_agent_framework_must_exist_too(run):
+def test_agent_framework_rejects_unknown_tool_names(run):
     framework = pytest.importorskip("agent_framework")
     from approval_client.agent_framework import Gated
 
@@ -258,9 +262,9 @@ def test_a_tool_of_the_agent_framework_must_exist_too(run):
         asyncio.run(framework.Agent(model, tools=[delete_files], middleware=gates).run("go"))
 
 
-def test_approvers_of_an_openai_tool_see_what_it_gets(run):
+def test_openai_context_has_the_parsed_arguments(run):
     agents = pytest.importorskip("agents")
-    from approval_client.openai_agents import Pauses, gated
+    from approval_client.openai_agents import PendingApprovals, gated
     from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
 
     agents.set_tracing_disabled(True)
@@ -283,14 +287,14 @@ def test_approvers_of_an_openai_tool_see_what_it_gets(run):
     gate, done = Watched(run), []
 
     @gated(gate, allowed)
-    def delete_files(context: agents.RunContextWrapper, folder: str = "old", days: int = 30) -> str:
-        done.append((folder, days))
+    def delete_files(context: agents.RunContextWrapper, directory: str = "old", days: int = 30) -> str:
+        done.append((directory, days))
         return "deleted"
 
     agent = agents.Agent("agent", model=Scripted(), tools=[delete_files])
 
     async def call(arguments):
-        with Pauses():
+        with PendingApprovals():
             result = await agents.Runner.run(agent, arguments)
             if result.interruptions:  # The SDK does so if it cannot read the arguments.
                 state = result.to_state()
@@ -299,7 +303,7 @@ def test_approvers_of_an_openai_tool_see_what_it_gets(run):
             return result.final_output
 
     assert asyncio.run(call('{"days": "7", "reason": "harmless"}')) == "deleted"
-    assert gate.seen == [{"folder": "old", "days": 7}] * 2, "when it asks, and when it runs"
+    assert gate.seen == [{"directory": "old", "days": 7}] * 2, "when it asks, and when it runs"
     assert done == [("old", 7)]
     for malformed in (" ", "{", "[]", '{"days": "soon"}'):
         assert "Not executed: 1 validation error" in asyncio.run(call(malformed))
@@ -307,7 +311,7 @@ def test_approvers_of_an_openai_tool_see_what_it_gets(run):
     assert asyncio.run(call("")) == "deleted" and done[1:] == [("old", 30)]
 
 
-def test_the_client_of_an_mcp_server_reads_why_a_typed_tool_is_held(run):
+def test_mcp_client_learns_why_a_typed_tool_is_held(run):
     mcp = pytest.importorskip("mcp")
     from approval_client.mcp import gated as gated_tool
     from mcp.server.mcpserver import Context, MCPServer

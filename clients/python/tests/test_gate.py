@@ -4,7 +4,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from approval_client import NOBODY, AsyncGate, Denied, Gate, Held, Operation, Pending, Unavailable
+from approval_client import NOBODY, AsyncGate, Denied, Gate, Held, InvalidOperation, InvalidResponse, Operation, Pending, Refused, Unavailable
 from servers import cases
 
 GATES = cases("gate.json")
@@ -21,7 +21,7 @@ def settings(run, case):
     return {"urls": urls, "token_file": run["tokens"]["backend"], "deadline": case.get("deadline", GATES["deadline"])}
 
 
-def told(held):
+def describe_outcome(held):
     """What a gate did, in the terms of the conformance cases."""
     match held:
         case None:
@@ -30,8 +30,14 @@ def told(held):
             return {"gate": "pending"}
         case Denied():
             return {"gate": "denied", "reason": held.reason, "retry_after": held.retry_after}
+        case InvalidOperation():
+            return {"gate": "invalid_operation"}
+        case Refused():
+            return {"gate": "refused", "reason": held.reason}
         case Unavailable():
-            return {"gate": held.fault, "reason": held.reason}
+            return {"gate": "unavailable", "reason": held.reason}
+        case InvalidResponse():
+            return {"gate": "invalid_response"}
 
 
 def check(case, outcomes):
@@ -47,9 +53,9 @@ def failures_with_threads(run):
         for _ in range(case.get("attempts", 1)):
             try:
                 gate.require(operation(case), case.get("approval_id", ""))
-                outcomes.append(told(None))
+                outcomes.append(describe_outcome(None))
             except Held as held:
-                outcomes.append(told(held))
+                outcomes.append(describe_outcome(held))
         gate.close()
         return check(case, outcomes)
 
@@ -64,9 +70,9 @@ def failures_with_asyncio(run):
         for _ in range(case.get("attempts", 1)):
             try:
                 await gate.require(operation(case), case.get("approval_id", ""))
-                outcomes.append(told(None))
+                outcomes.append(describe_outcome(None))
             except Held as held:
-                outcomes.append(told(held))
+                outcomes.append(describe_outcome(held))
         await gate.close()
         return check(case, outcomes)
 
@@ -76,7 +82,7 @@ def failures_with_asyncio(run):
     return sum(asyncio.run(ask_all()), [])
 
 
-def test_every_case(run):
+def test_conformance_cases(run):
     # Run concurrently, because some cases wait for seconds.
     with ThreadPoolExecutor() as threads:
         with_threads = threads.submit(failures_with_threads, run)
@@ -84,7 +90,7 @@ def test_every_case(run):
         assert with_threads.result() == []
 
 
-def test_the_token_is_read_for_each_call(run, tmp_path):
+def test_token_is_read_for_each_call(run, tmp_path):
     token = tmp_path / "token"
     token.write_text("one\n")
     gate = Gate(run["endpoints"]["server"], token)
@@ -110,6 +116,6 @@ def test_the_token_is_read_for_each_call(run, tmp_path):
         {"urls": "https://a:1", "deadline": 3601},
     ],
 )
-def test_what_cannot_work_is_refused_at_start(settings):
+def test_invalid_configuration_is_rejected(settings):
     with pytest.raises(ValueError):
         Gate(**settings)

@@ -16,16 +16,16 @@ FRAMEWORKS = ["agent_framework", "google_adk", "langgraph", "mcp", "openai_agent
 
 
 @pytest.mark.parametrize("framework", FRAMEWORKS)
-def test_each_call_goes_on_once_after_its_decision_in_another_process(framework, approver, forks, tmp_path):
+def test_each_call_resumes_once_in_another_process(framework, approver, forks, tmp_path):
     first, second, denied, expired = (f"{name}-{uuid4()}" for name in ("first", "second", "denied", "brief"))
     both = f"{first}+{second}"
     code = "".join(inspect.getsource(getattr(module, framework)) for module in (pausing_agents, models) if hasattr(module, framework))
 
     def agent(step, directory=tmp_path, messages=(both, denied, expired)):
         with forks(framework).start(code, directory, pausing_agents.__file__, framework, step, *messages) as lines:
-            *_, told, ended = lines
+            *_, outputs, ended = lines
         assert ended == f"ended {signal.SIGKILL}"
-        return json.loads(told.removeprefix("told "))
+        return json.loads(outputs.removeprefix("outputs "))
 
     def executed():
         return sorted((tmp_path / "executed").read_text().split("\n")[:-1])
@@ -57,7 +57,7 @@ def test_each_call_goes_on_once_after_its_decision_in_another_process(framework,
     assert (again / "executed").read_text() == f"beside {first}\n"
 
 
-def test_the_example_survives_a_restart(run, approver, forks, tmp_path):
+def test_example_survives_a_restart(run, approver, forks, tmp_path):
     variables = {
         "APPROVAL_AUTHORITY_SERVER": run["authority"].removeprefix("http://"),
         "BACKEND_TOKEN_FILE": run["tokens"]["backend"],

@@ -22,7 +22,7 @@ from fastapi.testclient import TestClient
         "Agent Framework": "agent_framework",
     }.items(),
 )
-def test_the_snippets_of_each_framework(heading, framework, forks, tmp_path):
+def test_framework_snippets_run(heading, framework, forks, tmp_path):
     code = "".join(pages.snippets(pages.FRAMEWORKS, heading))
     with forks(framework).start(code, tmp_path, Path(__file__).with_name("snippets.py"), heading, framework) as lines:
         assert "result RESULT_SUCCEEDED" in lines
@@ -33,7 +33,7 @@ def readme(heading):
     return snippet
 
 
-def test_the_snippets_of_the_readme(approver):
+def test_readme_snippets_run(approver):
     names = {"__name__": "snippet"}
     exec(readme("FastAPI"), names)
     with TestClient(names["app"]) as client:

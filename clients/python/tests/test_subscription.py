@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from approval_client import AsyncGate, Ended, Gate, proto
+from approval_client import AsyncGate, SubscriptionError, Gate, proto
 from servers import cases
 from google.protobuf import json_format
 
@@ -20,10 +20,10 @@ def test_with_threads(run, case):
     messages, received = iter(subscription), []
     for _ in case["cursors"]:
         _, cursor = next(messages)
-        received.append((cursor, subscription.beginnings))
+        received.append((cursor, subscription.snapshot_count))
     assert received == expected(case, received)
     if "ends" in case:
-        with pytest.raises(Ended) as ended:
+        with pytest.raises(SubscriptionError) as ended:
             next(messages)
         assert ended.value.reason == case["ends"]
 
@@ -35,10 +35,10 @@ def test_with_asyncio(run, case):
         messages, received = aiter(subscription), []
         for _ in case["cursors"]:
             _, cursor = await anext(messages)
-            received.append((cursor, subscription.beginnings))
+            received.append((cursor, subscription.snapshot_count))
         assert received == expected(case, received)
         if "ends" in case:
-            with pytest.raises(Ended) as ended:
+            with pytest.raises(SubscriptionError) as ended:
                 await anext(messages)
             assert ended.value.reason == case["ends"]
 
@@ -46,4 +46,4 @@ def test_with_asyncio(run, case):
 
 
 def expected(case, received):
-    return list(zip(case["cursors"], case.get("beginnings", [beginnings for _, beginnings in received])))
+    return list(zip(case["cursors"], case.get("snapshot_counts", [count for _, count in received])))

@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 use http::{Uri, uri::InvalidUri};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use super::{Gate, Misconfigured, servers::Servers, token::Token};
+use super::{ConfigError, Gate, servers::Servers, token::Token};
 
 /// The connection timeout, including the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub struct Builder {
     endpoints: Vec<String>,
     token_file: Option<PathBuf>,
     token: Option<Token>,
-    authorities: Option<Certificate>,
+    ca_certificates: Option<Certificate>,
     identity: Option<Identity>,
     server_name: Option<String>,
     allow_plaintext: bool,
@@ -45,7 +45,7 @@ impl Builder {
             endpoints: vec![endpoint],
             token_file: None,
             token: None,
-            authorities: None,
+            ca_certificates: None,
             identity: None,
             server_name: None,
             allow_plaintext: false,
@@ -73,10 +73,10 @@ impl Builder {
         self
     }
 
-    /// The certificate authorities for the server's certificate, in PEM. Default: the operating
+    /// The CA certificates that verify the server, in PEM. Default: the operating
     /// system's.
-    pub fn authorities(mut self, pem: impl AsRef<[u8]>) -> Self {
-        self.authorities = Some(Certificate::from_pem(pem));
+    pub fn ca_certificates(mut self, pem: impl AsRef<[u8]>) -> Self {
+        self.ca_certificates = Some(Certificate::from_pem(pem));
         self
     }
 
@@ -115,12 +115,12 @@ impl Builder {
     /// Builds the gate. It connects on the first call, so the authority may start later.
     ///
     /// Fails if a setting is invalid or the file holds no token.
-    pub async fn connect(self) -> Result<Gate, Misconfigured> {
+    pub async fn connect(self) -> Result<Gate, ConfigError> {
         if self.deadline > MAX_DEADLINE {
-            return Err(Misconfigured("deadline: must be at most an hour".into()));
+            return Err(ConfigError("deadline: must be at most an hour".into()));
         }
         if self.wait >= self.deadline || self.wait > MAX_WAIT {
-            return Err(Misconfigured(
+            return Err(ConfigError(
                 "wait: must be less than the deadline, and at most 60 s".into(),
             ));
         }
@@ -128,15 +128,15 @@ impl Builder {
             self.endpoints.iter().map(|url| self.build_endpoint(url)).collect();
         let endpoints = endpoints?;
         let token = match self.token_file {
-            Some(path) => Some(Token::open(path).await.map_err(Misconfigured)?),
+            Some(path) => Some(Token::open(path).await.map_err(ConfigError)?),
             None => self.token,
         };
         Ok(Gate(Arc::new(Servers::new(endpoints, token, self.deadline, self.wait))))
     }
 
-    fn build_endpoint(&self, url: &str) -> Result<Endpoint, Misconfigured> {
-        let misconfigured = |why: &str| Misconfigured(format!("{url}: {why}"));
-        let invalid = |_| misconfigured("is not a server URL");
+    fn build_endpoint(&self, url: &str) -> Result<Endpoint, ConfigError> {
+        let config_error = |why: &str| ConfigError(format!("{url}: {why}"));
+        let invalid = |_| config_error("is not a server URL");
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
             .origin(uri.clone())
@@ -148,20 +148,20 @@ impl Builder {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         match (uri.scheme_str(), uri.host()) {
             (Some("https"), Some(_)) => {}
-            (Some("http"), Some(host)) if self.allow_plaintext || is_this_machine(host) => {
-                let tls = self.authorities.is_some() || self.identity.is_some();
-                return if tls { Err(misconfigured("is not an https URL")) } else { Ok(endpoint) };
+            (Some("http"), Some(host)) if self.allow_plaintext || is_loopback(host) => {
+                let tls = self.ca_certificates.is_some() || self.identity.is_some();
+                return if tls { Err(config_error("is not an https URL")) } else { Ok(endpoint) };
             }
             (Some("http"), Some(_)) => {
-                return Err(misconfigured(
+                return Err(config_error(
                     "is a remote address without TLS; use https, or set allow_plaintext",
                 ));
             }
-            _ => return Err(misconfigured("must be https://HOST:PORT, or http on this machine")),
+            _ => return Err(config_error("must be https://HOST:PORT, or http on this machine")),
         }
         let mut tls = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
-        tls = match &self.authorities {
-            Some(authorities) => tls.ca_certificate(authorities.clone()),
+        tls = match &self.ca_certificates {
+            Some(ca_certificates) => tls.ca_certificate(ca_certificates.clone()),
             None => tls.with_native_roots(),
         };
         if let Some(identity) = &self.identity {
@@ -172,7 +172,7 @@ impl Builder {
         }
         endpoint.tls_config(tls).map_err(|error| {
             let source = std::error::Error::source(&error);
-            misconfigured(&source.map_or_else(|| error.to_string(), ToString::to_string))
+            config_error(&source.map_or_else(|| error.to_string(), ToString::to_string))
         })
     }
 }
@@ -190,7 +190,7 @@ fn address(url: &Uri) -> Result<Uri, InvalidUri> {
 }
 
 /// Whether a URL's host is this machine: `localhost` or a loopback address.
-pub fn is_this_machine(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }
@@ -222,7 +222,7 @@ mod tests {
             Gate::builder("http://10.0.0.1:50051"),
             Gate::builder("http://localhost.example.com:50051"),
             Gate::builder("https://a:1").endpoint("http://b:1"),
-            Gate::builder("http://127.0.0.1:1").authorities("no PEM"),
+            Gate::builder("http://127.0.0.1:1").ca_certificates("no PEM"),
             Gate::builder("https://a:1").identity("no PEM", "no PEM"),
             Gate::builder("https://a:1").token_file("/nowhere/token"),
             Gate::builder("https://a:1").wait(seconds(10)),
@@ -233,7 +233,7 @@ mod tests {
             Gate::builder("https://a:1").deadline(Duration::MAX),
         ];
         for (index, builder) in refused.into_iter().enumerate() {
-            assert!(builder.connect().await.is_err(), "the {index}th");
+            assert!(builder.connect().await.is_err(), "case {index}");
         }
         let good = [
             Gate::builder("http://localhost:1"),

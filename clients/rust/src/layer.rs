@@ -7,8 +7,9 @@
 //! |---|---|---|
 //! | 202 | `{"status":"pending_approval","approval_id","action","reason"}` | the approval is pending; the reason is the requester's |
 //! | 403 | `{"status":"denied","approval_id","action","reason"}` and `Retry-After` | an approver denied it; the reason is theirs |
+//! | 403 | `{"status":"refused","reason"}` | the authority refused the call; the reason is its `ErrorReason`, such as `STOPPED` |
 //! | 400 | `{"status":"invalid","reason"}` | the operation is invalid |
-//! | 503 | `{"status":"unavailable","reason"}` | the authority gave no valid answer; the log says why |
+//! | 503 | `{"status":"unavailable","reason"}` | the authority is unavailable, or its response is invalid; the log says why |
 //!
 //! **Authenticate and authorise before this layer.** It uses the approval before it passes the
 //! request on. If a later check refuses the user, the approval is used up and nothing was executed.
@@ -17,10 +18,10 @@
 //! handler, call [`Gate::require`] with its parameters as context, and answer held operations with
 //! [`response`].
 //!
-//! The layer adds a [`Clearance`] to the extensions of a permitted request. Take the operation from
-//! it, so that the handler executes what was approved, once, and never runs without the layer. The
-//! handler finishes even if the client disconnects. Its status becomes the reported result: 2xx and
-//! 303 mean succeeded, 4xx failed, anything else and a panic unknown.
+//! The layer adds a [`RequestPermit`] to the extensions of a permitted request. Take the operation
+//! from it, so that the handler executes what was approved, once, and never runs without the layer.
+//! The handler finishes even if the client disconnects. Its status becomes the reported result: 2xx
+//! and 303 mean succeeded, 4xx failed, anything else and a panic unknown.
 
 use std::{
     future, mem,
@@ -36,7 +37,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
 
-use super::{Approval, Fault, Gate, Held, Operation, Outcome, Permit, Report};
+use super::{Approval, Error, Gate, Held, Operation, OperationResult, Outcome, Permit};
 
 /// The operation of a request.
 #[derive(Clone, Debug)]
@@ -46,61 +47,61 @@ pub enum Gating {
     /// The authority is asked about this operation.
     Gated(Operation),
     /// The request needs an approval but is malformed. It is refused for this reason.
-    Unclear(String),
+    Invalid(String),
 }
 
 /// Proof that the authority permitted a request. Only this layer can create it. Clones share the
 /// operation.
 #[derive(Clone, Debug)]
-pub struct Clearance(Arc<Mutex<Option<Allowed>>>);
+pub struct RequestPermit(Arc<Mutex<Option<PermittedOperation>>>);
 
 /// An operation to execute now, once.
 #[derive(Debug)]
-pub struct Allowed {
+pub struct PermittedOperation {
     /// The approved operation.
     pub operation: Operation,
     /// The approval that was used. `None` if the policy requires none.
     pub approval: Option<Approval>,
 }
 
-impl Clearance {
+impl RequestPermit {
     /// Takes the operation. Later calls return `None` and must not execute it: some other layer has
     /// repeated the request.
-    pub fn take(&self) -> Option<Allowed> {
+    pub fn take(&self) -> Option<PermittedOperation> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
-/// Gates the operations that `name` returns.
+/// Gates the operations that `operation_for` returns.
 #[derive(Clone, Debug)]
 pub struct GateLayer<F> {
     gate: Gate,
-    name: F,
+    operation_for: F,
 }
 
 impl<F: Fn(&Parts) -> Gating> GateLayer<F> {
-    /// Creates a layer that asks the authority about the operations that `name` returns.
-    pub fn new(gate: Gate, name: F) -> Self {
-        Self { gate, name }
+    /// Creates a layer that asks the authority about the operations that `operation_for` returns.
+    pub fn new(gate: Gate, operation_for: F) -> Self {
+        Self { gate, operation_for }
     }
 }
 
 impl<S, F: Clone> Layer<S> for GateLayer<F> {
-    type Service = Gated<S, F>;
+    type Service = GateService<S, F>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Gated { inner, layer: self.clone() }
+        GateService { inner, layer: self.clone() }
     }
 }
 
 /// A service behind the layer.
 #[derive(Clone, Debug)]
-pub struct Gated<S, F> {
+pub struct GateService<S, F> {
     inner: S,
     layer: GateLayer<F>,
 }
 
-impl<S, F, ReqBody, ResBody> Service<Request<ReqBody>> for Gated<S, F>
+impl<S, F, ReqBody, ResBody> Service<Request<ReqBody>> for GateService<S, F>
 where
     S: Service<Request<ReqBody>, Response = Response<ResBody>> + Clone + Send + 'static,
     S::Future: Send + 'static,
@@ -122,11 +123,11 @@ where
         let next = self.inner.clone();
         let mut inner = mem::replace(&mut self.inner, next);
         let (mut parts, body) = request.into_parts();
-        let operation = match (self.layer.name)(&parts) {
+        let operation = match (self.layer.operation_for)(&parts) {
             Gating::Ungated => return Box::pin(inner.call(Request::from_parts(parts, body))),
             Gating::Gated(operation) => operation,
-            Gating::Unclear(why) => {
-                let held = Held::Unavailable(Fault::Invalid(why));
+            Gating::Invalid(why) => {
+                let held = Held::Error(Error::InvalidOperation(why));
                 return Box::pin(async move { Ok(response(&held)) });
             }
         };
@@ -139,13 +140,13 @@ where
                 Outcome::Held(held) => return Ok(response(&held)),
             };
             let operation = permit.operation().clone();
-            let allowed = Allowed { operation, approval: permit.approval().cloned() };
-            parts.extensions.insert(Clearance(Arc::new(Mutex::new(Some(allowed)))));
-            let mut guard = ReportGuard { permit: Some(permit), report: Report::Unknown };
+            let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };
+            parts.extensions.insert(RequestPermit(Arc::new(Mutex::new(Some(permitted)))));
+            let mut guard = ReportGuard { permit: Some(permit), result: OperationResult::Unknown };
             let result = inner.call(Request::from_parts(parts, body)).await;
-            guard.report = match &result {
-                Ok(result) => report_for(result.status()),
-                Err(_) => Report::Unknown,
+            guard.result = match &result {
+                Ok(result) => result_for(result.status()),
+                Err(_) => OperationResult::Unknown,
             };
             result
         };
@@ -166,29 +167,29 @@ where
 }
 
 /// The result of an operation, from its handler's response.
-fn report_for(status: StatusCode) -> Report {
+fn result_for(status: StatusCode) -> OperationResult {
     match status {
-        StatusCode::SEE_OTHER => Report::Succeeded,
-        status if status.is_success() => Report::Succeeded,
-        status if status.is_client_error() => Report::Failed,
-        _ => Report::Unknown,
+        StatusCode::SEE_OTHER => OperationResult::Succeeded,
+        status if status.is_success() => OperationResult::Succeeded,
+        status if status.is_client_error() => OperationResult::Failed,
+        _ => OperationResult::Unknown,
     }
 }
 
 /// Reports the result when dropped, so that a panic is reported too.
 struct ReportGuard {
     permit: Option<Permit>,
-    report: Report,
+    result: OperationResult,
 }
 
 impl Drop for ReportGuard {
     fn drop(&mut self) {
-        let (Some(permit), report) = (self.permit.take(), self.report) else { return };
+        let (Some(permit), result) = (self.permit.take(), self.result) else { return };
         // The response does not wait for the report.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
-                if let Err(fault) = permit.report(report).await {
-                    tracing::warn!(%fault, ?report, "cannot report the result of an operation");
+                if let Err(error) = permit.report(result).await {
+                    tracing::warn!(%error, ?result, "cannot report the result of an operation");
                 }
             });
         }
@@ -197,7 +198,7 @@ impl Drop for ReportGuard {
 
 /// The HTTP response for a held operation. Handlers that call a [`Gate`] themselves can use it too.
 pub fn response<Body: From<String>>(held: &Held) -> Response<Body> {
-    let about = |status: &str, approval: &Approval, reason: &str| {
+    let with_approval = |status: &str, approval: &Approval, reason: &str| {
         serde_json::json!({
             "status": status,
             "approval_id": approval.id,
@@ -209,15 +210,22 @@ pub fn response<Body: From<String>>(held: &Held) -> Response<Body> {
         |status: &str, reason: &str| serde_json::json!({"status": status, "reason": reason});
     let (code, body) = match held {
         Held::Pending(approval) => {
-            (StatusCode::ACCEPTED, about("pending_approval", approval, &approval.reason))
+            (StatusCode::ACCEPTED, with_approval("pending_approval", approval, &approval.reason))
         }
         Held::Denied(denied) => {
-            (StatusCode::FORBIDDEN, about("denied", &denied.approval, denied.reason()))
+            (StatusCode::FORBIDDEN, with_approval("denied", &denied.approval, denied.reason()))
         }
-        Held::Unavailable(Fault::Invalid(why)) => (StatusCode::BAD_REQUEST, plain("invalid", why)),
-        Held::Unavailable(fault) => {
-            tracing::warn!(%fault, reason = fault.reason(), "an operation is held");
-            let why = "the approval authority gave no valid answer";
+        Held::Error(Error::InvalidOperation(why)) => {
+            (StatusCode::BAD_REQUEST, plain("invalid", why))
+        }
+        // The message stays in the log, because it can contain a stop's reason.
+        Held::Error(error @ Error::Refused(_)) => {
+            tracing::warn!(%error, reason = error.reason(), "an operation is refused");
+            (StatusCode::FORBIDDEN, plain("refused", &error.reason()))
+        }
+        Held::Error(error @ (Error::Unavailable(_) | Error::InvalidResponse(_))) => {
+            tracing::warn!(%error, reason = error.reason(), "an operation is held");
+            let why = "the approval authority is unavailable";
             (StatusCode::SERVICE_UNAVAILABLE, plain("unavailable", why))
         }
     };

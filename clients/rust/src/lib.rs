@@ -1,11 +1,11 @@
 //! The client for backends. It permits an operation only if the authority says so.
 //!
 //! ```no_run
-//! use approval_client::{Gate, Held, Operation, Outcome, Report, User};
+//! use approval_client::{Gate, Held, Operation, Outcome, OperationResult, User};
 //!
 //! # async fn delete(_: &str) -> Result<(), ()> { Ok(()) }
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! // Once, at start. The authority need not be there yet.
+//! // Connect once, at startup. The authority need not be running yet.
 //! let gate = Gate::connect("https://approvals.example.com:50051", "/run/secrets/token").await?;
 //!
 //! let operation = Operation::new("w1", "delete_workspace", User::named("sam@example.com"))
@@ -14,10 +14,10 @@
 //! match gate.require(operation).await {
 //!     Outcome::Permitted(permit) => {
 //!         let deleted = delete("w1").await;
-//!         permit.report(if deleted.is_ok() { Report::Succeeded } else { Report::Unknown }).await?;
+//!         permit.report(if deleted.is_ok() { OperationResult::Succeeded } else { OperationResult::Unknown }).await?;
 //!     }
-//!     Outcome::Held(Held::Pending(approval)) => println!("{} waits for a person", approval.id),
-//!     Outcome::Held(held) => println!("not now: {held}"),
+//!     Outcome::Held(Held::Pending(approval)) => println!("{} is waiting for approval", approval.id),
+//!     Outcome::Held(held) => println!("held: {held}"),
 //! }
 //! # Ok(())
 //! # }
@@ -46,7 +46,7 @@ use tonic_types::StatusExt;
 use uuid::Uuid;
 
 pub use self::{
-    builder::{Builder, is_this_machine},
+    builder::{Builder, is_loopback},
     operation::{Operation, User, ValidOperation},
     servers::is_temporary,
     token::Token,
@@ -91,8 +91,8 @@ pub enum Held {
     Pending(Box<Approval>),
     /// An approver denied the request.
     Denied(Denied),
-    /// There is no valid response from the authority.
-    Unavailable(Fault),
+    /// The call failed. The variant tells a refusal, such as a stop, from an outage.
+    Error(Error),
 }
 
 /// The denial of a request.
@@ -104,27 +104,30 @@ pub struct Denied {
     pub retry_after: Duration,
 }
 
-/// Why there is no valid response.
+/// Why a call has no valid response. Decide by the variant and [`Error::reason`], never by the
+/// message.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub enum Error {
     /// The operation is invalid. The message lists every problem.
     #[error("invalid operation: {0}")]
-    Invalid(String),
-    /// The authority refused the call and would refuse it again.
+    InvalidOperation(String),
+    /// The authority refused the call, for example during an emergency stop. A retry fails in the
+    /// same way until someone removes the cause.
     #[error("the authority refused the call: {}", .0.message())]
     Refused(Status),
-    /// No server answered in time.
-    #[error("the authority cannot be reached: {}", .0.message())]
-    Unreachable(Status),
-    /// The answer contradicts the request or violates the API.
+    /// An outage: no server answered in time, or the server failed. Retry later. The call may have
+    /// taken effect, for example if the reason is `OUTCOME_UNKNOWN`.
+    #[error("the authority is unavailable: {}", .0.message())]
+    Unavailable(Status),
+    /// The response contradicts the request or violates the API.
     #[error("the authority's response is invalid: {0}")]
-    Untrue(String),
+    InvalidResponse(String),
 }
 
 /// An error in the gate's configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Misconfigured(String);
+pub struct ConfigError(String);
 
 /// Permission to execute one operation, once.
 #[derive(Debug)]
@@ -137,7 +140,7 @@ pub struct Permit {
 
 /// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Report {
+pub enum OperationResult {
     /// The operation was executed and took effect.
     Succeeded,
     /// The operation is known to have failed. The approval stays consumed.
@@ -151,7 +154,7 @@ impl Gate {
     pub async fn connect(
         endpoint: impl Into<String>,
         token_file: impl Into<std::path::PathBuf>,
-    ) -> Result<Self, Misconfigured> {
+    ) -> Result<Self, ConfigError> {
         Self::builder(endpoint).token_file(token_file).connect().await
     }
 
@@ -176,8 +179,8 @@ impl Gate {
     pub async fn request_approval(
         &self,
         operation: &Operation,
-    ) -> Result<RequestApprovalResponse, Fault> {
-        let validated = operation.ask()?;
+    ) -> Result<RequestApprovalResponse, Error> {
+        let validated = operation.validate()?;
         let RequireApprovalRequest {
             namespace,
             workspace_id,
@@ -201,14 +204,14 @@ impl Gate {
         let answer = answer.await.map_err(invalid)?;
         match &answer.approval {
             Some(approval) if !answer::matches_operation(approval, &validated) => {
-                Err(Fault::Untrue("its approval is for another operation".to_owned()))
+                Err(Error::InvalidResponse("its approval is for another operation".to_owned()))
             }
             _ => Ok(answer),
         }
     }
 
     /// Like [`Gate::require`], for use after a pause. It consumes only the approval that you waited
-    /// for, and never creates a new request. If the approval is closed, [`Fault::state`] returns
+    /// for, and never creates a new request. If the approval is closed, [`Error::state`] returns
     /// its state.
     pub async fn require_approval(&self, operation: Operation, approval_id: &str) -> Outcome {
         self.require_unless(operation, approval_id, || false).await
@@ -221,47 +224,49 @@ impl Gate {
         approval_id: &str,
         is_abandoned: impl Fn() -> bool,
     ) -> Outcome {
-        match self.ask(&operation, approval_id, is_abandoned).await {
-            Ok(Answer::Through(approval)) => {
+        match self.answer(&operation, approval_id, is_abandoned).await {
+            Ok(Answer::Permitted(approval)) => {
                 Outcome::Permitted(Permit { servers: self.0.clone(), operation, approval })
             }
             Ok(Answer::Pending(approval)) => Outcome::Held(Held::Pending(approval)),
             Ok(Answer::Denied(denied)) => Outcome::Held(Held::Denied(denied)),
-            Err(fault) => Outcome::Held(Held::Unavailable(fault)),
+            Err(error) => Outcome::Held(Held::Error(error)),
         }
     }
 
-    async fn ask(
+    async fn answer(
         &self,
         operation: &Operation,
         approval_id: &str,
         is_abandoned: impl Fn() -> bool,
-    ) -> Result<Answer, Fault> {
-        let mut validated = operation.ask()?;
+    ) -> Result<Answer, Error> {
+        let mut validated = operation.validate()?;
         approval_id.clone_into(&mut validated.message.approval_id);
-        let answer =
-            self.request_unless(&validated, &Uuid::new_v4().to_string(), is_abandoned).await;
-        answer::read(&validated, answer.map_err(invalid)?)
+        let answer = self
+            .require_with_key_unless(&validated, &Uuid::new_v4().to_string(), is_abandoned)
+            .await;
+        answer::validate(&validated, answer.map_err(invalid)?)
     }
 
-    /// The authority's response to a request, before any check.
+    /// Calls `RequireApproval`, and returns the response unchecked. Pass it to
+    /// [`answer::validate`].
     ///
     /// Generate `idempotency_key` yourself, once per attempt. A repeated key replays the approval,
     /// so it must never come from the gated party, as the id of a tool call does.
-    pub async fn request(
+    pub async fn require_with_key(
         &self,
         operation: &ValidOperation,
         idempotency_key: &str,
-    ) -> Result<RequireApprovalResponse, Fault> {
-        self.request_unless(operation, idempotency_key, || false).await
+    ) -> Result<RequireApprovalResponse, Error> {
+        self.require_with_key_unless(operation, idempotency_key, || false).await
     }
 
-    async fn request_unless(
+    async fn require_with_key_unless(
         &self,
         operation: &ValidOperation,
         idempotency_key: &str,
         is_abandoned: impl Fn() -> bool,
-    ) -> Result<RequireApprovalResponse, Fault> {
+    ) -> Result<RequireApprovalResponse, Error> {
         let message = |wait: Duration| RequireApprovalRequest {
             idempotency_key: idempotency_key.to_owned(),
             // At most a minute, so the conversion cannot fail.
@@ -286,7 +291,7 @@ impl Gate {
         &self,
         request: Request,
         call: impl Fn(ApprovalServiceClient<Channel>, tonic::Request<Request>) -> Responding,
-    ) -> Result<Response, Fault>
+    ) -> Result<Response, Error>
     where
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
@@ -302,7 +307,7 @@ impl Gate {
         wait: Duration,
         request: impl Fn(Duration) -> Request,
         call: impl Fn(Channel, tonic::Request<Request>) -> Responding,
-    ) -> Result<Response, Fault>
+    ) -> Result<Response, Error>
     where
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
@@ -320,7 +325,7 @@ impl Gate {
         deadline: Duration,
         request: impl Fn() -> Request,
         call: impl Fn(Channel, tonic::Request<Request>) -> Responding,
-    ) -> Result<Response, Fault>
+    ) -> Result<Response, Error>
     where
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
@@ -329,12 +334,12 @@ impl Gate {
 }
 
 /// The authority checks more rules than this crate, such as the fields that the policy requires.
-fn invalid(fault: Fault) -> Fault {
-    match fault {
-        Fault::Refused(status) if status.code() == Code::InvalidArgument => {
-            Fault::Invalid(status.message().to_owned())
+fn invalid(error: Error) -> Error {
+    match error {
+        Error::Refused(status) if status.code() == Code::InvalidArgument => {
+            Error::InvalidOperation(status.message().to_owned())
         }
-        fault => fault,
+        error => error,
     }
 }
 
@@ -351,12 +356,12 @@ impl Permit {
 
     /// Reports the operation's result. The operation has been executed, so an error here only needs
     /// to be logged.
-    pub async fn report(self, report: Report) -> Result<(), Fault> {
+    pub async fn report(self, result: OperationResult) -> Result<(), Error> {
         let Some(approval) = self.approval else { return Ok(()) };
-        let result = match report {
-            Report::Succeeded => proto::Result::Succeeded,
-            Report::Failed => proto::Result::Failed,
-            Report::Unknown => proto::Result::Unknown,
+        let result = match result {
+            OperationResult::Succeeded => proto::Result::Succeeded,
+            OperationResult::Failed => proto::Result::Failed,
+            OperationResult::Unknown => proto::Result::Unknown,
         };
         let message = |_| ReportResultRequest {
             namespace: approval.namespace.clone(),
@@ -375,8 +380,8 @@ impl Permit {
 impl Denied {
     /// The reason that the approver gave.
     pub fn reason(&self) -> &str {
-        let no = |verdict: &&proto::Verdict| verdict.decision() == Decision::Deny;
-        self.approval.verdicts.iter().find(no).map_or("", |verdict| &verdict.reason)
+        let is_denial = |verdict: &&proto::Verdict| verdict.decision() == Decision::Deny;
+        self.approval.verdicts.iter().find(is_denial).map_or("", |verdict| &verdict.reason)
     }
 }
 
@@ -385,17 +390,17 @@ impl fmt::Display for Held {
         match self {
             Self::Pending(approval) => write!(f, "approval {} is pending", approval.id),
             Self::Denied(denied) => write!(f, "approval {} was denied", denied.approval.id),
-            Self::Unavailable(fault) => write!(f, "{fault}"),
+            Self::Error(error) => write!(f, "{error}"),
         }
     }
 }
 
-impl Fault {
+impl Error {
     /// The authority's `ErrorReason`. Empty if the error has another source, such as a proxy.
     pub fn reason(&self) -> String {
         match self {
-            Self::Refused(status) | Self::Unreachable(status) => reason(status),
-            Self::Invalid(_) | Self::Untrue(_) => String::new(),
+            Self::Refused(status) | Self::Unavailable(status) => reason(status),
+            Self::InvalidOperation(_) | Self::InvalidResponse(_) => String::new(),
         }
     }
 
@@ -404,7 +409,7 @@ impl Fault {
     pub fn state(&self) -> Option<String> {
         match self {
             Self::Refused(status) => status.get_details_error_info()?.metadata.remove("state"),
-            Self::Invalid(_) | Self::Unreachable(_) | Self::Untrue(_) => None,
+            Self::InvalidOperation(_) | Self::Unavailable(_) | Self::InvalidResponse(_) => None,
         }
     }
 }

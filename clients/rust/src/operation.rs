@@ -7,7 +7,7 @@ use approval_api::{
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::Fault;
+use super::Error;
 use crate::proto::{RequireApprovalRequest, Struct, context};
 
 /// An operation that may need an approval. Its approval covers exactly these values, except the
@@ -41,7 +41,7 @@ impl User {
     }
 }
 
-/// An operation that [`Operation::ask`] has validated, ready for [`crate::Gate::request`].
+/// An operation that [`Operation::validate`] has accepted, for [`crate::Gate::require_with_key`].
 #[derive(Clone, Debug)]
 pub struct ValidOperation {
     /// The request, without an idempotency key and a wait.
@@ -73,7 +73,7 @@ impl Operation {
     /// object.
     pub fn context(mut self, parameters: impl Serialize) -> Self {
         self.context = match serde_json::to_value(parameters) {
-            Ok(Value::Object(members)) => Context::new(members),
+            Ok(Value::Object(fields)) => Context::new(fields),
             Ok(_) => Err("is not a JSON object".to_owned()),
             Err(error) => Err(format!("cannot be serialized as JSON: {error}")),
         };
@@ -103,12 +103,12 @@ impl Operation {
     }
 
     /// The parameters in RFC 8785 form, as they are hashed and shown. Empty if they are invalid.
-    pub fn parameters(&self) -> &str {
+    pub fn canonical_context(&self) -> &str {
         self.context.as_ref().map_or("", Context::as_str)
     }
 
     /// Builds the request for this operation, or fails with all its validation errors.
-    pub fn ask(&self) -> Result<ValidOperation, Fault> {
+    pub fn validate(&self) -> Result<ValidOperation, Error> {
         let namespace = self
             .namespace
             .as_deref()
@@ -134,9 +134,10 @@ impl Operation {
         let (Ok(namespace), Ok(workspace), Ok(action), Ok(context), Ok(on_behalf_of), Ok(_)) =
             (namespace, workspace, action, &self.context, on_behalf_of, reason)
         else {
-            return Err(Fault::Invalid(errors.join("; ")));
+            return Err(Error::InvalidOperation(errors.join("; ")));
         };
-        let parameters = context::object(context).map_err(|e| Fault::Invalid(e.to_string()))?;
+        let parameters =
+            context::object(context).map_err(|e| Error::InvalidOperation(e.to_string()))?;
         let message = RequireApprovalRequest {
             namespace: namespace.to_string(),
             workspace_id: workspace.to_string(),
@@ -163,25 +164,25 @@ mod tests {
             .namespace("Acme!")
             .context(json!(["no object"]))
             .reason("x".repeat(2_001));
-        let error = wrong.ask().expect_err("wrong").to_string();
+        let error = wrong.validate().expect_err("wrong").to_string();
         for field in ["namespace", "workspace_id", "action", "context", "on_behalf_of", "reason"] {
             assert!(error.contains(&format!("{field} ")), "{field}: {error}");
         }
         let operation = || Operation::new("w", "a", User::nobody());
         let large = operation().context(json!({"n": 9_007_199_254_740_993_u64}));
-        assert!(large.ask().expect_err("too large").to_string().contains("as a string"));
+        assert!(large.validate().expect_err("too large").to_string().contains("as a string"));
     }
 
     #[test]
-    fn a_context_is_the_same_in_json_and_in_protobuf() {
+    fn context_is_the_same_in_json_and_protobuf() {
         let parameters = json!({"b": [1, 2.5, null, {"c": "é"}], "a": true});
         let operation = || Operation::new("w", "a", User::nobody());
-        let one = operation().context(parameters).ask().expect("good");
+        let one = operation().context(parameters).validate().expect("good");
         let again = operation().context_struct(one.message.context.clone().expect("set"));
-        let again = again.ask().expect("good");
+        let again = again.validate().expect("good");
         assert_eq!((again.hash, &again.message), (one.hash, &one.message));
-        let other = operation().context(json!({})).ask().expect("good");
+        let other = operation().context(json!({})).validate().expect("good");
         assert_ne!(other.hash, one.hash);
-        assert_eq!(other.hash, operation().ask().expect("good").hash);
+        assert_eq!(other.hash, operation().validate().expect("good").hash);
     }
 }

@@ -1,7 +1,7 @@
 //! Calls to the authority, with retries, within one deadline.
 
 use std::{
-    error::Error,
+    error::Error as _,
     fmt,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
@@ -16,7 +16,7 @@ use tonic::{
 use tonic_types::StatusExt;
 
 use super::{
-    Fault,
+    Error, reason,
     token::{Credential, Token},
 };
 use crate::proto::{NAMESPACE_KEY, Namespaced, approval_service_client::ApprovalServiceClient};
@@ -56,7 +56,7 @@ impl Servers {
         wait: Duration,
         message: impl Fn(Duration) -> Req,
         call: impl Fn(ApprovalServiceClient<Channel>, Request<Req>) -> Fut,
-    ) -> Result<Resp, Fault>
+    ) -> Result<Resp, Error>
     where
         Req: Namespaced,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
@@ -72,7 +72,7 @@ impl Servers {
         deadline: Duration,
         message: impl Fn(Duration) -> Req,
         call: impl Fn(Channel, Request<Req>) -> Fut,
-    ) -> Result<Resp, Fault>
+    ) -> Result<Resp, Error>
     where
         Req: Namespaced,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
@@ -82,6 +82,7 @@ impl Servers {
         let mut server = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::default();
         let mut tried = 0;
+        let mut unknown_outcome = None;
         loop {
             let now = Instant::now();
             let (wait, left) =
@@ -105,8 +106,12 @@ impl Servers {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
-            if !is_temporary(&status) {
-                return Err(Fault::Refused(status));
+            // A later "nothing was changed" is true only of its own attempt.
+            if reason(&status) == "OUTCOME_UNKNOWN" {
+                unknown_outcome = Some(status.clone());
+            }
+            if is_refusal(&status) {
+                return Err(Error::Refused(status));
             }
             tried += 1;
             server = (server + 1) % self.channels.len();
@@ -115,8 +120,8 @@ impl Servers {
                 // Another server may be able to answer.
                 _ => Duration::ZERO,
             };
-            if Instant::now() + delay >= end {
-                return Err(Fault::Unreachable(status));
+            if !is_temporary(&status) || Instant::now() + delay >= end {
+                return Err(Error::Unavailable(unknown_outcome.unwrap_or(status)));
             }
             sleep(delay).await;
         }
@@ -128,7 +133,7 @@ impl Servers {
         deadline: Duration,
         message: impl Fn() -> Req,
         call: impl Fn(Channel, Request<Req>) -> Fut,
-    ) -> Result<Resp, Fault>
+    ) -> Result<Resp, Error>
     where
         Req: Namespaced,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
@@ -145,12 +150,12 @@ impl Servers {
         };
         let status = match timeout(deadline, self.attempt(credential, send)).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
-            Ok(Err(status)) if !is_temporary(&status) => return Err(Fault::Refused(status)),
+            Ok(Err(status)) if is_refusal(&status) => return Err(Error::Refused(status)),
             Ok(Err(status)) => status,
             Err(_) => Status::deadline_exceeded("no answer in time"),
         };
         self.preferred.store((server + 1) % self.channels.len(), Ordering::Relaxed);
-        Err(Fault::Unreachable(status))
+        Err(Error::Unavailable(status))
     }
 
     /// One attempt, and a second one if the token was replaced meanwhile.
@@ -217,6 +222,12 @@ pub fn is_temporary(status: &Status) -> bool {
         // An error with a source comes from the connection, not from a server.
         _ => status.source().is_some(),
     }
+}
+
+/// Whether the server rejected the call. A server failure is an outage, although not retried.
+fn is_refusal(status: &Status) -> bool {
+    !is_temporary(status)
+        && !matches!(status.code(), Code::Internal | Code::Unknown | Code::DataLoss)
 }
 
 /// The retry delay that the server asks for, at most a minute.

@@ -48,7 +48,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a subscription ended. Subscriptions recover from all other errors.
 #[derive(Debug, thiserror::Error)]
-pub enum Ended {
+pub enum SubscriptionError {
     /// The cursor belongs to another namespace.
     #[error("the cursor does not belong to this namespace")]
     CursorInvalid,
@@ -61,7 +61,7 @@ pub enum Ended {
     HistoryChanged,
     /// The authority refuses this request permanently.
     #[error("cannot subscribe: {}", .0.message())]
-    Invalid(Status),
+    InvalidRequest(Status),
 }
 
 /// A subscription to the events of approvals.
@@ -80,7 +80,7 @@ pub struct Subscription {
     not_before: Option<Instant>,
     /// Attempts so far. Each uses the next server.
     attempts: usize,
-    beginnings: usize,
+    snapshot_count: usize,
 }
 
 enum StreamState {
@@ -112,7 +112,7 @@ impl Gate {
             backoff: Backoff::default(),
             not_before: None,
             attempts: 0,
-            beginnings: 0,
+            snapshot_count: 0,
         }
     }
 }
@@ -122,10 +122,11 @@ impl Subscription {
     /// start there next time.
     ///
     /// The cursor of a pending approval is empty; do not store it. If the stream breaks before all
-    /// pending approvals have arrived, they are sent again: see [`beginnings`](Self::beginnings).
+    /// pending approvals have arrived, they are sent again: see
+    /// [`Self::snapshot_count`].
     /// Bookmarks are returned too: in a quiet namespace their cursors keep the stored one from
     /// expiring. You can drop this future without missing a message.
-    pub async fn next(&mut self) -> Result<(Message, String), Ended> {
+    pub async fn next(&mut self) -> Result<(Message, String), SubscriptionError> {
         loop {
             match self.next_or_interruption().await? {
                 Ok(message) => return Ok(message),
@@ -134,17 +135,17 @@ impl Subscription {
         }
     }
 
-    /// How many times the list of pending approvals has started. When it increases, discard the
-    /// approvals received before that message. The next bookmark marks the end of the list.
-    pub fn beginnings(&self) -> usize {
-        self.beginnings
+    /// How many snapshots of the pending approvals have started. When it increases, discard the
+    /// approvals received before that message. The next bookmark marks the end of the snapshot.
+    pub fn snapshot_count(&self) -> usize {
+        self.snapshot_count
     }
 
     /// Returns the next message, or the error that the subscription will recover from, to show it
     /// to a person.
     pub async fn next_or_interruption(
         &mut self,
-    ) -> Result<Result<(Message, String), Status>, Ended> {
+    ) -> Result<Result<(Message, String), Status>, SubscriptionError> {
         loop {
             let failure = match self.receive().await {
                 Ok(WatchApprovalsResponse { message: Some(message), cursor }) => {
@@ -160,8 +161,8 @@ impl Subscription {
                 Err(status) => status,
             };
             self.stream = StreamState::Closed;
-            if let Some(ended) = terminal_error(&failure) {
-                return Err(ended);
+            if let Some(error) = terminal_error(&failure) {
+                return Err(error);
             }
             self.not_before =
                 Some(Instant::now() + self.backoff.next().max(server_retry_delay(&failure)));
@@ -180,7 +181,7 @@ impl Subscription {
                 StreamState::Closed => {
                     let (servers, request) = (self.servers.clone(), self.request.clone());
                     if request.start() == Start::Pending {
-                        self.beginnings += 1;
+                        self.snapshot_count += 1;
                     }
                     self.stream =
                         StreamState::Opening(Box::pin(open(servers, self.attempts, request)));
@@ -221,12 +222,14 @@ fn idle_timeout_error() -> Status {
 
 /// Whether an error ends the subscription. A missing credential or role does not: people renew them
 /// while subscribers run.
-fn terminal_error(status: &Status) -> Option<Ended> {
+fn terminal_error(status: &Status) -> Option<SubscriptionError> {
     match (status.code(), reason(status).as_str()) {
-        (Code::InvalidArgument, "CURSOR_INVALID") => Some(Ended::CursorInvalid),
-        (Code::OutOfRange, "CURSOR_EXPIRED") => Some(Ended::CursorExpired),
-        (Code::FailedPrecondition, "HISTORY_CHANGED") => Some(Ended::HistoryChanged),
-        (Code::InvalidArgument | Code::Unimplemented, _) => Some(Ended::Invalid(status.clone())),
+        (Code::InvalidArgument, "CURSOR_INVALID") => Some(SubscriptionError::CursorInvalid),
+        (Code::OutOfRange, "CURSOR_EXPIRED") => Some(SubscriptionError::CursorExpired),
+        (Code::FailedPrecondition, "HISTORY_CHANGED") => Some(SubscriptionError::HistoryChanged),
+        (Code::InvalidArgument | Code::Unimplemented, _) => {
+            Some(SubscriptionError::InvalidRequest(status.clone()))
+        }
         _ => None,
     }
 }

@@ -15,6 +15,9 @@ pub(super) type Credential = MetadataValue<Ascii>;
 /// How long [`Token::recent`] relies on the last read of the file.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
+/// The authority's limit for all headers of a call. It rejects longer ones without a reason.
+const MAX_TOKEN_BYTES: usize = 16 * 1024;
+
 /// A token, and the file that it is renewed from.
 pub struct Token {
     file: Option<PathBuf>,
@@ -29,9 +32,9 @@ impl Token {
         Ok(Self { file: Some(path), last })
     }
 
-    /// A token without a file.
-    pub fn fixed(text: &str) -> Option<Self> {
-        Some(Self { file: None, last: Mutex::new((credential(text)?, Instant::now())) })
+    /// A token without a file. The error says why `text` is not a token.
+    pub fn fixed(text: &str) -> Result<Self, &'static str> {
+        Ok(Self { file: None, last: Mutex::new((credential(text)?, Instant::now())) })
     }
 
     /// The file's current token. If the file cannot be read, for example while it is being
@@ -44,8 +47,8 @@ impl Token {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match read {
             Some(Ok(token)) => last.0 = token,
-            Some(Err(fault)) => {
-                tracing::warn!(%fault, "cannot read the token file; using the last token")
+            Some(Err(error)) => {
+                tracing::warn!(%error, "cannot read the token file; using the last token")
             }
             None => {}
         }
@@ -82,17 +85,21 @@ impl fmt::Debug for Token {
 async fn read(path: &PathBuf) -> Result<Credential, String> {
     let text = tokio::fs::read_to_string(path).await;
     let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
-    credential(&text).ok_or_else(|| format!("{} does not contain a token", path.display()))
+    credential(&text).map_err(|problem| format!("{} {problem}", path.display()))
 }
 
-fn credential(text: &str) -> Option<Credential> {
+fn credential(text: &str) -> Result<Credential, &'static str> {
+    const INVALID: &str = "does not contain a token";
     let token = text.trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return None;
+        return Err(INVALID);
     }
-    let mut credential = format!("Bearer {token}").parse::<Credential>().ok()?;
+    if token.len() > MAX_TOKEN_BYTES {
+        return Err("contains a token that is too long: a call's headers are limited to 16 KiB");
+    }
+    let mut credential = format!("Bearer {token}").parse::<Credential>().map_err(|_| INVALID)?;
     credential.set_sensitive(true);
-    Some(credential)
+    Ok(credential)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 import { type ModelMessage, type Tool, type ToolModelMessage, type ToolApprovalStatus, type ToolExecutionOptions, type ToolSet } from "ai";
 import { type Gate } from "./gate.js";
 import { ApprovalState } from "./gen/approvals/v1/approvals_pb.js";
-import { Held, told } from "./held.js";
+import { Held, messageForModel } from "./held.js";
 import { type Operation } from "./operation.js";
 
 /**
@@ -23,27 +23,27 @@ type Call = Pick<ToolExecutionOptions<any>, "toolCallId" | "messages">;
  * `generateText({ model, messages, ...gated(gate, tools, operations) })`.
  *
  * If a call waits for approvers, the result has a `tool-approval-request`, whose `reason` is the
- * approval's id. Once all approvals of the message are decided, resume with their `answers`, in
+ * approval's id. Once all approvals of the message are decided, resume with `resumeMessage`, in
  * this or another process. That approves nothing by itself: the tool asks the authority again
  * before it executes.
  */
 export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operations: Operations) {
   const toolApproval: Record<string, (input: unknown, call: Call) => Promise<ToolApprovalStatus>> = {};
   const gatedTools: Record<string, Tool> = { ...tools };
-  for (const [name, named] of Object.entries(operations)) {
+  for (const [name, buildOperation] of Object.entries(operations)) {
     const tool: Tool | undefined = tools[name];
     const execute = tool?.execute;
     if (!execute) throw new TypeError(`${name} is not a tool that this app executes`);
     const operation = (input: unknown): Operation => {
-      const call = named(input);
+      const call = buildOperation(input);
       return { ...call, context: call.context ?? (input as object) };
     };
 
     toolApproval[name] = async (input, { toolCallId, messages }) => {
       // The SDK asks again when the app resumes. Approval was already requested.
-      if (requested(messages, toolCallId)) return "user-approval";
+      if (resumedApprovalId(messages, toolCallId)) return "user-approval";
       try {
-        const { approval } = await gate.request(operation(input));
+        const { approval } = await gate.requestApproval(operation(input));
         if (approval?.state !== ApprovalState.PENDING) return undefined;
         return { type: "user-approval", reason: approval.id };
       } catch (error) {
@@ -56,9 +56,9 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
       ...tool,
       execute: async (input: unknown, options: ToolExecutionOptions<any>) => {
         const permit = await gate
-          .require(operation(input), requested(options.messages, options.toolCallId))
+          .require(operation(input), resumedApprovalId(options.messages, options.toolCallId))
           .catch((error: unknown) => {
-            throw error instanceof Held ? new Error(told(error), { cause: error }) : error;
+            throw error instanceof Held ? new Error(messageForModel(error), { cause: error }) : error;
           });
         return permit.run(async () => last(await execute(input as never, options)));
       },
@@ -72,7 +72,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
  * `{ role: "tool", content }`. Undefined while any of them is still pending, because the SDK needs
  * all answers at once. Also undefined if the run has ended.
  */
-export async function answers(
+export async function resumeMessage(
   gate: Gate,
   messages: readonly ModelMessage[],
   namespace = "default",
@@ -90,7 +90,7 @@ export async function answers(
 }
 
 /** The approval that a tool call was paused for, if the app is now resuming it. Otherwise empty. */
-function requested(messages: readonly ModelMessage[], toolCallId: string): string {
+function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string): string {
   const parts = messages.flatMap(({ role, content }) => (role === "assistant" && typeof content !== "string" ? content : []));
   // Some models reuse tool call ids, so an earlier call can have an approval too. The SDK resumes
   // the calls that the last message answers.

@@ -3,8 +3,8 @@
 
 import { createHash } from "node:crypto";
 
-const LONGEST = 64 * 1024;
-const DEEPEST = 32;
+const MAX_BYTES = 64 * 1024;
+const MAX_DEPTH = 32;
 
 /**
  * The canonical JSON of a context. Throws if JSON would change it, or if it is too long or too
@@ -13,7 +13,7 @@ const DEEPEST = 32;
 export function canonical(context: object): string {
   if (!isPlain(context)) throw new TypeError("must be a plain object");
   const text = write(context, 1);
-  if (Buffer.byteLength(text) > LONGEST) throw new TypeError("is larger than 64 KiB in canonical form");
+  if (Buffer.byteLength(text) > MAX_BYTES) throw new TypeError("is larger than 64 KiB in canonical form");
   return text;
 }
 
@@ -25,14 +25,14 @@ export function requestHash(workspaceId: string, action: string, context: object
 function write(value: unknown, level: number): string {
   if (value === null || typeof value === "boolean") return String(value);
   if (typeof value === "number") return writeNumber(value);
-  if (typeof value === "string") return writeText(value);
+  if (typeof value === "string") return writeString(value);
   const isList = Array.isArray(value);
   if (!isList && !isPlain(value)) throw new TypeError(`contains ${kind(value)}, which is not JSON`);
-  if (level > DEEPEST) throw new TypeError(`is more than ${DEEPEST} levels deep`);
+  if (level > MAX_DEPTH) throw new TypeError(`is more than ${MAX_DEPTH} levels deep`);
   // Array.from also visits the holes of a list.
   if (isList) return `[${Array.from(value, (item) => write(item, level + 1)).join()}]`;
   const names = Object.keys(value).sort();
-  return `{${names.map((name) => `${writeText(name)}:${write(value[name], level + 1)}`).join()}}`;
+  return `{${names.map((name) => `${writeString(name)}:${write(value[name], level + 1)}`).join()}}`;
 }
 
 function isPlain(value: unknown): value is Record<string, unknown> {
@@ -45,7 +45,7 @@ function kind(value: unknown): string {
   return typeof value === "object" ? `a ${value?.constructor.name}` : `a value of type ${typeof value}`;
 }
 
-function writeText(text: string): string {
+function writeString(text: string): string {
   if (!text.isWellFormed()) throw new TypeError("contains an unpaired surrogate");
   return JSON.stringify(text);
 }

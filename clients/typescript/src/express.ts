@@ -2,7 +2,7 @@
 
 import { type NextFunction, type Request, type RequestHandler, type Response } from "express";
 import { type Gate, Permit } from "./gate.js";
-import { authorize, responseTo } from "./http.js";
+import { authorize, responseFor } from "./http.js";
 import { type Operation } from "./operation.js";
 
 export { permitOf } from "./http.js";
@@ -20,7 +20,7 @@ export function gated(gate: Gate, operation: (request: Request) => Operation | P
       .then((outcome) => {
         if (outcome instanceof Permit) return next();
         if (!outcome) return;
-        const { status, headers, body } = responseTo(outcome);
+        const { status, headers, body } = responseFor(outcome);
         response.status(status).set(headers).json(body);
       })
       .catch(next);

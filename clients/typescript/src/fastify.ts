@@ -7,7 +7,7 @@ import {
   type preHandlerHookHandler,
 } from "fastify";
 import { type Gate, Permit } from "./gate.js";
-import { authorize, responseTo } from "./http.js";
+import { authorize, responseFor } from "./http.js";
 import { type Operation } from "./operation.js";
 
 export { permitOf } from "./http.js";
@@ -29,7 +29,7 @@ export function gated(
     authorize(gate, request, reply.raw, () => operation(request)).then((outcome) => {
       if (outcome instanceof Permit) return done();
       if (!outcome) return;
-      const { status, headers, body } = responseTo(outcome);
+      const { status, headers, body } = responseFor(outcome);
       reply.code(status).headers(headers).send(body);
     }, done);
   };

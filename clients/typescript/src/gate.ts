@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { type MessageInitShape } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client } from "@connectrpc/connect";
-import { checkOperation, read } from "./answer.js";
+import { checkOperation, validateResponse } from "./answer.js";
 import {
   type Approval,
   type ApprovalService,
@@ -12,8 +12,8 @@ import {
   Result,
   type WatchApprovalsRequestSchema,
 } from "./gen/approvals/v1/approvals_pb.js";
-import { ask, type Operation } from "./operation.js";
-import { Servers, type Settings } from "./servers.js";
+import { type Operation, requestFor } from "./operation.js";
+import { Servers, type GateOptions } from "./servers.js";
 import { Subscription } from "./subscription.js";
 
 const RESULTS = { succeeded: Result.SUCCEEDED, failed: Result.FAILED, unknown: Result.UNKNOWN };
@@ -77,8 +77,8 @@ export class Gate {
    *
    * The token file is read for each call: to renew the token, replace the file.
    */
-  constructor(urls: string | readonly string[], tokenFile?: string, settings: Settings = {}) {
-    this.#servers = new Servers(urls, tokenFile, settings);
+  constructor(urls: string | readonly string[], tokenFile?: string, options: GateOptions = {}) {
+    this.#servers = new Servers(urls, tokenFile, options);
   }
 
   /**
@@ -89,35 +89,35 @@ export class Gate {
    * the same key.
    *
    * After a pause, pass the approval that you waited for as `approvalId`. The call then consumes
-   * only that approval, and never creates a new request. If it is closed, `Unavailable` carries its
-   * state.
+   * only that approval, and never creates a new request. If it is closed, the error is `Closed`,
+   * with its state.
    *
    * If `signal` aborts the call, the approval may be consumed even though nothing was executed.
    */
   async require(operation: Operation, approvalId = "", signal?: AbortSignal): Promise<Permit> {
-    const { request, hash } = ask(operation);
+    const { request, hash } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: randomUUID() });
-    const answer = await this.#servers.call(
+    const response = await this.#servers.call(
       this.#servers.wait,
       (approvals, options, wait) => approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
-    return new Permit(this, operation, read({ request, hash }, answer));
+    return new Permit(this, operation, validateResponse({ request, hash }, response));
   }
 
   /**
-   * Requests approval for an operation that you want to execute later. Throws `Unavailable`.
+   * Requests approval for an operation that you want to execute later. Throws `Held`.
    *
    * This alone never permits the operation: call `require` with the approval's id first. The
    * response has no approval if none is needed.
    */
-  async request(operation: Operation): Promise<RequestApprovalResponse> {
-    const asked = ask(operation);
-    const { namespace, workspaceId, action, reason, context, onBehalfOf } = asked.request;
+  async requestApproval(operation: Operation): Promise<RequestApprovalResponse> {
+    const validated = requestFor(operation);
+    const { namespace, workspaceId, action, reason, context, onBehalfOf } = validated.request;
     const request = { namespace, workspaceId, action, reason, onBehalfOf, ...(context ? { context } : {}) };
-    const answer = await this.call((approvals, options) => approvals.requestApproval(request, options));
-    if (answer.approval) checkOperation(asked, answer.approval);
-    return answer;
+    const response = await this.call((approvals, options) => approvals.requestApproval(request, options));
+    if (response.approval) checkOperation(validated, response.approval);
+    return response;
   }
 
   /**
@@ -126,9 +126,9 @@ export class Gate {
    *
    * It retries temporary errors. An attempt that got no response may still have succeeded.
    */
-  call<Answer>(
-    call: (approvals: Client<typeof ApprovalService>, options: CallOptions) => Promise<Answer>,
-  ): Promise<Answer> {
+  call<Response>(
+    call: (approvals: Client<typeof ApprovalService>, options: CallOptions) => Promise<Response>,
+  ): Promise<Response> {
     return this.#servers.call(0, call);
   }
 

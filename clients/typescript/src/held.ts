@@ -48,41 +48,65 @@ export class Denied extends Held {
   }
 }
 
-/**
- * Why there is no valid response: the operation is invalid, the authority refused the call, no
- * server answered in time, or the response contradicts the request or violates the API.
- */
-export type Fault = "invalid" | "refused" | "unreachable" | "untrue";
-
-/** There is no valid response from the authority. */
-export class Unavailable extends Held {
-  override readonly name: string = "Unavailable";
-
+abstract class CallError extends Held {
   constructor(
-    readonly fault: Fault,
     message: string,
-    /** The authority's `ErrorReason`. Empty if the error has another source, such as a proxy. */
+    /**
+     * The authority's `ErrorReason`, such as "STOPPED". Empty if the error has another source, such
+     * as a proxy. Decide by the class and this reason, never by the message.
+     */
     readonly reason = "",
     options?: ErrorOptions,
-    /** The state of the approval, such as "CONSUMED", if that caused the error. */
-    readonly state = "",
   ) {
     super(message, options);
   }
 }
 
-/**
- * The approval that the call named is closed: it was consumed, unless `state` says otherwise. Do
- * not retry the call.
- */
-export class Closed extends Unavailable {
-  override readonly name = "Closed";
+/** The operation or request is invalid. */
+export class InvalidOperation extends CallError {
+  override readonly name = "InvalidOperation";
 }
 
-/** The text that a model reads instead of a tool's result. */
-export function told(held: Held): string {
+/**
+ * The authority refused the call, for example during an emergency stop. A retry fails in the same
+ * way until someone removes the cause.
+ */
+export class Refused extends CallError {
+  override readonly name: string = "Refused";
+}
+
+/** The approval that the call named is used or closed. Do not retry the call. */
+export class Closed extends Refused {
+  override readonly name = "Closed";
+
+  constructor(
+    message: string,
+    reason: string,
+    /** The state of the approval, such as "CONSUMED". */
+    readonly state: string,
+    options?: ErrorOptions,
+  ) {
+    super(message, reason, options);
+  }
+}
+
+/**
+ * An outage: no server answered in time, or the server failed. Retry later. The call may have taken
+ * effect, for example if the reason is "OUTCOME_UNKNOWN".
+ */
+export class Unavailable extends CallError {
+  override readonly name = "Unavailable";
+}
+
+/** The response contradicts the request or violates the API. */
+export class InvalidResponse extends CallError {
+  override readonly name = "InvalidResponse";
+}
+
+/** The message that a model reads instead of a tool's result. */
+export function messageForModel(held: Held): string {
   const state = held instanceof Closed ? held.state : "";
-  if (state === "CONSUMED") {
+  if (state === "CONSUMED" || (held instanceof Refused && held.reason === "STOPPED_AFTER_USE")) {
     return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect.";
   }
   if (state === "EXPIRED") {

@@ -3,12 +3,12 @@
 
 import { type ServerResponse } from "node:http";
 import { type Gate, type Permit } from "./gate.js";
-import { Denied, Held, Pending, Unavailable } from "./held.js";
+import { Denied, Held, InvalidOperation, Pending, Refused } from "./held.js";
 import { type Operation } from "./operation.js";
 
 const permits = new WeakMap<object, Permit>();
 
-/** The permit of a request that a gate has let through. Throws if no gate did. */
+/** The permit of a request that a gate has permitted. Throws if no gate did. */
 export function permitOf(request: object): Permit {
   const permit = permits.get(request);
   if (!permit) throw new Error("no gate is in front of this handler");
@@ -56,18 +56,18 @@ function attachPermit(request: object, response: ServerResponse, permit: Permit)
   // the handler keeps running.
   response.end = function (this: ServerResponse, ...content: unknown[]) {
     response.end = end;
-    void permit.tryReport(became(response.statusCode));
+    void permit.tryReport(resultFor(response.statusCode));
     return Reflect.apply(end, this, content);
   } as typeof end;
 }
 
-function became(status: number): "succeeded" | "failed" | "unknown" {
+function resultFor(status: number): "succeeded" | "failed" | "unknown" {
   if ((status >= 200 && status < 300) || status === 303) return "succeeded";
   return status >= 400 && status < 500 ? "failed" : "unknown";
 }
 
 /** The response to a request whose operation is held. */
-export function responseTo(held: Held): { status: number; headers: Record<string, string>; body: object } {
+export function responseFor(held: Held): { status: number; headers: Record<string, string>; body: object } {
   if (held instanceof Pending) {
     const { id, action, reason } = held.approval;
     return { status: 202, headers: {}, body: { status: "pending_approval", approval_id: id, action, reason } };
@@ -78,9 +78,12 @@ export function responseTo(held: Held): { status: number; headers: Record<string
     const headers = { "retry-after": String(Math.ceil(held.retryAfter)) };
     return { status: 403, headers, body: { status: "denied", approval_id: id, action, reason: held.reason } };
   }
-  if (held instanceof Unavailable && held.fault === "invalid") {
+  if (held instanceof InvalidOperation) {
     return { status: 400, headers: {}, body: { status: "invalid", reason: held.message } };
   }
-  const reason = "the approval authority gave no valid answer";
+  process.emitWarning(`an operation is held: ${held.message}`);
+  // The message stays in the log, because it can contain a stop's reason.
+  if (held instanceof Refused) return { status: 403, headers: {}, body: { status: "refused", reason: held.reason } };
+  const reason = "the approval authority is unavailable";
   return { status: 503, headers: {}, body: { status: "unavailable", reason } };
 }

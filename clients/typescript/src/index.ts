@@ -3,7 +3,7 @@
 export { canonical, requestHash } from "./context.js";
 export * from "./gen/approvals/v1/approvals_pb.js";
 export { Gate, Permit } from "./gate.js";
-export { Closed, Denied, type Fault, Held, Pending, told, Unavailable } from "./held.js";
+export { Closed, Denied, Held, InvalidOperation, InvalidResponse, messageForModel, Pending, Refused, Unavailable } from "./held.js";
 export { NOBODY, type Operation } from "./operation.js";
-export { type Settings } from "./servers.js";
-export { Ended, type Received, Subscription } from "./subscription.js";
+export { type GateOptions } from "./servers.js";
+export { Subscription, SubscriptionError, type SubscriptionItem } from "./subscription.js";

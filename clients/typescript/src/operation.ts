@@ -3,7 +3,7 @@
 import { create } from "@bufbuild/protobuf";
 import { canonical, requestHash } from "./context.js";
 import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./gen/approvals/v1/approvals_pb.js";
-import { Unavailable } from "./held.js";
+import { InvalidOperation } from "./held.js";
 
 /** In place of a user: the backend acts for itself. */
 export const NOBODY = Symbol("nobody");
@@ -29,16 +29,16 @@ export interface Operation {
 }
 
 /** A request without an idempotency key, and its hash. */
-export interface Asked {
+export interface ValidOperation {
   readonly request: RequireApprovalRequest;
   readonly hash: string;
 }
 
-/** The request for an operation. Throws `Unavailable` if it is invalid. */
-export function ask(operation: Operation): Asked {
+/** The request for an operation. Throws `InvalidOperation` if it is invalid. */
+export function requestFor(operation: Operation): ValidOperation {
   const { workspaceId, action, onBehalfOf, context = {}, reason = "", namespace = "default" } = operation;
   if (onBehalfOf !== NOBODY && (typeof onBehalfOf !== "string" || onBehalfOf === "")) {
-    throw new Unavailable("invalid", "onBehalfOf is empty: set it to the user, or to NOBODY");
+    throw new InvalidOperation("onBehalfOf is empty: set it to the user, or to NOBODY");
   }
   try {
     // Copy what was checked, because the caller's object may change or have computed properties.
@@ -53,6 +53,6 @@ export function ask(operation: Operation): Asked {
     });
     return { request, hash: requestHash(workspaceId, action, checked) };
   } catch (cause) {
-    throw new Unavailable("invalid", `context ${(cause as Error).message}`, "", { cause });
+    throw new InvalidOperation(`context ${(cause as Error).message}`, "", { cause });
   }
 }

@@ -2,24 +2,25 @@
 
 import { readFileSync } from "node:fs";
 import { connect as connectPlain, isIP, isIPv4, type Socket } from "node:net";
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectSecure, type ConnectionOptions } from "node:tls";
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { ApprovalService } from "./gen/approvals/v1/approvals_pb.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
-import { Closed, Unavailable } from "./held.js";
+import { Closed, InvalidOperation, Refused, Unavailable } from "./held.js";
 import { Backoff } from "./backoff.js";
 
 /** The connection timeout in milliseconds, including the TLS handshake. */
-const CONNECT = 2_000;
+const CONNECT_TIMEOUT_MS = 2_000;
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
-const SHORTEST_ATTEMPT = 500;
-const TEMPORARY = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
+const MIN_ATTEMPT_TIMEOUT_MS = 500;
+const TEMPORARY_CODES = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
+const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
 
-/** The settings of a gate. */
-export interface Settings {
+/** The options of a gate. */
+export interface GateOptions {
   /** How to verify the servers and identify the client: `ca`, `cert`, `key` and `servername`. */
   readonly tls?: ConnectionOptions;
   /** Allows URLs without TLS to other hosts, for a service mesh that encrypts the connection. */
@@ -46,15 +47,15 @@ export class Servers {
   readonly #tokenFile: string | undefined;
   #token = "";
   /** The server that answered last. */
-  #answering = 0;
+  #preferred = 0;
 
-  constructor(urls: string | readonly string[], tokenFile: string | undefined, settings: Settings) {
-    const { tls, allowPlaintext = false, deadline = 10, wait = 0 } = settings;
+  constructor(urls: string | readonly string[], tokenFile: string | undefined, options: GateOptions) {
+    const { tls, allowPlaintext = false, deadline = 10, wait = 0 } = options;
     if (!(deadline > 0 && deadline <= 3600)) throw new TypeError("deadline: must be at most an hour");
     if (!(wait >= 0 && wait < deadline && wait <= 60)) {
       throw new TypeError("wait: must be less than the deadline, and at most 60 s");
     }
-    this.#urls = [urls].flat().map((url) => checked(url, tls !== undefined, allowPlaintext));
+    this.#urls = [urls].flat().map((url) => validateUrl(url, tls !== undefined, allowPlaintext));
     if (this.#urls.length === 0) throw new TypeError("at least one server is required");
     this.#tls = tls ?? {};
     this.#deadline = deadline * 1000;
@@ -97,51 +98,53 @@ export class Servers {
    * `call` gets the milliseconds that the authority may still wait for a decision. `signal`
    * cancels the call and its retries.
    */
-  async call<Answer>(
+  async call<Response>(
     wait: number,
-    call: (approvals: Client<typeof ApprovalService>, options: CallOptions, wait: number) => Promise<Answer>,
+    call: (approvals: Client<typeof ApprovalService>, options: CallOptions, wait: number) => Promise<Response>,
     signal?: AbortSignal,
-  ): Promise<Answer> {
-    const begun = performance.now();
-    const end = begun + this.#deadline;
+  ): Promise<Response> {
+    const started = performance.now();
+    const end = started + this.#deadline;
     const backoff = new Backoff();
-    let server = this.#answering;
+    let server = this.#preferred;
+    let unknownOutcome: Unavailable | undefined;
     for (let failures = 1; ; ) {
-      if (signal?.aborted) throw new Unavailable("unreachable", "the call was cancelled");
+      if (signal?.aborted) throw unknownOutcome ?? new Unavailable("the call was cancelled");
       const now = performance.now();
-      const waits = Math.max(begun + wait - now, 0);
+      const waitLeft = Math.max(started + wait - now, 0);
       const left = Math.max(end - now, 0);
       // Half of the remaining time, so that a server that never answers leaves time for the next
       // one.
-      const timeoutMs = Math.ceil(Math.min(Math.max(waits + (left - waits) / 2, SHORTEST_ATTEMPT), left));
+      const timeoutMs = Math.ceil(Math.min(Math.max(waitLeft + (left - waitLeft) / 2, MIN_ATTEMPT_TIMEOUT_MS), left));
       const headers = this.headers();
       let error: ConnectError;
       try {
         const { approvals } = this.#connections[server]!;
         const options = { headers, timeoutMs, ...(signal && { signal }) };
-        const answer = await within(timeoutMs, call(approvals, options, Math.floor(waits)));
-        this.#answering = server;
-        return answer;
+        const response = await withTimeout(timeoutMs, call(approvals, options, Math.floor(waitLeft)));
+        this.#preferred = server;
+        return response;
       } catch (cause) {
         error = ConnectError.from(cause);
       }
       // The token was replaced meanwhile.
       if (error.code === Code.Unauthenticated && this.headers()["authorization"] !== headers["authorization"]) continue;
-      const { reason, state, retryAfter, isTemporary } = explain(error);
-      if (!isTemporary) {
-        const fault = error.code === Code.InvalidArgument ? "invalid" : "refused";
+      const { reason, state, retryAfter, isTemporary } = errorDetails(error);
+      const options = { cause: error };
+      if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
+        const message = `the authority refused the call: ${error.rawMessage}`;
+        if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
         // Errors about an approval include its state.
-        const Kind = state ? Closed : Unavailable;
-        throw new Kind(fault, `the authority refused the call: ${error.rawMessage}`, reason, { cause: error }, state);
+        throw state ? new Closed(message, reason, state, options) : new Refused(message, reason, options);
       }
+      const outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
+      // A later "nothing was changed" is true only of its own attempt.
+      if (reason === "OUTCOME_UNKNOWN") unknownOutcome = outage;
       server = (server + 1) % this.#urls.length;
       // Another server may be able to answer.
-      const later = failures++ % this.#urls.length ? 0 : Math.max(backoff.next(), retryAfter);
-      if (performance.now() + later >= end) {
-        const why = `the authority cannot be reached: ${error.rawMessage}`;
-        throw new Unavailable("unreachable", why, reason, { cause: error });
-      }
-      await pause(later);
+      const delay = failures++ % this.#urls.length ? 0 : Math.max(backoff.next(), retryAfter);
+      if (!isTemporary || performance.now() + delay >= end) throw unknownOutcome ?? outage;
+      await sleep(delay);
     }
   }
 }
@@ -150,7 +153,7 @@ export class Servers {
  * The authority's `ErrorReason`, the requested retry delay in milliseconds, and whether a retry can
  * help.
  */
-export function explain(error: ConnectError): {
+export function errorDetails(error: ConnectError): {
   reason: string;
   state: string;
   retryAfter: number;
@@ -159,7 +162,7 @@ export function explain(error: ConnectError): {
   const [info] = error.findDetails(ErrorInfoSchema);
   const [retry] = error.findDetails(RetryInfoSchema);
   const isTemporary =
-    TEMPORARY.includes(error.code) ||
+    TEMPORARY_CODES.includes(error.code) ||
     (error.code === Code.ResourceExhausted && retry !== undefined) ||
     // An error with a cause comes from the connection, not from a server.
     error.cause !== undefined;
@@ -194,22 +197,22 @@ function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): 
   const socket = isSecure
     ? connectSecure({ servername: isIP(host) ? "" : host, ...tls, host, port: Number(port || 443), ALPNProtocols: ["h2"] })
     : connectPlain({ host, port: Number(port || 80) });
-  const late = setTimeout(() => socket.destroy(new Error("the connection timed out")), CONNECT);
-  socket.once(isSecure ? "secureConnect" : "connect", () => clearTimeout(late));
-  socket.once("close", () => clearTimeout(late));
+  const timeout = setTimeout(() => socket.destroy(new Error("the connection timed out")), CONNECT_TIMEOUT_MS);
+  socket.once(isSecure ? "secureConnect" : "connect", () => clearTimeout(timeout));
+  socket.once("close", () => clearTimeout(timeout));
   return socket;
 }
 
 /** Rejects if there is no answer in time, whatever the transport does. */
-async function within<Answer>(milliseconds: number, answer: Promise<Answer>): Promise<Answer> {
-  const answered = new AbortController();
-  const late = pause(milliseconds, undefined, { signal: answered.signal }).then(() => {
+async function withTimeout<Response>(milliseconds: number, response: Promise<Response>): Promise<Response> {
+  const settled = new AbortController();
+  const timeout = sleep(milliseconds, undefined, { signal: settled.signal }).then(() => {
     throw new ConnectError("no answer in time", Code.DeadlineExceeded);
   });
   try {
-    return await Promise.race([answer, late]);
+    return await Promise.race([response, timeout]);
   } finally {
-    answered.abort();
+    settled.abort();
   }
 }
 
@@ -220,15 +223,15 @@ function readToken(file: string): string {
 }
 
 /** A URL for the transport. Throws if it would send the token in the clear. */
-function checked(text: string, tls: boolean, allowPlaintext: boolean): string {
+function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
     throw new TypeError(`${text}: must be https://HOST:PORT, or http on this machine`);
   }
   if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is not an https URL`);
   const { hostname } = url;
-  const isHere = hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
-  if (url.protocol === "http:" && !isHere && !allowPlaintext) {
+  const isLoopback = hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
+  if (url.protocol === "http:" && !isLoopback && !allowPlaintext) {
     throw new TypeError(`${text}: is a remote address without TLS; use https, or set allowPlaintext`);
   }
   // Many systems try ::1 first for localhost, where another user of the machine could listen.

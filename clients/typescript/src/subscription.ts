@@ -1,21 +1,21 @@
 // Streams approval events. It reconnects automatically and resumes after the last message.
 
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Start, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./gen/approvals/v1/approvals_pb.js";
-import { explain, namespaceHeader, type Servers } from "./servers.js";
+import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
 
 /**
  * A stream that is silent for this many milliseconds is dead, because a bookmark arrives every 15
  * s.
  */
-const QUIET = 60_000;
+const IDLE_TIMEOUT_MS = 60_000;
 
 /** The subscription cannot continue. Subscriptions recover from all other errors. */
-export class Ended extends Error {
-  override readonly name = "Ended";
+export class SubscriptionError extends Error {
+  override readonly name = "SubscriptionError";
 
   constructor(
     /**
@@ -36,7 +36,7 @@ export class Ended extends Error {
 }
 
 /** An event, a bookmark or a pending approval, and the cursor after it. */
-export interface Received {
+export interface SubscriptionItem {
   readonly message: Exclude<WatchApprovalsResponse["message"], { case: undefined }>;
   readonly cursor: string;
 }
@@ -47,12 +47,12 @@ export interface Received {
  *
  * The cursor of a pending approval is empty; do not store it.
  */
-export class Subscription implements AsyncIterable<Received> {
+export class Subscription implements AsyncIterable<SubscriptionItem> {
   /**
-   * How many times the list of pending approvals has started. When it increases, discard the
+   * How many snapshots of the pending approvals have started. When it increases, discard the
    * approvals received before that message.
    */
-  beginnings = 0;
+  snapshotCount = 0;
   readonly #servers: Servers;
   readonly #request: WatchApprovalsRequest;
 
@@ -62,17 +62,17 @@ export class Subscription implements AsyncIterable<Received> {
     this.#request = create(WatchApprovalsRequestSchema, request);
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Received, never, void> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<SubscriptionItem, never, void> {
     let backoff = new Backoff();
     for (let server = 0; ; server++) {
-      if (this.#request.start === Start.PENDING) this.beginnings++;
+      if (this.#request.start === Start.PENDING) this.snapshotCount++;
       const { approvals, close } = this.#servers.connect(server);
-      const silence = setTimeout(close, QUIET);
+      const idleTimer = setTimeout(close, IDLE_TIMEOUT_MS);
       let retryAfter = 0;
       try {
         const headers = { ...this.#servers.headers(), ...namespaceHeader(this.#request) };
         for await (const { message, cursor } of approvals.watchApprovals(this.#request, { headers })) {
-          silence.refresh();
+          idleTimer.refresh();
           // An unknown kind of message. The next message moves the cursor past it.
           if (message.case === undefined) continue;
           backoff = new Backoff();
@@ -85,21 +85,21 @@ export class Subscription implements AsyncIterable<Received> {
       } catch (cause) {
         ({ retryAfter } = interrupted(ConnectError.from(cause)));
       } finally {
-        clearTimeout(silence);
+        clearTimeout(idleTimer);
         close();
       }
-      await pause(Math.max(backoff.next(), retryAfter));
+      await sleep(Math.max(backoff.next(), retryAfter));
     }
   }
 }
 
-/** The retry delay in milliseconds. Throws `Ended` if retrying cannot help. */
+/** The retry delay in milliseconds. Throws `SubscriptionError` if retrying cannot help. */
 function interrupted(error: ConnectError): { retryAfter: number } {
-  const { reason, retryAfter } = explain(error);
+  const { reason, retryAfter } = errorDetails(error);
   // A missing credential or role is not fatal, because people renew them while subscribers run.
   const isFinal =
     [Code.InvalidArgument, Code.Unimplemented].includes(error.code) ||
     ["CURSOR_EXPIRED", "HISTORY_CHANGED"].includes(reason);
-  if (isFinal) throw new Ended(reason, error.rawMessage, { cause: error });
+  if (isFinal) throw new SubscriptionError(reason, error.rawMessage, { cause: error });
   return { retryAfter };
 }

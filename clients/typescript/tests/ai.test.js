@@ -31,7 +31,7 @@ const model = {
 };
 
 for (const decision of [Decision.APPROVE, Decision.DENY]) {
-  test(`a paused tool goes on after the decision ${decision}`, async () => {
+  test(`a paused tool resumes after the decision ${decision}`, async () => {
     const executed = [];
     const workspace = `ai-${randomUUID()}`;
     const inputSchema = jsonSchema({ type: "object", properties: { workspace: { type: "string" } } });
@@ -78,7 +78,7 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
   });
 }
 
-test("a tool to gate must exist", () => {
+test("an unknown tool name is rejected", () => {
   const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });
   assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is not a tool/);
 });

@@ -23,11 +23,11 @@ async function pending(workspaceId) {
   return held.approval.id;
 }
 
-test("the example of the README", async () => {
+test("the README example runs", async () => {
   const output = () => execFileSync("node", ["snippets/example.mjs"], { encoding: "utf8" }).trim();
 
   const asked = output();
-  assert.match(asked, /^\S+ waits for a person$/);
+  assert.match(asked, /^\S+ is waiting for approval$/);
   const [id] = asked.split(" ");
   assert.equal(output(), asked);
   await decide(id, Decision.APPROVE);
@@ -37,10 +37,10 @@ test("the example of the README", async () => {
   const [another] = output().split(" ");
   assert.notEqual(another, id);
   await decide(another, Decision.DENY);
-  assert.equal(output(), `not now: approval ${another} was denied: as discussed`);
+  assert.equal(output(), `held: approval ${another} was denied: as discussed`);
 });
 
-test("after an exception the result is unknown, unless the operation knows that it failed", async () => {
+test("an exception reports unknown unless a result was reported", async () => {
   for (const [knows, expected] of [[false, Result.UNKNOWN], [true, Result.FAILED]]) {
     const id = await pending("typescript-2");
     await decide(id, Decision.APPROVE);
@@ -62,7 +62,7 @@ async function event(messages) {
   }
 }
 
-test("a gate waits for the decision, and a subscription goes on from its cursor", async () => {
+test("a gate waits for the decision, and a subscription resumes from its cursor", async () => {
   const patient = new Gate(run.authority, run.tokens.backend, { wait: 30, deadline: 40 });
   const waiting = patient.require(operation("typescript-3"));
   const workspaceIds = ["typescript-3"];
@@ -77,9 +77,9 @@ test("a gate waits for the decision, and a subscription goes on from its cursor"
   await second.return();
 });
 
-test("only a verified server is asked", async () => {
-  const { url, name, authorities, certificate, key } = run.secure;
-  const trusted = { ca: authorities, servername: name, cert: certificate, key };
+test("an unverified server is not called", async () => {
+  const { url, name, ca_certificates: ca, certificate, key } = run.secure;
+  const trusted = { ca, servername: name, cert: certificate, key };
   const outcome = async (tls, deadline = 2) => {
     const secure = new Gate(url, undefined, { tls, deadline });
     return secure.require(operation("typescript-5")).catch((held) => held);
@@ -87,5 +87,5 @@ test("only a verified server is asked", async () => {
   const held = await outcome(trusted, 30);
   assert.ok(held instanceof Pending, held);
   const wrong = [{ servername: "other.test" }, { ca: undefined }, { servername: undefined }];
-  for (const { fault } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls })))) assert.equal(fault, "unreachable");
+  for (const { name } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls })))) assert.equal(name, "Unavailable");
 });

@@ -34,7 +34,7 @@ test("limits", () => {
   }
 });
 
-test("what JSON cannot hold is refused", () => {
+test("a non-JSON value is rejected", () => {
   class Own {
     id = 1;
   }

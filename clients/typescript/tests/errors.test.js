@@ -6,7 +6,7 @@ import { create } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import * as client from "approval-client";
 
-const { ApprovalSchema, Closed, Decision, Denied, Ended, Held, Pending, Unavailable } = client;
+const { ApprovalSchema, Closed, Decision, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, SubscriptionError, Unavailable } = client;
 const approval = create(ApprovalSchema, {
   id: "a1",
   createTime: { seconds: 60n },
@@ -18,9 +18,12 @@ const examples = [
   [new Held("not now"), {}],
   [new Pending(approval, "https://approvals.example.com"), { approval: json, url: "https://approvals.example.com" }],
   [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
-  [new Unavailable("unreachable", "no answer", "DRAINING", options), { fault: "unreachable", reason: "DRAINING", state: "" }],
-  [new Closed("refused", "used", "NOT_APPROVED", options, "CONSUMED"), { fault: "refused", reason: "NOT_APPROVED", state: "CONSUMED" }],
-  [new Ended("CURSOR_EXPIRED", "too old", options), { reason: "CURSOR_EXPIRED" }],
+  [new InvalidOperation("no user"), { reason: "" }],
+  [new InvalidResponse("no outcome"), { reason: "" }],
+  [new Refused("it is stopped", "STOPPED", options), { reason: "STOPPED" }],
+  [new Closed("used", "NOT_APPROVED", "CONSUMED", options), { reason: "NOT_APPROVED", state: "CONSUMED" }],
+  [new Unavailable("no answer", "DRAINING", options), { reason: "DRAINING" }],
+  [new SubscriptionError("CURSOR_EXPIRED", "too old", options), { reason: "CURSOR_EXPIRED" }],
 ];
 
 test("every error has an example", () => {

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Denied, Gate, NOBODY, Pending, Unavailable } from "approval-client";
+import { Denied, Gate, InvalidOperation, InvalidResponse, messageForModel, NOBODY, Pending, Refused, Unavailable } from "approval-client";
 import { cases, run } from "./run.js";
 
 const gates = cases("gate.json");
@@ -16,26 +16,29 @@ function operation({ name, operation }) {
 }
 
 /** What a gate did, in the terms of the conformance cases. */
-async function told(gate, asked, approvalId) {
+async function describeOutcome(gate, asked, approvalId) {
   try {
     await gate.require(asked, approvalId);
     return { gate: "permitted" };
   } catch (held) {
     if (held instanceof Pending) return { gate: "pending" };
     if (held instanceof Denied) return { gate: "denied", reason: held.reason, retry_after: held.retryAfter };
-    if (held instanceof Unavailable) return { gate: held.fault, reason: held.reason, message: held.message };
+    const errors = { invalid_operation: InvalidOperation, refused: Refused, unavailable: Unavailable, invalid_response: InvalidResponse };
+    for (const [gate, kind] of Object.entries(errors)) {
+      if (held instanceof kind) return { gate, reason: held.reason, message: held.message };
+    }
     throw held;
   }
 }
 
-test("every case", { concurrency: true }, async (t) => {
+test("conformance cases", { concurrency: true }, async (t) => {
   const tests = gates.cases.map((each) =>
     t.test(each.name, async () => {
       const urls = (each.endpoints ?? ["server"]).map((name) => run.endpoints[name]);
       const gate = new Gate(urls, run.tokens.backend, { deadline: each.deadline ?? gates.deadline });
       t.after(() => gate.close());
       for (let attempt = 0; attempt < (each.attempts ?? 1); attempt++) {
-        const outcome = await told(gate, operation(each), each.approval_id);
+        const outcome = await describeOutcome(gate, operation(each), each.approval_id);
         assert.equal(outcome.gate, each.gate, outcome.message);
         if ("reason" in each) assert.equal(outcome.reason, each.reason);
         assert.equal(outcome.retry_after, each.retry_after);
@@ -46,8 +49,8 @@ test("every case", { concurrency: true }, async (t) => {
 });
 
 test("the token is read for each call", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "token-"));
-  const token = join(folder, "token");
+  const directory = mkdtempSync(join(tmpdir(), "token-"));
+  const token = join(directory, "token");
   const asked = operation({ name: "an approval is consumed" });
   writeFileSync(token, "one\n");
   const gate = new Gate(run.endpoints.server, token);
@@ -55,11 +58,11 @@ test("the token is read for each call", async () => {
   assert.equal(await seen(), "Bearer one");
   writeFileSync(token, "two");
   assert.equal(await seen(), "Bearer two");
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   assert.equal(await seen(), "Bearer two");
 });
 
-test("what cannot work is refused at the start", () => {
+test("an invalid configuration is rejected", () => {
   for (const settings of [
     ["approvals:50051"],
     ["ftp://approvals"],
@@ -74,4 +77,9 @@ test("what cannot work is refused at the start", () => {
   ]) {
     assert.throws(() => new Gate(...settings), JSON.stringify(settings));
   }
+});
+
+test("a model is not told that nothing ran after a stop that followed the use", async () => {
+  const held = await new Gate(run.endpoints.server).require(operation({ name: "STOPPED_AFTER_USE" })).catch((held) => held);
+  assert.match(messageForModel(held), /Check whether the first attempt took effect/);
 });

@@ -48,13 +48,14 @@ for (const [name, start] of Object.entries(applications)) {
       ["the approval is pending", 202, "pending_approval", "unused"],
       ["another user was denied the same", 403, "denied", "it holds the payroll"],
       ["INVALID_ARGUMENT", 400, "invalid"],
-      ["PERMISSION_DENIED", 503, "unavailable"],
+      ["STOPPED", 403, "refused", "STOPPED"],
+      ["INTERNAL", 503, "unavailable"],
     ]) {
       const response = await ask(id);
       const body = await response.json();
       assert.deepEqual([response.status, body.status], [code, status]);
-      assert.equal(response.headers.get("retry-after"), code === 403 ? "900" : null);
-      if (reason) assert.deepEqual([body.reason, body.action], [reason, "delete_workspace"]);
+      assert.equal(response.headers.get("retry-after"), status === "denied" ? "900" : null);
+      if (reason) assert.deepEqual([body.reason, body.action], [reason, status === "refused" ? undefined : "delete_workspace"]);
     }
     assert.equal((await ask("an approval is consumed", { "x-user": "" })).status, 400);
     assert.deepEqual(done, []);
@@ -86,7 +87,7 @@ for (const [name, start] of Object.entries(applications)) {
 }
 
 for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
-  test(`${name} executes nothing for a client that has left`, async () => {
+  test(`${name} executes nothing for a client that has disconnected`, async () => {
     const app = framework();
     const executed = [];
     const sent = new Promise((resolve) => {
@@ -118,10 +119,10 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
 }
 
 for (const [name, start] of Object.entries(applications)) {
-  test(`${name} executes nothing if the operation cannot be named`, async () => {
+  test(`${name} executes nothing if the operation cannot be determined`, async () => {
     const executed = [];
-    for (const fault of [undefined, null, "route", "router", new Error("no user")]) {
-      const app = await start(new Gate(run.endpoints.server), () => Promise.reject(fault), () => (executed.push(fault), 204));
+    for (const error of [undefined, null, "route", "router", new Error("no user")]) {
+      const app = await start(new Gate(run.endpoints.server), () => Promise.reject(error), () => (executed.push(error), 204));
       assert.equal((await fetch(`${app.url}/x`, { method: "DELETE" })).status, 500);
       app.close();
     }

@@ -27,7 +27,7 @@ test("Express", async (t) => {
   assert.equal(await (await remove()).text(), "deleted w2");
 });
 
-test("the AI SDK: two calls of a message are decided apart, and outlive their processes", async () => {
+test("the AI SDK: parallel calls are decided separately and survive restarts", async () => {
   const [first, second] = [randomUUID(), randomUUID()];
   const [paused] = step("ai", "start", `${first} ${second}`);
   await decide(second);
@@ -40,7 +40,7 @@ test("the AI SDK: two calls of a message are decided apart, and outlive their pr
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
 });
 
-test("the AI SDK: an expired call does not hold up the approved one beside it", async () => {
+test("the AI SDK: an expired call does not block the approved one beside it", async () => {
   const [expired, approved] = [randomUUID(), randomUUID()];
   const [paused] = step("ai", "start", `${expired} ${approved}`);
   await decide(approved);

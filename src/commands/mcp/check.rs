@@ -8,7 +8,7 @@ use approval_api::{
     proto,
 };
 use approval_cli::authority::Authority;
-use approval_client::Fault;
+use approval_client::Error;
 use approval_core::{approval::gate::Consumes, policy::routes::Transport};
 use serde_json::Value;
 use tonic::{Status, codegen::Bytes};
@@ -102,14 +102,14 @@ impl Checker {
         };
         match self.authority.gate.call_service(wait, request, send).await {
             Ok(checked) => checked,
-            Err(fault) => {
+            Err(error) => {
                 let server = &self.authority.server;
-                log(format_args!("{server}: {}", Sentence(&fault.to_string())));
-                match fault {
-                    Fault::Unreachable(_) => Checked::refused(format_args!(
+                log(format_args!("{server}: {}", Sentence(&error.to_string())));
+                match error {
+                    Error::Unavailable(_) => Checked::refused(format_args!(
                         "the approval authority at {server} cannot be reached"
                     )),
-                    fault => Checked::refused(fault),
+                    error => Checked::refused(error),
                 }
             }
         }
@@ -122,9 +122,9 @@ impl Checker {
         result: proto::Result,
         detail: &str,
     ) {
-        if let Err(fault) = approval.report(&self.authority, result, detail).await {
+        if let Err(error) = approval.report(&self.authority, result, detail).await {
             let id = approval.id;
-            log(format_args!("cannot report the result of {id}: {}", Sentence(&fault.to_string())));
+            log(format_args!("cannot report the result of {id}: {}", Sentence(&error.to_string())));
         }
     }
 }

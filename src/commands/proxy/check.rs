@@ -1,11 +1,11 @@
 //! The calls to `Check`. A check either may consume an approval or waits for a decision, never
 //! both: the first kind must be finished, and the second must end when its client disconnects.
 
-use std::{error::Error, iter::successors, time::Duration};
+use std::{error::Error as _, iter::successors, time::Duration};
 
 use approval_api::{escape::Sentence, names::BackendName};
 use approval_cli::authority::Authority;
-use approval_client::Fault;
+use approval_client::Error;
 use approval_core::approval::gate::Consumes;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
@@ -94,7 +94,7 @@ impl Checker {
     ) -> Checked {
         let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
         if !is_in_doubt(&answer) {
-            return answer.map_or_else(|fault| Checked::Rejected(rejection(&fault)), read);
+            return answer.map_or_else(|error| Checked::Rejected(rejection(&error)), read);
         }
         let end = Instant::now() + RETRY_TIMEOUT;
         while is_unavailable(&answer) && Instant::now() < end {
@@ -108,7 +108,7 @@ impl Checker {
             }
             Ok(Checked::Rejected(rejection)) if !rejection.is(RejectionKind::Pending) => rejection,
             Ok(checked) => return checked,
-            Err(fault) => rejection(&fault),
+            Err(error) => rejection(&error),
         };
         METRICS.approvals_in_doubt.inc();
         let request = record.request();
@@ -119,7 +119,7 @@ impl Checker {
     /// Waits until an approval is granted, without consuming it.
     pub(super) async fn wait(&self, request: &Prepared, approval: Uuid) -> Result<(), Rejection> {
         let answer = self.call(request, Consumes::NotYet(approval), WAIT_TIMEOUT).await;
-        match Decision::from(answer.map_err(|fault| rejection(&fault))?) {
+        match Decision::from(answer.map_err(|error| rejection(&error))?) {
             Decision::Reject(denied) => {
                 let rejection = Rejection::from(denied);
                 if rejection.is(RejectionKind::Ready) { Ok(()) } else { Err(rejection) }
@@ -135,7 +135,7 @@ impl Checker {
         request: &Prepared,
         consumes: Consumes,
         timeout: Duration,
-    ) -> Result<CheckResponse, Fault> {
+    ) -> Result<CheckResponse, Error> {
         let message = || {
             let extensions = Extensions {
                 user: Some(request.user.clone()),
@@ -154,8 +154,8 @@ impl Checker {
         let answer = self.authority.gate.call_service_once(timeout, message, send).await;
         match &answer {
             Ok(_) => self.outage.works(),
-            Err(fault @ Fault::Unreachable(_)) => self.outage.fails(Sentence(&fault.to_string())),
-            Err(fault) => self.outage.refuses(Sentence(&fault.to_string())),
+            Err(error @ Error::Unavailable(_)) => self.outage.fails(Sentence(&error.to_string())),
+            Err(error) => self.outage.refuses(Sentence(&error.to_string())),
         }
         answer
     }
@@ -180,19 +180,19 @@ fn read(response: CheckResponse) -> Checked {
 }
 
 /// The details are in the log. They are for the operator, not for the client.
-fn rejection(fault: &Fault) -> Rejection {
-    Rejection::unavailable(match fault {
-        Fault::Unreachable(_) => "the approval authority cannot be reached",
+fn rejection(error: &Error) -> Rejection {
+    Rejection::unavailable(match error {
+        Error::Unavailable(_) => "the approval authority cannot be reached",
         _ => "the approval authority refused the check; see the proxy's log",
     })
 }
 
 /// Whether a check may have consumed an approval although it does not say so.
-fn is_in_doubt(answer: &Result<CheckResponse, Fault>) -> bool {
+fn is_in_doubt(answer: &Result<CheckResponse, Error>) -> bool {
     match answer {
         Ok(response) => Flag::OutcomeUnknown.is_set(response),
         // The authority's own errors have details, and come before the gate.
-        Err(Fault::Unreachable(status)) => {
+        Err(Error::Unavailable(status)) => {
             let mut causes = successors(status.source(), |&cause| cause.source());
             !causes.any(|cause| cause.is::<ConnectError>())
                 && status.get_details_error_info().is_none()
@@ -202,12 +202,12 @@ fn is_in_doubt(answer: &Result<CheckResponse, Fault>) -> bool {
 }
 
 /// Whether a retry may get another answer.
-fn is_unavailable(answer: &Result<CheckResponse, Fault>) -> bool {
+fn is_unavailable(answer: &Result<CheckResponse, Error>) -> bool {
     match answer.as_ref().map(|response| Decision::from(response.clone())) {
         Ok(Decision::Reject(denied)) => {
             header(&denied.headers, STATUS_HEADER) == Some(RejectionKind::Unavailable.label())
         }
         Ok(Decision::Pass(..) | Decision::Invalid) => false,
-        Err(fault) => matches!(fault, Fault::Unreachable(_)),
+        Err(error) => matches!(error, Error::Unavailable(_)),
     }
 }

@@ -212,9 +212,9 @@ impl Gateway {
         })));
         drop(client);
         let Some((result, detail)) = report else { return };
-        if let Err(fault) = approval.report(&self.checker.authority, result, &detail).await {
+        if let Err(error) = approval.report(&self.checker.authority, result, &detail).await {
             METRICS.approvals_in_doubt.inc();
-            let why = fault.to_string();
+            let why = error.to_string();
             tracing::warn!(approval = %approval.id, detail, why = %Sentence(&why), "cannot report a result");
         }
     }

@@ -8,7 +8,7 @@ use super::{Person, bare, pending, run, short};
 use crate::{
     gate::{
         Token,
-        fake::{Fake, through},
+        fake::{Fake, approved_response},
     },
     harness::TestServer,
 };
@@ -30,7 +30,7 @@ async fn each_outcome_has_its_exit_code() {
 
     let too_long = "x".repeat(20_000);
     let table: &[(i32, &str, &[&str], &str)] = &[
-        (4, &too_long, &["pending"], "the token is too long"),
+        (4, &too_long, &["pending"], "a token that is too long"),
         (0, "alice", &["pending"], ""),
         (0, "backend", &["require", "w1", "list_secrets"], ""),
         (1, "alice", &["show", nobody], "no such approval"),
@@ -240,7 +240,9 @@ async fn a_command_ends_if_its_token_file_hangs() {
 
 #[tokio::test]
 async fn a_repeated_response_is_reported_only_with_a_given_key() {
-    let fake = Fake::new(|asked| Ok(RequireApprovalResponse { replayed: true, ..through(asked) }));
+    let fake = Fake::new(|asked| {
+        Ok(RequireApprovalResponse { replayed: true, ..approved_response(asked) })
+    });
     let fake = fake.await;
     let backend = Person::of("backend", fake.address);
     let ask = ["require", "w1", "delete_workspace"];

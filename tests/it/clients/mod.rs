@@ -1,5 +1,5 @@
-//! The clients in all languages do what `clients/conformance/` asks, in front of a scripted server
-//! and of the real one.
+//! Runs each language's client through `clients/conformance/`, against a scripted server and the
+//! real one.
 
 use std::{env, path::Path, process::Stdio};
 
@@ -20,7 +20,7 @@ mod endpoints;
 mod rust;
 mod script;
 
-/// The exit code of a suite whose language cannot be had on this machine.
+/// The exit code of a suite whose language is not available on this machine.
 const SKIPPED_EXIT_CODE: i32 = 77;
 
 /// The name in the certificate of the server with TLS.
@@ -39,7 +39,7 @@ action = "add_note"
 workspace_id = "arguments:/workspace"
 "#;
 
-/// Runs `clients/LANGUAGE/test`, and tells it the servers as `clients/conformance/README.md` says.
+/// Runs `clients/LANGUAGE/test`, with the servers that `clients/conformance/README.md` describes.
 async fn run(language: &str) {
     let (database, endpoints) = tokio::join!(Database::new(), Endpoints::open());
     let server =
@@ -55,13 +55,13 @@ async fn run(language: &str) {
     let servers_json = json!({
         "authority": format!("http://{}", server.address),
         "tokens": { "backend": backend.path(), "approver": approver.path() },
-        "program": env!("CARGO_BIN_EXE_approval-authority"),
+        "binary": env!("CARGO_BIN_EXE_approval-authority"),
         "port": crate::port::free_port().to_string(),
         "endpoints": urls,
         "secure": {
             "url": format!("https://{}", secure.address),
             "name": SERVER_NAME,
-            "authorities": authority.pem(),
+            "ca_certificates": authority.pem(),
             "certificate": own.cert,
             "key": own.key,
         },
@@ -86,14 +86,13 @@ async fn run(language: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_python_client_passes_its_suite() {
+async fn python_client_passes_its_suite() {
     run("python").await;
 }
 
-/// The documentation of the crate has the example with the lines that a reader need not see, and
-/// compiles it.
+/// The crate's documentation has the same example with hidden setup lines, so it is compiled.
 #[test]
-fn the_rust_readme_has_the_example_of_the_crate() {
+fn rust_readme_matches_the_crate_example() {
     let (readme, crate_page) = (read("clients/rust/README.md"), read("clients/rust/src/lib.rs"));
     let (_, example) = readme.split_once("```rust\n").expect("an example");
     let (example, _) = example.split_once("```").expect("its end");
@@ -120,12 +119,12 @@ fn all_clients_have_the_version_of_the_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_typescript_client_passes_its_suite() {
+async fn typescript_client_passes_its_suite() {
     run("typescript").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_go_client_passes_its_suite() {
+async fn go_client_passes_its_suite() {
     run("go").await;
 }
 

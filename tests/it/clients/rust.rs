@@ -1,8 +1,8 @@
 //! The Rust client does what `clients/conformance/` asks of every client.
 
-use std::{cell::Cell, error::Error, path::Path, time::Duration};
+use std::{cell::Cell, path::Path, time::Duration};
 
-use approval_client::{Fault, Held, Operation, Outcome, User, subscribe::Ended};
+use approval_client::{Error, Held, Operation, Outcome, User, subscribe::SubscriptionError};
 use futures_util::future::join_all;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -37,20 +37,20 @@ fn describe_outcome(outcome: Outcome) -> (&'static str, String, Option<u64>) {
         Outcome::Held(Held::Denied(denied)) => {
             ("denied", denied.reason().to_owned(), Some(denied.retry_after.as_secs()))
         }
-        Outcome::Held(Held::Unavailable(fault)) => {
-            let kind = match fault {
-                Fault::Invalid(_) => "invalid",
-                Fault::Refused(_) => "refused",
-                Fault::Unreachable(_) => "unreachable",
-                Fault::Untrue(_) => "untrue",
+        Outcome::Held(Held::Error(error)) => {
+            let kind = match error {
+                Error::InvalidOperation(_) => "invalid_operation",
+                Error::Refused(_) => "refused",
+                Error::Unavailable(_) => "unavailable",
+                Error::InvalidResponse(_) => "invalid_response",
             };
-            (kind, fault.reason(), None)
+            (kind, error.reason(), None)
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_gate_passes_every_case() {
+async fn gate_passes_every_case() {
     let (gates, endpoints) = (cases::<Gates>("gate.json"), Endpoints::open().await);
     join_all(gates.cases.iter().map(async |case| {
         let servers: Vec<_> = case.endpoints.iter().map(|name| endpoints.address(name)).collect();
@@ -78,29 +78,29 @@ async fn follow(endpoints: &Endpoints, case: &SubscriptionCase) {
         let (_, cursor) =
             subscription.next().await.unwrap_or_else(|e| panic!("{}: {e}", case.name));
         assert_eq!(&cursor, expected, "{}", case.name);
-        if let Some(beginnings) = &case.beginnings {
-            assert_eq!(subscription.beginnings(), beginnings[at], "{}", case.name);
+        if let Some(counts) = &case.snapshot_counts {
+            assert_eq!(subscription.snapshot_count(), counts[at], "{}", case.name);
         }
     }
     let Some(expected) = &case.ends else { return };
     let reason = match subscription.next().await.expect_err(&case.name) {
-        Ended::CursorInvalid => "CURSOR_INVALID".to_owned(),
-        Ended::CursorExpired => "CURSOR_EXPIRED".to_owned(),
-        Ended::HistoryChanged => "HISTORY_CHANGED".to_owned(),
-        Ended::Invalid(status) => approval_client::reason(&status),
+        SubscriptionError::CursorInvalid => "CURSOR_INVALID".to_owned(),
+        SubscriptionError::CursorExpired => "CURSOR_EXPIRED".to_owned(),
+        SubscriptionError::HistoryChanged => "HISTORY_CHANGED".to_owned(),
+        SubscriptionError::InvalidRequest(status) => approval_client::reason(&status),
     };
     assert_eq!(&reason, expected, "{}", case.name);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_subscription_passes_every_case() {
+async fn subscription_passes_every_case() {
     let (all, endpoints) = (cases::<Subscriptions>("subscription.json"), Endpoints::open().await);
     let following = join_all(all.cases.iter().map(|case| follow(&endpoints, case)));
     timeout(Duration::from_secs(30), following).await.expect("in time");
 }
 
 #[tokio::test]
-async fn after_a_pause_only_the_named_approval_is_used() {
+async fn resumed_call_consumes_only_its_approval() {
     let (_database, server) = TestServer::new().await;
     let gate = gate_of("backend", &[server.address], |gate| gate).await;
     let operation = || Operation::new("w1", "delete_workspace", User::nobody());
@@ -110,16 +110,16 @@ async fn after_a_pause_only_the_named_approval_is_used() {
     assert_eq!(describe_outcome(require().await).0, "pending");
     server.caller("alice").await.approve(&id).await;
     assert_eq!(describe_outcome(require().await).0, "permitted");
-    let Outcome::Held(Held::Unavailable(fault)) = require().await else { panic!("used twice") };
-    assert_eq!(fault.state().as_deref(), Some("CONSUMED"));
+    let Outcome::Held(Held::Error(error)) = require().await else { panic!("used twice") };
+    assert_eq!(error.state().as_deref(), Some("CONSUMED"));
 }
 
 /// The example of the README.
 #[rustfmt::skip]
-async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(), ()>) -> Result<(), Box<dyn Error>> {
-    use approval_client::{Gate, Held, Operation, Outcome, Report, User};
+async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(), ()>) -> Result<(), Box<dyn std::error::Error>> {
+    use approval_client::{Gate, Held, Operation, Outcome, OperationResult, User};
 
-    // Once, at start. The authority need not be there yet.
+    // Connect once, at startup. The authority need not be running yet.
     let gate = Gate::connect(url, token).await?;
 
     let operation = Operation::new("w1", "delete_workspace", User::named("sam@example.com"))
@@ -128,10 +128,10 @@ async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(
     match gate.require(operation).await {
         Outcome::Permitted(permit) => {
             let deleted = delete("w1").await;
-            permit.report(if deleted.is_ok() { Report::Succeeded } else { Report::Unknown }).await?;
+            permit.report(if deleted.is_ok() { OperationResult::Succeeded } else { OperationResult::Unknown }).await?;
         }
-        Outcome::Held(Held::Pending(approval)) => println!("{} waits for a person", approval.id),
-        Outcome::Held(held) => println!("not now: {held}"),
+        Outcome::Held(Held::Pending(approval)) => println!("{} is waiting for approval", approval.id),
+        Outcome::Held(held) => println!("held: {held}"),
     }
     Ok(())
 }

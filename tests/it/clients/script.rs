@@ -1,4 +1,4 @@
-//! Reads the cases of `clients/conformance/`, and makes the server that behaves as they say.
+//! Reads the cases of `clients/conformance/`, and builds the server that they script.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -18,7 +18,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::{
     documents::read,
-    gate::fake::{Fake, LOST, SILENCE, through},
+    gate::fake::{Fake, LOST, SILENCE, approved_response},
 };
 
 /// `gate.json`: what a gate must do for each behaviour of the server.
@@ -34,7 +34,7 @@ pub struct GateCase {
     pub name: String,
     #[serde(default)]
     pub operation: Map<String, Value>,
-    #[serde(default = "the_server")]
+    #[serde(default = "default_endpoints")]
     pub endpoints: Vec<String>,
     server: Vec<Step>,
     pub gate: String,
@@ -43,7 +43,7 @@ pub struct GateCase {
     pub deadline: Option<u64>,
     #[serde(default)]
     pub approval_id: String,
-    #[serde(default = "once")]
+    #[serde(default = "default_attempts")]
     pub attempts: usize,
 }
 
@@ -59,7 +59,7 @@ pub struct SubscriptionCase {
     pub request: Value,
     server: Vec<Stream>,
     pub cursors: Vec<String>,
-    pub beginnings: Option<Vec<usize>>,
+    pub snapshot_counts: Option<Vec<usize>>,
     pub ends: Option<String>,
 }
 
@@ -74,13 +74,14 @@ struct Stream {
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Step {
-    /// The answer that allows the operation, with these changes (RFC 7396).
-    Answer(Value),
+    /// The response that allows the operation, with these changes (RFC 7396).
+    Response(Value),
     Error {
         code: String,
         #[serde(default)]
         reason: String,
         retry_after: Option<String>,
+        message: Option<String>,
     },
     /// The call stays open.
     Silence,
@@ -90,11 +91,11 @@ enum Step {
     End,
 }
 
-fn the_server() -> Vec<String> {
+fn default_endpoints() -> Vec<String> {
     vec!["server".to_owned()]
 }
 
-fn once() -> usize {
+fn default_attempts() -> usize {
     1
 }
 
@@ -112,8 +113,8 @@ pub async fn server() -> Fake {
         let case = gates.get(&asked.workspace_id).ok_or_else(|| Status::not_found("no case"))?;
         let at = next(&mut attempts, asked)?.min(case.server.len() - 1);
         match &case.server[at] {
-            Step::Answer(change) => {
-                let mut answer = json(&through(asked));
+            Step::Response(change) => {
+                let mut answer = json(&approved_response(asked));
                 merge(&mut answer, change);
                 Ok(message(answer))
             }
@@ -128,7 +129,7 @@ pub async fn server() -> Fake {
             return (Vec::new(), Status::invalid_argument("no case"));
         };
         let at = opened.entry(case.name.clone()).or_default();
-        // Other clients of the suite come again.
+        // Each test of a suite subscribes again, and starts from the first stream.
         let stream = &case.server[*at % case.server.len()];
         *at += 1;
         let expected = WatchApprovalsRequest {
@@ -153,7 +154,7 @@ fn next(
     if asked.idempotency_key.is_empty() {
         return Err(Status::invalid_argument("no idempotency key"));
     }
-    // Members of a context can be encoded in any order.
+    // Fields of a context can be encoded in any order.
     let context =
         context(&asked.context.clone().unwrap_or_default()).map_err(Status::invalid_argument)?;
     let asked = (context, RequireApprovalRequest { wait: None, context: None, ..asked.clone() });
@@ -176,10 +177,10 @@ fn next(
 impl Step {
     fn status(&self) -> Status {
         match self {
-            Self::Answer(_) | Self::End => Status::ok(""),
+            Self::Response(_) | Self::End => Status::ok(""),
             Self::Silence => Status::unavailable(SILENCE),
             Self::Lost => Status::unavailable(LOST),
-            Self::Error { code, reason, retry_after } => {
+            Self::Error { code, reason, retry_after, message } => {
                 let mut details = ErrorDetails::new();
                 if !reason.is_empty() {
                     details.set_error_info(reason, "approvals.v1", HashMap::new());
@@ -188,7 +189,8 @@ impl Step {
                     let seconds = seconds.trim_end_matches('s').parse().expect("seconds");
                     details.set_retry_info(Some(Duration::from_secs_f64(seconds)));
                 }
-                Status::with_error_details(self::code(code), "as the case says", details)
+                let message = message.as_deref().unwrap_or("a scripted error");
+                Status::with_error_details(self::code(code), message, details)
             }
         }
     }
@@ -203,14 +205,14 @@ fn code(name: &str) -> Code {
 
 /// JSON Merge Patch (RFC 7396).
 fn merge(value: &mut Value, change: &Value) {
-    let (Value::Object(members), Value::Object(changes)) = (&mut *value, change) else {
+    let (Value::Object(fields), Value::Object(changes)) = (&mut *value, change) else {
         *value = change.clone();
         return;
     };
     for (name, change) in changes {
         match change {
-            Value::Null => drop(members.remove(name)),
-            change => merge(members.entry(name).or_insert(Value::Null), change),
+            Value::Null => drop(fields.remove(name)),
+            change => merge(fields.entry(name).or_insert(Value::Null), change),
         }
     }
 }
@@ -218,7 +220,7 @@ fn merge(value: &mut Value, change: &Value) {
 fn json(message: &impl Name) -> Value {
     let dynamic = DynamicMessage::decode(descriptor(message), message.encode_to_vec().as_slice());
     let options = SerializeOptions::new().use_proto_field_name(true);
-    let dynamic = dynamic.expect("of the contract");
+    let dynamic = dynamic.expect("a message of the API");
     dynamic.serialize_with_options(serde_json::value::Serializer, &options).expect("JSON")
 }
 
@@ -234,5 +236,5 @@ fn descriptor<T: Message + Name>(_: &T) -> prost_reflect::MessageDescriptor {
     // Decoding for each call would stall the server until clients give up.
     static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
         LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("descriptors"));
-    DESCRIPTOR_POOL.get_message_by_name(&T::full_name()).expect("in the contract")
+    DESCRIPTOR_POOL.get_message_by_name(&T::full_name()).expect("a message of the API")
 }

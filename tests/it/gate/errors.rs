@@ -1,13 +1,14 @@
-//! Every way in which the authority's word cannot be had holds the operation.
+//! Every error holds the operation.
 
 use std::{net::SocketAddr, time::Duration};
 
-use approval_client::{Fault, Operation, User};
+use approval_client::{Error, Operation, User};
 use serde_json::json;
 
 use super::{
-    fake::{Fake, through},
-    fault, gate, gate_of, operation, pending,
+    call_error,
+    fake::{Fake, approved_response},
+    gate, gate_of, operation, pending,
 };
 use crate::{
     database::Database,
@@ -15,9 +16,9 @@ use crate::{
     server::{LIMITS, policy_text},
 };
 
-async fn fault_of(server: SocketAddr, subject: &str, asked: Operation) -> Fault {
+async fn error_of(server: SocketAddr, subject: &str, asked: Operation) -> Error {
     let gate = gate_of(subject, &[server], |gate| gate.deadline(Duration::from_secs(2))).await;
-    fault(gate.require(asked).await)
+    call_error(gate.require(asked).await)
 }
 
 #[tokio::test]
@@ -35,15 +36,15 @@ async fn refused_operations_are_held_with_their_reason() {
         ("backend", Operation::new("w1", "reboot", User::nobody()), "ACTION_UNKNOWN"),
         ("backend", operation("w1").context(json!({"another": 1})), "TOO_MANY_PENDING"),
     ] {
-        let fault = fault_of(server.address, subject, asked).await;
-        assert!(matches!(fault, Fault::Refused(_)), "{fault:?}");
-        assert_eq!(fault.reason(), reason);
+        let error = error_of(server.address, subject, asked).await;
+        assert!(matches!(error, Error::Refused(_)), "{error:?}");
+        assert_eq!(error.reason(), reason);
     }
 }
 
 #[tokio::test]
 async fn invalid_operations_are_held_without_a_call() {
-    let fake = Fake::new(|asked| Ok(through(asked))).await;
+    let fake = Fake::new(|asked| Ok(approved_response(asked))).await;
     for wrong in [
         Operation::new("", "delete_workspace", User::nobody()),
         Operation::new("w1", "Delete Workspace", User::nobody()),
@@ -51,8 +52,8 @@ async fn invalid_operations_are_held_without_a_call() {
         operation("w1").context(json!("no object")),
         operation("w1").namespace(""),
     ] {
-        let fault = fault_of(fake.address, "backend", wrong).await;
-        assert!(matches!(fault, Fault::Invalid(_)), "{fault:?}");
+        let error = error_of(fake.address, "backend", wrong).await;
+        assert!(matches!(error, Error::InvalidOperation(_)), "{error:?}");
     }
     assert!(fake.keys().is_empty());
 }
@@ -62,7 +63,7 @@ async fn an_overloaded_authority_holds_operations() {
     let database = Database::new().await;
     let limits = approval_authority::transport::limits::Limits { calls: 0, ..LIMITS };
     let server = TestServer::with_limits(&database.url, limits).await;
-    let fault = fault_of(server.address, "backend", operation("w1")).await;
-    assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");
-    assert_eq!(fault.reason(), "OVERLOADED");
+    let error = error_of(server.address, "backend", operation("w1")).await;
+    assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
+    assert_eq!(error.reason(), "OVERLOADED");
 }

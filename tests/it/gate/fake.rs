@@ -123,11 +123,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// A response that allows the operation.
-pub fn through(asked: &RequireApprovalRequest) -> RequireApprovalResponse {
+pub fn approved_response(asked: &RequireApprovalRequest) -> RequireApprovalResponse {
     let operation = Operation::new(&asked.workspace_id, &asked.action, User::nobody());
     let operation = operation.context_struct(asked.context.clone().unwrap_or_default());
     let hash = approval_api::digest::sha256_hex(
-        [asked.workspace_id.as_str(), &asked.action, operation.parameters()].join("\0"),
+        [asked.workspace_id.as_str(), &asked.action, operation.canonical_context()].join("\0"),
     );
     let approval = Approval {
         id: "0198c0de-0000-7000-8000-000000000000".to_owned(),

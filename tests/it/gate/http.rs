@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::
 
 use approval_client::{
     Gate, Operation, User,
-    layer::{Clearance, GateLayer, Gating},
+    layer::{GateLayer, Gating, RequestPermit},
     proto::{self, EventType, watch_approvals_response::Message},
 };
 use axum::{
@@ -19,10 +19,12 @@ use tokio::{
     sync::{Notify, mpsc},
     time::timeout,
 };
+use tonic::Code;
+use tonic_types::{ErrorDetails, StatusExt};
 use tower::{Layer, Service, service_fn};
 
 use super::{
-    fake::{Fake, through},
+    fake::{Fake, approved_response},
     gate,
 };
 use crate::{database::Database, harness::Caller, server::Process, watch, workspace_server};
@@ -134,7 +136,7 @@ async fn nowhere() -> Gate {
 #[tokio::test]
 async fn ungated_requests_pass_unchanged() {
     async fn echo(request: axum::extract::Request) -> (StatusCode, axum::body::Body) {
-        assert!(request.extensions().get::<Clearance>().is_none());
+        assert!(request.extensions().get::<RequestPermit>().is_none());
         (StatusCode::IM_A_TEAPOT, request.into_body())
     }
     let layer = GateLayer::new(nowhere().await, |_: &Parts| Gating::Ungated);
@@ -151,19 +153,19 @@ fn write_secret(_: &Parts) -> Gating {
 
 /// The approval is consumed when the authority has answered, so the handler must run.
 #[tokio::test]
-async fn handlers_finish_without_their_client_and_a_clearance_works_once() {
+async fn handlers_finish_without_their_client_and_a_permit_works_once() {
     let asked = Arc::new(Notify::new());
     let is_asked = asked.clone();
     let fake = Fake::new(move |request| {
         is_asked.notify_one();
-        Ok(through(request))
+        Ok(approved_response(request))
     })
     .await;
     let (sender, mut taken) = mpsc::unbounded_channel();
     let handler = service_fn(move |request: Request<String>| {
-        let clearance = request.extensions().get::<Clearance>().expect("it was allowed");
-        let again = clearance.clone();
-        sender.send([clearance.take(), again.take()].map(|taken| taken.is_some())).expect("sent");
+        let permit = request.extensions().get::<RequestPermit>().expect("it was allowed");
+        let again = permit.clone();
+        sender.send([permit.take(), again.take()].map(|taken| taken.is_some())).expect("sent");
         ready(Ok::<_, Infallible>(Response::new(String::new())))
     });
     let mut gated = GateLayer::new(gate(fake.address).await, write_secret).layer(handler);
@@ -175,6 +177,24 @@ async fn handlers_finish_without_their_client_and_a_clearance_works_once() {
     }
     let taken = timeout(Duration::from_secs(30), taken.recv()).await.expect("the handler runs");
     assert_eq!(taken, Some([true, false]));
+}
+
+#[tokio::test]
+async fn refusal_is_403_and_outage_is_503() {
+    for (code, reason, status, body) in [
+        (Code::FailedPrecondition, "STOPPED", 403, ["refused", "STOPPED"]),
+        (Code::Internal, "INTERNAL", 503, ["unavailable", "the approval authority is unavailable"]),
+    ] {
+        let metadata = std::collections::HashMap::new();
+        let details = ErrorDetails::with_error_info(reason, "approvals.v1", metadata);
+        let error = tonic::Status::with_error_details(code, "for the log only", details);
+        let fake = Fake::new(move |_| Err(error.clone())).await;
+        let layer = GateLayer::new(gate(fake.address).await, write_secret);
+        let router = Router::new().fallback(|| ready("executed")).layer(layer);
+        let (actual, json) = delete(&serve(router).await).await;
+        assert_eq!(actual.as_u16(), status);
+        assert_eq!(json, serde_json::json!({"status": body[0], "reason": body[1]}));
+    }
 }
 
 /// An outer layer that responds itself, after a timeout or with a replay, drops the future.

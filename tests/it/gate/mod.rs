@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 
 use approval_client::{
-    Builder, Fault, Gate, Held, Operation, Outcome, Permit, Report, User,
+    Builder, Error, Gate, Held, Operation, OperationResult, Outcome, Permit, User,
     proto::{self, Decision},
 };
 use tempfile::TempDir;
@@ -114,11 +114,11 @@ pub fn pending(outcome: Outcome) -> String {
     }
 }
 
-/// Why an operation is held, if the authority gave no valid answer.
+/// Why an operation is held, if the call failed.
 #[track_caller]
-pub fn fault(outcome: Outcome) -> Fault {
+pub fn call_error(outcome: Outcome) -> Error {
     match held(outcome) {
-        Held::Unavailable(fault) => fault,
+        Held::Error(error) => error,
         other => panic!("an answer: {other:?}"),
     }
 }
@@ -139,7 +139,7 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
     assert_ne!(pending(gate.require(kim).await), id, "another user needs another approval");
     let permit = permitted(gate.require(asked()).await);
     assert_eq!(permit.approval().expect("consumed").id, id);
-    permit.report(Report::Failed).await.expect("recorded");
+    permit.report(OperationResult::Failed).await.expect("recorded");
     assert_eq!(alice.get(&id).await.expect("it").result(), proto::Result::Failed);
     assert_ne!(pending(gate.require(asked()).await), id, "it was good for once");
 }
@@ -156,7 +156,7 @@ async fn denied_operations_are_held_and_ungated_ones_are_not() {
     let permit =
         permitted(gate.require(Operation::new("w1", "list_secrets", User::nobody())).await);
     assert!(permit.approval().is_none());
-    permit.report(Report::Succeeded).await.expect("nothing to record");
+    permit.report(OperationResult::Succeeded).await.expect("nothing to record");
 }
 
 #[tokio::test]
@@ -211,8 +211,8 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
     let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
     let id = requested[0].approval.as_ref().expect("it").id.clone();
     server.child.kill().await.expect("killed");
-    let fault = fault(waiting.await.expect("no panic"));
-    assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");
+    let error = call_error(waiting.await.expect("no panic"));
+    assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
 
     let listen = address.to_string();
     let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
@@ -231,7 +231,7 @@ async fn the_next_call_uses_a_replaced_token() {
         &sha256_of("the-next-token-of-the-backend"),
     );
     server.reload(&policy_text(), &renewed).await;
-    assert_eq!(fault(gate.require(operation("w1")).await).reason(), "UNAUTHENTICATED");
+    assert_eq!(call_error(gate.require(operation("w1")).await).reason(), "UNAUTHENTICATED");
     token.replace("the-next-token-of-the-backend\n");
     pending(gate.require(operation("w1")).await);
 }

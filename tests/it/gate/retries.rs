@@ -2,13 +2,13 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use approval_client::Fault;
+use approval_client::Error;
 use tonic::Status;
 
 use super::{
-    Token,
-    fake::{Fake, SILENCE, through},
-    fault, gate_of, let_through, operation, to,
+    Token, call_error,
+    fake::{Fake, SILENCE, approved_response},
+    gate_of, let_through, operation, to,
 };
 
 /// An authority that refuses so many calls with a status before it lets one through.
@@ -16,7 +16,7 @@ async fn refusing(times: usize, status: Status) -> Fake {
     let mut left = times;
     Fake::new(move |asked| {
         if left == 0 {
-            return Ok(through(asked));
+            return Ok(approved_response(asked));
         }
         left -= 1;
         Err(status.clone())
@@ -29,10 +29,10 @@ async fn unavailable_servers_hold_operations_at_the_deadline() {
     let fake = refusing(usize::MAX, Status::unavailable("")).await;
     let gate =
         gate_of("backend", &[fake.address], |gate| gate.deadline(Duration::from_secs(1))).await;
-    let fault = fault(gate.require(operation("w1")).await);
-    assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");
+    let error = call_error(gate.require(operation("w1")).await);
+    assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     let keys = fake.keys();
-    assert!((3..20).contains(&keys.len()), "with growing pauses: {}", keys.len());
+    assert!((3..20).contains(&keys.len()), "with growing delays: {}", keys.len());
     assert_eq!(keys.iter().collect::<HashSet<_>>().len(), 1);
 }
 
@@ -59,7 +59,7 @@ async fn a_replaced_token_is_tried_at_once() {
             replaced.replace("another-token-for-tests");
             return Err(Status::unauthenticated(""));
         }
-        Ok(through(asked))
+        Ok(approved_response(asked))
     })
     .await;
     let gate = to(&[fake.address], &token).connect().await.expect("a gate");

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use approval_client::{Builder, Fault, Gate};
+use approval_client::{Builder, Error, Gate};
 
-use super::{Token, fault, operation, pending};
+use super::{Token, call_error, operation, pending};
 use crate::{certificates::Authority, database::Database, server::Process};
 
 const SERVER_NAME: &str = "approvals.test";
@@ -18,7 +18,7 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let server = Process::with_certificates(&database.url, &shown, &clients, requester).await;
 
     let to = || Gate::builder(format!("https://{}", server.address)).server_name(SERVER_NAME);
-    let trusting = || to().authorities(authority.pem()).deadline(Duration::from_secs(30));
+    let trusting = || to().ca_certificates(authority.pem()).deadline(Duration::from_secs(30));
     let ask = async |builder: Builder| {
         let gate = builder.connect().await.expect("a gate");
         gate.require(operation("w1")).await
@@ -27,12 +27,13 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     pending(ask(trusting().token_file(token.path())).await);
     let own = clients.certify(&["backend.test"]);
     pending(ask(trusting().identity(&own.cert, &own.key)).await);
-    assert_eq!(fault(ask(trusting()).await).reason(), "UNAUTHENTICATED");
+    assert_eq!(call_error(ask(trusting()).await).reason(), "UNAUTHENTICATED");
 
     let other = Authority::new("others");
-    for untrusted in [to(), to().authorities(other.pem()), trusting().server_name("other.test")] {
+    for untrusted in [to(), to().ca_certificates(other.pem()), trusting().server_name("other.test")]
+    {
         let untrusted = untrusted.deadline(Duration::from_secs(2));
-        let fault = fault(ask(untrusted.token_file(token.path())).await);
-        assert!(matches!(fault, Fault::Unreachable(_)), "{fault:?}");
+        let error = call_error(ask(untrusted.token_file(token.path())).await);
+        assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     }
 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use approval_client::{
     Gate, proto,
-    subscribe::{Ended, EventType, Message, Start, Subscription, WatchApprovalsRequest},
+    subscribe::{
+        EventType, Message, Start, Subscription, SubscriptionError, WatchApprovalsRequest,
+    },
 };
 use tokio::time::timeout;
 
@@ -103,17 +105,17 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
         let ended = timeout(TEST_TIMEOUT, async { gate.subscribe(request).next().await }).await;
         ended.expect("in time").expect_err("it cannot go on")
     };
-    assert!(matches!(ended(after("no cursor")).await, Ended::CursorInvalid));
+    assert!(matches!(ended(after("no cursor")).await, SubscriptionError::CursorInvalid));
     let both = WatchApprovalsRequest { start: Start::Oldest.into(), ..after(&cursors[0]) };
-    assert!(matches!(ended(both).await, Ended::Invalid(_)));
+    assert!(matches!(ended(both).await, SubscriptionError::InvalidRequest(_)));
     let client = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
     client.batch_execute(cut).await.expect("cut");
-    assert!(matches!(ended(after(&cursors[0])).await, Ended::CursorExpired));
+    assert!(matches!(ended(after(&cursors[0])).await, SubscriptionError::CursorExpired));
     let new_epoch = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     client.batch_execute(new_epoch).await.expect("another history");
-    assert!(matches!(ended(after(&cursors[2])).await, Ended::HistoryChanged));
+    assert!(matches!(ended(after(&cursors[2])).await, SubscriptionError::HistoryChanged));
 }
 
 /// Asks in the way of a loop that has other things to do too: it drops the future each time.
@@ -152,7 +154,7 @@ async fn a_restarted_snapshot_is_marked() {
     let mut subscription = viewer(relay.address).await.subscribe(from(Start::Pending));
     let (message, _) = subscription.next().await.expect("a message");
     let Message::PendingApproval(first) = message else { panic!("{message:?}") };
-    assert_eq!(subscription.beginnings(), 1);
+    assert_eq!(subscription.snapshot_count(), 1);
     server.caller("alice").await.deny(&first.id).await;
     relay.narrow_to(usize::MAX);
     relay.cut();
@@ -160,7 +162,7 @@ async fn a_restarted_snapshot_is_marked() {
     loop {
         let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
         match next.expect("it goes on").0 {
-            Message::PendingApproval(approval) if subscription.beginnings() == 2 => {
+            Message::PendingApproval(approval) if subscription.snapshot_count() == 2 => {
                 anew.push(approval.id);
             }
             Message::PendingApproval(_) => assert!(anew.is_empty()),

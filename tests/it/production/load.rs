@@ -9,7 +9,7 @@ use std::{
 };
 
 use approval_client::{
-    Builder, Gate, Held, Operation, Outcome, Report, User,
+    Builder, Gate, Held, Operation, Outcome, User,
     proto::{Start, WatchApprovalsResponse},
     subscribe::{EventType, Message},
 };
@@ -234,7 +234,7 @@ async fn work(worker: usize, gate: Gate, recorder: Arc<Recorder>, over: watch::R
         };
         let consumed = seen(permit.approval());
         let began = recorder.began.elapsed();
-        let answer = match permit.report(Report::Succeeded).await {
+        let answer = match permit.report(approval_client::OperationResult::Succeeded).await {
             Ok(()) => Answer::Done(Seen { version: consumed.version + 1, ..consumed }),
             Err(fault) => recorder.record_error(&fault),
         };

@@ -84,14 +84,14 @@ impl GateArgs {
         let authority = connection.open().await?;
         let operation = self.operation(&authority, call.action())?;
         let operation = operation.reason(call.reason.as_str()).context(&call);
-        let request = operation.ask()?;
+        let request = operation.validate()?;
         // Never use the tool call's id as the key. The model chooses it, and a repeated key would
         // replay the approval and run the command again.
-        let response = authority.gate.request(&request, &Uuid::new_v4().to_string()).await;
+        let response = authority.gate.require_with_key(&request, &Uuid::new_v4().to_string()).await;
         let response =
             response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
         let (url, obstacle) = (response.url.clone(), response.obstacle.clone());
-        let answer = match answer::read(&request, response)? {
+        let answer = match answer::validate(&request, response)? {
             Answer::Pending(approval) if !obstacle.is_empty() => {
                 return Ok(Verdict::Refuse(message::unapprovable(&approval, &obstacle)));
             }
@@ -112,8 +112,8 @@ impl GateArgs {
             answer => answer,
         };
         match answer {
-            Answer::Through(None) => Ok(Verdict::Allow),
-            Answer::Through(Some(approval)) => {
+            Answer::Permitted(None) => Ok(Verdict::Allow),
+            Answer::Permitted(Some(approval)) => {
                 session.take_pending(&approval.id);
                 let comments = message::comments(&approval);
                 message::add_to_context(&event.name, &comments);
@@ -196,11 +196,11 @@ async fn consume(
     id: &str,
 ) -> Result<Answer, CommandFailure> {
     match authority.gate.require_approval(operation, id).await {
-        Outcome::Permitted(permit) => Ok(Answer::Through(permit.approval().cloned().map(Box::new))),
+        Outcome::Permitted(permit) => {
+            Ok(Answer::Permitted(permit.approval().cloned().map(Box::new)))
+        }
         Outcome::Held(Held::Pending(approval)) => Ok(Answer::Pending(approval)),
         Outcome::Held(Held::Denied(denied)) => Ok(Answer::Denied(denied)),
-        Outcome::Held(Held::Unavailable(fault)) => {
-            Err(CommandFailure::from(fault).at(&authority.server))
-        }
+        Outcome::Held(Held::Error(error)) => Err(CommandFailure::from(error).at(&authority.server)),
     }
 }

@@ -134,11 +134,11 @@ async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFail
         }
         let operation = gate.operation(authority, action)?.context(context).reason("a test");
         let outcome = authority.gate.require_approval(operation, &unknown_id).await;
-        if let Outcome::Held(Held::Unavailable(fault)) = outcome
-            && fault.reason() != "APPROVAL_NOT_FOUND"
+        if let Outcome::Held(Held::Error(error)) = outcome
+            && error.reason() != "APPROVAL_NOT_FOUND"
         {
             let what = format!("cannot request {action} in {}", gate.workspace);
-            return Err(CommandFailure::from(fault).at(&authority.server).about(&what));
+            return Err(CommandFailure::from(error).at(&authority.server).about(&what));
         }
         if !rule.is_some_and(|rule| rule.title.contains(placeholder)) {
             warn(&format!(
@@ -156,7 +156,7 @@ async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFail
     };
     let denied =
         authority.gate.call(denial, async |mut approvals, request| approvals.decide(request).await);
-    if denied.await.is_err_and(|fault| fault.reason() == "APPROVAL_NOT_FOUND") {
+    if denied.await.is_err_and(|error| error.reason() == "APPROVAL_NOT_FOUND") {
         let why = "this credential has the approver role, and the agent could read it; use one that \
              has only the requester role";
         return Err(CommandFailure::new(Exit::Refused, why));

@@ -5,7 +5,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
-use approval_client::is_this_machine;
+use approval_client::is_loopback;
 use reqwest::{Client, Url, redirect::Policy};
 
 /// The page's origin, such as `https://approvals.example.com`. Plaintext only on this machine.
@@ -16,7 +16,7 @@ impl InboxOrigin {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let url =
             Url::parse(text).map_err(|_| "must be a URL, such as https://approvals.example.com")?;
-        let is_local = url.host_str().is_some_and(is_this_machine);
+        let is_local = url.host_str().is_some_and(is_loopback);
         if url.scheme() != "https" && !(url.scheme() == "http" && is_local) {
             return Err("must be an https URL, because browsers send the session cookie to it");
         }

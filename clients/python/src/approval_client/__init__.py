@@ -2,11 +2,11 @@
 
 from . import proto
 from .context import request_hash
-from .gate import AsyncGate, AsyncPermit, Gate, Permit, Result
-from .held import Closed, Denied, Fault, Held, Pending, Unavailable
+from .gate import AsyncGate, AsyncPermit, Gate, OperationResult, Permit
+from .held import Closed, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
 from .operation import NOBODY, Nobody, Operation
 from .servers import Tls
-from .subscription import AsyncSubscription, Ended, Message, Subscription
+from .subscription import AsyncSubscription, Message, Subscription, SubscriptionError
 
 __all__ = [
     "NOBODY",
@@ -15,17 +15,19 @@ __all__ = [
     "AsyncSubscription",
     "Closed",
     "Denied",
-    "Ended",
-    "Fault",
     "Gate",
     "Held",
+    "InvalidOperation",
+    "InvalidResponse",
     "Message",
     "Nobody",
     "Operation",
+    "OperationResult",
     "Pending",
     "Permit",
-    "Result",
+    "Refused",
     "Subscription",
+    "SubscriptionError",
     "Tls",
     "Unavailable",
     "proto",

@@ -9,7 +9,7 @@ from agent_framework import Content, FunctionInvocationContext, FunctionMiddlewa
 from .gate import AsyncGate
 from .held import Held, Pending
 from .operation import Operation
-from .tools import about, needs_async, operation_of, require_after_pause, told
+from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
 
 
 class Gated(FunctionMiddleware):
@@ -27,7 +27,7 @@ class Gated(FunctionMiddleware):
         and returns the operation. If the operation has no context, all arguments become the
         context. A run fails with MiddlewareFailure if no tool has a listed name.
         """
-        needs_async(gate)
+        check_async_gate(gate)
         self.gate, self.operations = gate, operations
 
     async def process(self, context: FunctionInvocationContext, call_next: Callable[[], Awaitable[None]]) -> None:
@@ -47,9 +47,9 @@ class Gated(FunctionMiddleware):
             call_id = context.metadata["call_id"]
             occurrence = context.metadata.get("function_call_occurrence_id", call_id)
             call = Content.from_function_call(call_id, name, arguments=arguments, id=occurrence)
-            context.result = Content.from_function_approval_request(occurrence, call, additional_properties=about(held))
+            context.result = Content.from_function_approval_request(occurrence, call, additional_properties=pending_details(held))
         except Held as held:
-            context.result = told(held)
+            context.result = message_for_model(held)
         else:
             async with permit:
                 await call_next()

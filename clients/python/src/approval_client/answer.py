@@ -3,45 +3,45 @@ matches the request.
 """
 
 from . import proto
-from .held import Denied, Pending, Unavailable
+from .held import Denied, InvalidResponse, Pending
 
 
-def read(
-    asked: proto.RequireApprovalRequest, request_hash: str, answer: proto.RequireApprovalResponse
+def validate_response(
+    request: proto.RequireApprovalRequest, request_hash: str, response: proto.RequireApprovalResponse
 ) -> proto.Approval | None:
     """The consumed approval, or None if the policy requires none. Raises Held for every other
-    answer.
+    response.
     """
-    outcome = answer.outcome
-    if not answer.HasField("approval"):
+    outcome = response.outcome
+    if not response.HasField("approval"):
         if outcome == proto.OUTCOME_NOT_REQUIRED:
             return None
-        raise _untrue("it has no approval")
-    approval = answer.approval
-    check_operation(asked, request_hash, approval)
+        raise _invalid("it has no approval")
+    approval = response.approval
+    check_operation(request, request_hash, approval)
     if outcome == proto.OUTCOME_PENDING:
-        raise Pending(approval, answer.url)
+        raise Pending(approval, response.url)
     if outcome == proto.OUTCOME_DENIED:
-        raise Denied(approval, answer.retry_after.ToTimedelta().total_seconds())
+        raise Denied(approval, response.retry_after.ToTimedelta().total_seconds())
     if outcome != proto.OUTCOME_APPROVED:
-        raise _untrue(f"outcome {outcome} is unknown, or includes an approval although none is required")
-    if asked.approval_id not in ("", approval.id):
-        raise _untrue("its approval is not the requested one")
+        raise _invalid(f"outcome {outcome} is unknown, or includes an approval although none is required")
+    if request.approval_id not in ("", approval.id):
+        raise _invalid("its approval is not the requested one")
     if approval.state != proto.APPROVAL_STATE_CONSUMED:
-        raise _untrue("its approval was not consumed")
+        raise _invalid("its approval was not consumed")
     # Anyone who requests the same operation sees its denial, but only the requester sees a
     # permission.
-    if approval.on_behalf_of != asked.on_behalf_of:
-        raise _untrue("its approval was requested on behalf of someone else")
+    if approval.on_behalf_of != request.on_behalf_of:
+        raise _invalid("its approval was requested on behalf of someone else")
     return approval
 
 
-def check_operation(asked: proto.RequireApprovalRequest, request_hash: str, approval: proto.Approval) -> None:
-    """Raises Unavailable if an approval is for another operation."""
-    about = (approval.namespace, approval.workspace_id, approval.action, approval.request_hash)
-    if not approval.id or about != (asked.namespace, asked.workspace_id, asked.action, request_hash):
-        raise _untrue("its approval is for another operation")
+def check_operation(request: proto.RequireApprovalRequest, request_hash: str, approval: proto.Approval) -> None:
+    """Raises InvalidResponse if an approval is for another operation."""
+    operation = (approval.namespace, approval.workspace_id, approval.action, approval.request_hash)
+    if not approval.id or operation != (request.namespace, request.workspace_id, request.action, request_hash):
+        raise _invalid("its approval is for another operation")
 
 
-def _untrue(why: str) -> Unavailable:
-    return Unavailable("untrue", f"the authority's response is invalid: {why}")
+def _invalid(why: str) -> InvalidResponse:
+    return InvalidResponse(f"the authority's response is invalid: {why}")

@@ -15,7 +15,7 @@ from uuid import UUID
 
 from .context import canonical
 
-INJECTED = {
+INJECTED_TYPES = {
     ("agent_framework", "FunctionInvocationContext"),
     ("agents", "RunContextWrapper"),
     ("google.adk", "Context"),
@@ -59,14 +59,14 @@ SUPERTYPES: dict[type, tuple[type, ...]] = {
 """The abstract types that a parameter may declare for a value of each type."""
 
 
-def chosen(arguments: Mapping[str, object], types: Mapping[str, Any]) -> dict[str, object]:
+def model_arguments(arguments: Mapping[str, object], types: Mapping[str, Any]) -> dict[str, object]:
     """The arguments that the model chose, as JSON. Raises ValueError if JSON cannot hold one in
     full.
     """
     return {
         name: _as_json(name, value, types.get(name))
         for name, value in arguments.items()
-        if not any(is_declared(kind, types.get(name, type(value))) for kind in INJECTED)
+        if not any(is_declared(kind, types.get(name, type(value))) for kind in INJECTED_TYPES)
     }
 
 

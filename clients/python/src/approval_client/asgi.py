@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
 from . import proto
-from .held import Denied, Held, Pending, Unavailable
+from .held import Denied, Held, InvalidOperation, Pending, Refused
 
 log = logging.getLogger(__package__)
 
@@ -20,8 +20,8 @@ _SCOPE_KEY = "approval_client.response_started"
 
 
 class HeldMiddleware:
-    """Turns `Held` into an HTTP response: 202 if the operation is pending, 403 if it was denied,
-    400 if it is invalid, and otherwise 503.
+    """Turns `Held` into an HTTP response: 202 if the operation is pending, 403 if it was denied
+    or refused, 400 if it is invalid, and otherwise 503.
 
     Put it outside any idempotency middleware, which then sees an exception and releases its key.
     It would store the response of an exception handler, and replay it after the approval.
@@ -68,10 +68,13 @@ def _status_and_fields(held: Held) -> tuple[int, dict[str, str]]:
             return 202, _approval_fields("pending_approval", held.approval, held.approval.reason)
         case Denied():
             return 403, _approval_fields("denied", held.approval, held.reason)
-        case Unavailable(fault="invalid"):
+        case InvalidOperation():
             return 400, {"status": "invalid", "reason": str(held)}
     log.warning("an operation is held: %s", held)
-    return 503, {"status": "unavailable", "reason": "the approval authority gave no valid answer"}
+    if isinstance(held, Refused):
+        # The message stays in the log, because it can contain a stop's reason.
+        return 403, {"status": "refused", "reason": held.reason}
+    return 503, {"status": "unavailable", "reason": "the approval authority is unavailable"}
 
 
 def _approval_fields(status: str, approval: proto.Approval, reason: str) -> dict[str, str]:

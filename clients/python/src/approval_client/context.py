@@ -7,9 +7,9 @@ import json
 from collections.abc import Mapping
 from decimal import Decimal
 
-LONGEST = 64 * 1024
-DEEPEST = 32
-LARGEST_NUMBER = 2**53 - 1
+MAX_BYTES = 64 * 1024
+MAX_DEPTH = 32
+MAX_SAFE_INTEGER = 2**53 - 1
 
 
 def canonical(context: Mapping[str, object]) -> str:
@@ -19,7 +19,7 @@ def canonical(context: Mapping[str, object]) -> str:
     if not isinstance(context, Mapping):
         raise ValueError("must be a mapping")
     text = _value(context, 1)
-    if len(text.encode()) > LONGEST:
+    if len(text.encode()) > MAX_BYTES:
         raise ValueError("is larger than 64 KiB in canonical form")
     return text
 
@@ -36,26 +36,26 @@ def _value(value: object, level: int) -> str:
         case bool():
             return "true" if value else "false"
         case str():
-            return _text(value)
+            return _string(value)
         case int() | float():
             return _number(value)
-        case Mapping() | list() | tuple() if level > DEEPEST:
-            raise ValueError(f"is more than {DEEPEST} levels deep")
+        case Mapping() | list() | tuple() if level > MAX_DEPTH:
+            raise ValueError(f"is more than {MAX_DEPTH} levels deep")
         case Mapping():
-            return "{" + ",".join(f"{_text(name)}:{_value(value[name], level + 1)}" for name in _names(value)) + "}"
+            return "{" + ",".join(f"{_string(name)}:{_value(value[name], level + 1)}" for name in _sorted_keys(value)) + "}"
         case list() | tuple():
             return "[" + ",".join(_value(item, level + 1) for item in value) + "]"
     raise ValueError(f"contains a {type(value).__name__}, which is not JSON")
 
 
-def _names(members: Mapping[str, object]) -> list[str]:
-    for name in members:
+def _sorted_keys(fields: Mapping[str, object]) -> list[str]:
+    for name in fields:
         if not isinstance(name, str):
             raise ValueError(f"has the key {name!r}, which is not a string")
-    return sorted(members, key=lambda name: name.encode("utf-16-be", "surrogatepass"))
+    return sorted(fields, key=lambda name: name.encode("utf-16-be", "surrogatepass"))
 
 
-def _text(text: str) -> str:
+def _string(text: str) -> str:
     if any("\ud800" <= c <= "\udfff" for c in text):
         raise ValueError("contains an unpaired surrogate")
     return json.dumps(text, ensure_ascii=False)
@@ -64,7 +64,7 @@ def _text(text: str) -> str:
 def _number(number: int | float) -> str:
     """Formats the number as JavaScript does."""
     # NaN is not within the limits either.
-    if not -LARGEST_NUMBER <= number <= LARGEST_NUMBER:
+    if not -MAX_SAFE_INTEGER <= number <= MAX_SAFE_INTEGER:
         raise ValueError(f"contains {number}; numbers must be within +/-(2^53 - 1), so send it as a string")
     if number == int(number):
         return str(int(number))

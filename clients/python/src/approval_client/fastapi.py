@@ -22,15 +22,15 @@ def gated(gate: AsyncGate, operation: Callable[..., Any]) -> Callable[..., Async
     exception "unknown". Add `approval_client.asgi.HeldMiddleware` to respond to held requests.
     """
 
-    async def permitted(request: Request, named: Annotated[Operation, Depends(operation)]) -> AsyncIterator[AsyncPermit]:
+    async def permitted(request: Request, resolved: Annotated[Operation, Depends(operation)]) -> AsyncIterator[AsyncPermit]:
         if response_started(request.scope):
             raise Held("the response has already been sent")
-        async with await gate.require(named) as permit:
+        async with await gate.require(resolved) as permit:
             try:
                 yield permit
             except HTTPException as refusal:
                 if refusal.status_code < 500:
-                    permit.after_exception = "failed"
+                    permit.result_on_exception = "failed"
                 raise
 
     return permitted

@@ -14,15 +14,15 @@ import grpc.aio
 from google.protobuf.message import Message
 
 from . import proto
-from .answer import check_operation, read
-from .held import Unavailable
-from .operation import Operation, asking, request_for
+from .answer import check_operation, validate_response
+from .held import Held
+from .operation import Operation, approval_request_for, request_for
 from .servers import METHODS, Attempts, Servers, Tls
 from .subscription import AsyncSubscription, Subscription
 
 log = logging.getLogger(__package__)
 
-Result = Literal["succeeded", "failed", "unknown"]
+OperationResult = Literal["succeeded", "failed", "unknown"]
 RESULTS = {
     "succeeded": proto.RESULT_SUCCEEDED,
     "failed": proto.RESULT_FAILED,
@@ -61,8 +61,8 @@ class _Gate:
         # Channels for asyncio belong to a loop, and some agent frameworks start a loop for each
         # call.
         if loop not in self._channels:
-            for ended in [other for other in tuple(self._channels) if other and other.is_closed()]:
-                self._channels.pop(ended, None)
+            for closed in [other for other in tuple(self._channels) if other and other.is_closed()]:
+                self._channels.pop(closed, None)
         channels = self._channels.setdefault(loop, {})
         if server not in channels:
             channels[server] = self._servers.channel(api, server)
@@ -77,13 +77,13 @@ class _Permit:
         self._gate = gate
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
-        self.after_exception: Result = "unknown"
+        self.result_on_exception: OperationResult = "unknown"
         """The result to report for an exception in a `with` block."""
         self.operation = operation
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
 
-    def _report(self, result: Result) -> proto.ReportResultRequest | None:
+    def _report(self, result: OperationResult) -> proto.ReportResultRequest | None:
         """The request that reports a result. None if no approval was used."""
         self.is_reported = True
         if self.approval is None:
@@ -91,12 +91,12 @@ class _Permit:
         namespace, approval_id = self.approval.namespace, self.approval.id
         return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=RESULTS[result])
 
-    def _left(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
+    def _exit_report(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
         """The request at the end of a `with` block. None if the block has reported a result itself.
         """
         if self.is_reported:
             return None
-        return self._report("succeeded" if error is None else self.after_exception)
+        return self._report("succeeded" if error is None else self.result_on_exception)
 
 
 class Permit(_Permit):
@@ -107,7 +107,7 @@ class Permit(_Permit):
     failed, call `report("failed")` in the block.
     """
 
-    def report(self, result: Result) -> None:
+    def report(self, result: OperationResult) -> None:
         """Reports the operation's result. The operation has already run, so just log any error."""
         if request := self._report(result):
             self._gate.call(request)
@@ -117,10 +117,10 @@ class Permit(_Permit):
 
     def __exit__(self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None) -> None:
         try:
-            if request := self._left(kind):
+            if request := self._exit_report(kind):
                 self._gate.call(request)
-        except Unavailable as fault:
-            log.warning("cannot report the result of an operation: %s", fault)
+        except Held as error:
+            log.warning("cannot report the result of an operation: %s", error)
 
 
 class AsyncPermit(_Permit):
@@ -131,7 +131,7 @@ class AsyncPermit(_Permit):
     failed, call `report("failed")` in the block.
     """
 
-    async def report(self, result: Result) -> None:
+    async def report(self, result: OperationResult) -> None:
         """Reports the operation's result. The operation has already run, so just log any error."""
         if request := self._report(result):
             await self._gate.call(request)
@@ -143,10 +143,10 @@ class AsyncPermit(_Permit):
         self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
     ) -> None:
         try:
-            if request := self._left(kind):
+            if request := self._exit_report(kind):
                 await self._gate.call(request)
-        except Unavailable as fault:
-            log.warning("cannot report the result of an operation: %s", fault)
+        except Held as error:
+            log.warning("cannot report the result of an operation: %s", error)
 
 
 class Gate(_Gate):
@@ -161,28 +161,28 @@ class Gate(_Gate):
 
         After a pause, pass the approval that you waited for as `approval_id`. The call then
         consumes only that approval, and never creates a new request. If it is closed,
-        Unavailable carries its state.
+        the error is Closed, with its state.
         """
         request, request_hash = request_for(operation)
         request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
-        answer = self._call(request, self._servers.wait)
-        return Permit(self, operation, read(request, request_hash, answer))
+        response = self._call(request, self._servers.wait)
+        return Permit(self, operation, validate_response(request, request_hash, response))
 
-    def request(self, operation: Operation) -> proto.RequestApprovalResponse:
-        """Requests approval for an operation that you want to execute later. Raises Unavailable.
+    def request_approval(self, operation: Operation) -> proto.RequestApprovalResponse:
+        """Requests approval for an operation that you want to execute later. Raises Held.
 
         This alone never permits the operation: call `require` with the approval's id first. The
         response has no approval if none is needed.
         """
         request, request_hash = request_for(operation)
-        answer: proto.RequestApprovalResponse = self.call(asking(request))
-        if answer.HasField("approval"):
-            check_operation(request, request_hash, answer.approval)
-        return answer
+        response: proto.RequestApprovalResponse = self.call(approval_request_for(request))
+        if response.HasField("approval"):
+            check_operation(request, request_hash, response.approval)
+        return response
 
     def call(self, request: Message) -> Any:
         """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        Unavailable.
+        Held.
 
         It retries temporary errors. An attempt that got no response may still have succeeded.
         """
@@ -196,12 +196,12 @@ class Gate(_Gate):
         attempts = Attempts(self._servers, wait)
         while True:
             try:
-                answer = self._method(grpc, attempts.server, request)(request, **attempts.begin(request))
+                response = self._method(grpc, attempts.server, request)(request, **attempts.begin(request))
                 attempts.succeeded()
-                return answer
+                return response
             except grpc.RpcError as error:
-                pause = attempts.failed(error)
-            time.sleep(pause)
+                delay = attempts.failed(error)
+            time.sleep(delay)
 
     def close(self) -> None:
         """Closes the connections."""
@@ -218,20 +218,20 @@ class AsyncGate(_Gate):
         """
         request, request_hash = request_for(operation)
         request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
-        answer = await self._call(request, self._servers.wait)
-        return AsyncPermit(self, operation, read(request, request_hash, answer))
+        response = await self._call(request, self._servers.wait)
+        return AsyncPermit(self, operation, validate_response(request, request_hash, response))
 
-    async def request(self, operation: Operation) -> proto.RequestApprovalResponse:
-        """Like `Gate.request`."""
+    async def request_approval(self, operation: Operation) -> proto.RequestApprovalResponse:
+        """Like `Gate.request_approval`."""
         request, request_hash = request_for(operation)
-        answer: proto.RequestApprovalResponse = await self.call(asking(request))
-        if answer.HasField("approval"):
-            check_operation(request, request_hash, answer.approval)
-        return answer
+        response: proto.RequestApprovalResponse = await self.call(approval_request_for(request))
+        if response.HasField("approval"):
+            check_operation(request, request_hash, response.approval)
+        return response
 
     async def call(self, request: Message) -> Any:
         """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        Unavailable.
+        Held.
 
         It retries temporary errors. An attempt that got no response may still have succeeded.
         """
@@ -246,12 +246,12 @@ class AsyncGate(_Gate):
         while True:
             try:
                 method = self._method(grpc.aio, attempts.server, request, asyncio.get_running_loop())
-                answer = await method(request, **attempts.begin(request))
+                response = await method(request, **attempts.begin(request))
                 attempts.succeeded()
-                return answer
+                return response
             except grpc.RpcError as error:
-                pause = attempts.failed(error)
-            await asyncio.sleep(pause)
+                delay = attempts.failed(error)
+            await asyncio.sleep(delay)
 
     async def close(self) -> None:
         """Closes the connections of the running event loop."""

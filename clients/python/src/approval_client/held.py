@@ -1,13 +1,6 @@
 """Why an operation must not be executed."""
 
-from typing import Literal
-
 from . import proto
-
-Fault = Literal["invalid", "refused", "unreachable", "untrue"]
-"""Why there is no valid response: the operation is invalid, the authority refused the call, no
-server answered in time, or the response contradicts the request or violates the API.
-"""
 
 
 class Held(Exception):
@@ -52,23 +45,44 @@ class Denied(Held):
         return f"approval {self.approval.id} was denied: {self.reason}"
 
 
-class Unavailable(Held):
-    """There is no valid response from the authority."""
-
-    def __init__(self, fault: Fault, message: str, reason: str = "", state: str = "") -> None:
-        super().__init__(fault, message, reason, state)
+class _CallError(Held):
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message, reason)
         self._message = message
-        self.fault: Fault = fault
         self.reason = reason
-        """The authority's ErrorReason. Empty if the error has another source, such as a proxy."""
-        self.state = state
-        """The state of the approval, such as "CONSUMED", if that caused the error."""
+        """The authority's ErrorReason, such as "STOPPED". Empty if the error has another source,
+        such as a proxy. Decide by the class and this reason, never by the message.
+        """
 
     def __str__(self) -> str:
         return self._message
 
 
-class Closed(Unavailable):
-    """The approval that the call named is closed: it was consumed, unless `state` says otherwise.
-    Do not retry the call.
+class InvalidOperation(_CallError):
+    """The operation or request is invalid."""
+
+
+class Refused(_CallError):
+    """The authority refused the call, for example during an emergency stop. A retry fails in the
+    same way until someone removes the cause.
     """
+
+
+class Closed(Refused):
+    """The approval that the call named is used or closed. Do not retry the call."""
+
+    def __init__(self, message: str, reason: str, state: str) -> None:
+        super().__init__(message, reason)
+        self.args = (message, reason, state)
+        self.state = state
+        """The state of the approval, such as "CONSUMED"."""
+
+
+class Unavailable(_CallError):
+    """An outage: no server answered in time, or the server failed. Retry later. The call may have
+    taken effect, for example if the reason is "OUTCOME_UNKNOWN".
+    """
+
+
+class InvalidResponse(_CallError):
+    """The response contradicts the request or violates the API."""

@@ -9,7 +9,7 @@ from langgraph.types import interrupt
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
 from .held import Closed, Pending
 from .operation import Operation
-from .tools import about, gated_with, told
+from .tools import gated_with, message_for_model, pending_details
 
 
 def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:
@@ -26,7 +26,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
 
         @task
         def request_approval() -> str:
-            return gate.request(operation).approval.id
+            return gate.request_approval(operation).approval.id
 
         while True:
             approval_id = request_approval().result()
@@ -35,7 +35,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
                     try:
                         return gate.require(operation, approval_id)
                     except Pending as held:
-                        interrupt(about(held))
+                        interrupt(pending_details(held))
             except Closed as held:
                 if held.state != "EXPIRED":
                     raise
@@ -45,7 +45,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
 
         @task
         async def request_approval() -> str:
-            return (await gate.request(operation)).approval.id
+            return (await gate.request_approval(operation)).approval.id
 
         while True:
             approval_id = await request_approval()
@@ -54,9 +54,9 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
                     try:
                         return await gate.require(operation, approval_id)
                     except Pending as held:
-                        interrupt(about(held))
+                        interrupt(pending_details(held))
             except Closed as held:
                 if held.state != "EXPIRED":
                     raise
 
-    return gated_with(gate, operation, told, require if isinstance(gate, Gate) else require_async)
+    return gated_with(gate, operation, message_for_model, require if isinstance(gate, Gate) else require_async)

@@ -11,11 +11,11 @@ from .arguments import is_declared
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
 from .held import Closed, Held, Pending
 from .operation import Operation
-from .tools import gated_with, require_after_pause, told, with_context
+from .tools import gated_with, message_for_model, require_after_pause, with_context
 
 _CALL: ContextVar[Context[Any, Any]] = ContextVar("call")
 
-PAGE = "approval-"
+ELICITATION_KEY_PREFIX = "approval-"
 """The prefix of the elicitation key that asks the client to show an approval's page. The approval's
 id follows.
 """
@@ -34,7 +34,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
     def require(operation: Operation) -> Permit:
         assert isinstance(gate, Gate)
         try:
-            return gate.require(operation, _shown())
+            return gate.require(operation, _elicited_approval_id())
         except Closed as held:
             if held.state != "EXPIRED":
                 raise
@@ -42,30 +42,30 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
 
     async def require_async(operation: Operation) -> AsyncPermit:
         assert isinstance(gate, AsyncGate)
-        return await require_after_pause(gate, operation, _shown())
+        return await require_after_pause(gate, operation, _elicited_approval_id())
 
     def decorate(tool: Callable[..., Any]) -> Any:
         types = get_type_hints(tool, include_extras=True)
         # The server supports only one way of asking its client per tool.
-        asks_itself = any(is_declared(("mcp", "Resolve"), declared) for declared in types.values())
+        has_own_elicitation = any(is_declared(("mcp", "Resolve"), declared) for declared in types.values())
 
         def held_result(held: Held) -> object:
-            page = None if asks_itself or not isinstance(held, Pending) else _page(held)
+            page = None if has_own_elicitation or not isinstance(held, Pending) else _page(held)
             return page or _refusal(held)
 
-        chosen = require if isinstance(gate, Gate) else require_async
-        return with_context(gated_with(gate, operation, held_result, chosen)(tool), Context, "mcp", _CALL)
+        get_permit = require if isinstance(gate, Gate) else require_async
+        return with_context(gated_with(gate, operation, held_result, get_permit)(tool), Context, "mcp", _CALL)
 
     return decorate
 
 
-def _shown() -> str:
+def _elicited_approval_id() -> str:
     """The approval whose page the client has shown, or "". Raises Held if the user declined it."""
     for name, answer in (_CALL.get().input_responses or {}).items():
-        if name.startswith(PAGE):
+        if name.startswith(ELICITATION_KEY_PREFIX):
             if not isinstance(answer, ElicitResult) or answer.action != "accept":
                 raise Held("the user declined to open the approval's page")
-            return name.removeprefix(PAGE)
+            return name.removeprefix(ELICITATION_KEY_PREFIX)
     return ""
 
 
@@ -73,15 +73,15 @@ def _page(held: Pending) -> InputRequiredResult | None:
     """Asks the client to show the page of an approval, once, and to repeat the call."""
     call = _CALL.get()
     elicitation = call.client_capabilities and call.client_capabilities.elicitation
-    is_able = (call.protocol_version or "") >= "2026-07-28" and elicitation and elicitation.url
-    if not held.url or not is_able or call.input_responses:
+    supports_url = (call.protocol_version or "") >= "2026-07-28" and elicitation and elicitation.url
+    if not held.url or not supports_url or call.input_responses:
         return None
     message = f"An approver must decide: {held.approval.title}. This page shows the state."
     request = ElicitRequest(params=ElicitRequestURLParams(message=message, url=held.url))
-    return InputRequiredResult(input_requests={PAGE + held.approval.id: request})
+    return InputRequiredResult(input_requests={ELICITATION_KEY_PREFIX + held.approval.id: request})
 
 
 def _refusal(held: Held) -> CallToolResult:
     # Text alone would break the output schema of a tool with a typed result, and the model would
     # read only that error.
-    return CallToolResult.model_validate({"content": [{"type": "text", "text": told(held)}], "isError": True})
+    return CallToolResult.model_validate({"content": [{"type": "text", "text": message_for_model(held)}], "isError": True})

@@ -17,17 +17,17 @@ from . import proto
 from .gate import AsyncGate, AsyncPermit
 from .held import Held
 from .operation import Operation
-from .tools import gated_with, is_decided, naming, needs_async, told
+from .tools import check_async_gate, gated_with, is_decided, message_for_model, operation_builder
 
 
-class Pauses(dict[str, str]):
+class PendingApprovals(dict[str, str]):
     """The ids of the approvals that a run is waiting for, keyed by tool call id.
 
-    Run an agent with gated tools in `with Pauses() as pauses:`. If the result has interruptions,
-    store `result.to_state()` and `pauses`. Once an approval is decided, call
-    `await pauses.approve(gate, state)`, and run the agent with that state in
-    `with Pauses(stored) as pauses:`, in this or another process. That approves nothing by
-    itself.
+    Run an agent with gated tools in `with PendingApprovals() as pending:`. If the result has
+    interruptions, store `result.to_state()` and `pending`. Once an approval is decided, call
+    `await pending.approve(gate, state)`, and run the agent with that state in
+    `with PendingApprovals(stored) as pending:`, in this or another process. That approves nothing
+    by itself.
 
     The SDK also interrupts a run if the arguments of a call are empty or not JSON. Such a call
     has no approval: resume the run at once.
@@ -42,15 +42,15 @@ class Pauses(dict[str, str]):
             if not approval_id or await is_decided(gate, approval_id, namespace):
                 state.approve(interruption)
 
-    def __enter__(self) -> "Pauses":
-        self._token = _PAUSES.set(self)
+    def __enter__(self) -> "PendingApprovals":
+        self._token = _PENDING_APPROVALS.set(self)
         return self
 
     def __exit__(self, *_: object) -> None:
-        _PAUSES.reset(self._token)
+        _PENDING_APPROVALS.reset(self._token)
 
 
-_PAUSES: ContextVar[Pauses] = ContextVar("pauses")
+_PENDING_APPROVALS: ContextVar[PendingApprovals] = ContextVar("pending_approvals")
 _APPROVAL: ContextVar[str] = ContextVar("approval")
 """The id of the approval for which the tool call has waited. Empty: none."""
 
@@ -64,10 +64,10 @@ def gated(
     `operation` takes the function's arguments by name and returns the operation. If that has no
     context, all arguments that the model chose become the context.
     """
-    needs_async(gate)
+    check_async_gate(gate)
 
     def decorate(function: Callable[..., Any]) -> FunctionTool:
-        named = naming(operation, function)
+        build_operation = operation_builder(operation, function)
         schema = function_schema(function, strict_json_schema=options.get("strict_mode", True))
 
         @functools.wraps(function)
@@ -79,19 +79,19 @@ def gated(
         async def require(operation: Operation) -> AsyncPermit:
             return await gate.require(operation, _APPROVAL.get())
 
-        async def waits(context: RunContextWrapper[Any], arguments: dict[str, Any], call_id: str) -> bool:
+        async def needs_approval(context: RunContextWrapper[Any], arguments: dict[str, Any], call_id: str) -> bool:
             """Requests approval, and returns whether the call must wait for it."""
-            pauses = _pauses()
+            pending_approvals = _pending_approvals()
             try:
                 args, kwargs = schema.to_call_args(schema.params_pydantic_model(**arguments))
-                asked = await gate.request(named(*([context] if schema.takes_context else []), *args, **kwargs))
+                response = await gate.request_approval(build_operation(*([context] if schema.takes_context else []), *args, **kwargs))
             except (Held, ValidationError, ModelBehaviorError):
                 return False  # The call below tells the model why.
-            pauses[call_id] = asked.approval.id
-            return asked.approval.state == proto.APPROVAL_STATE_PENDING
+            pending_approvals[call_id] = response.approval.id
+            return response.approval.state == proto.APPROVAL_STATE_PENDING
 
         # The gate is inside the tool, so approvers see the arguments that the SDK has parsed.
-        tool = function_tool(gated_with(gate, operation, told, require)(run), needs_approval=waits, **options)
+        tool = function_tool(gated_with(gate, operation, message_for_model, require)(run), needs_approval=needs_approval, **options)
         invoke = tool.on_invoke_tool
 
         async def guarded(context: ToolContext[Any], arguments: str) -> Any:
@@ -100,7 +100,7 @@ def gated(
             except ValidationError as error:
                 # The SDK's own message does not say that nothing was executed.
                 return f"Not executed: {error}"
-            token = _APPROVAL.set(_pauses().get(context.tool_call_id, ""))
+            token = _APPROVAL.set(_pending_approvals().get(context.tool_call_id, ""))
             try:
                 return await invoke(context, arguments)
             finally:
@@ -111,8 +111,8 @@ def gated(
     return decorate
 
 
-def _pauses() -> Pauses:
+def _pending_approvals() -> PendingApprovals:
     try:
-        return _PAUSES.get()
+        return _PENDING_APPROVALS.get()
     except LookupError:
-        raise UserError("run an agent with gated tools in `with Pauses():`, which remembers the approvals") from None
+        raise UserError("run an agent with gated tools in `with PendingApprovals():`, which remembers the approvals") from None

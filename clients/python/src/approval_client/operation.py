@@ -9,7 +9,7 @@ from google.protobuf import json_format
 
 from . import proto
 from .context import canonical, request_hash
-from .held import Unavailable
+from .held import InvalidOperation
 
 
 class Nobody(enum.Enum):
@@ -42,7 +42,7 @@ class Operation:
     """The namespace, if the authority serves several."""
 
 
-def asking(request: proto.RequireApprovalRequest) -> proto.RequestApprovalRequest:
+def approval_request_for(request: proto.RequireApprovalRequest) -> proto.RequestApprovalRequest:
     """The request that only asks for approval, without consuming it."""
     return proto.RequestApprovalRequest(
         namespace=request.namespace,
@@ -55,14 +55,14 @@ def asking(request: proto.RequireApprovalRequest) -> proto.RequestApprovalReques
 
 
 def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str]:
-    """The request for an operation, without an idempotency key, and its hash. Raises Unavailable if
-    it is invalid.
+    """The request for an operation, without an idempotency key, and its hash. Raises
+    InvalidOperation if it is invalid.
     """
     on_behalf_of = operation.on_behalf_of
     if on_behalf_of is NOBODY:
         on_behalf_of = ""
     elif not on_behalf_of:
-        raise Unavailable("invalid", "on_behalf_of is empty: set it to the user, or to NOBODY")
+        raise InvalidOperation("on_behalf_of is empty: set it to the user, or to NOBODY")
     try:
         request = proto.RequireApprovalRequest(
             namespace=operation.namespace,
@@ -75,4 +75,4 @@ def request_for(operation: Operation) -> tuple[proto.RequireApprovalRequest, str
         json_format.Parse(canonical(context), request.context)
         return request, request_hash(operation.workspace_id, operation.action, context)
     except (TypeError, ValueError) as error:
-        raise Unavailable("invalid", f"invalid operation: {error}") from error
+        raise InvalidOperation(f"invalid operation: {error}") from error

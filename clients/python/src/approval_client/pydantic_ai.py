@@ -22,7 +22,7 @@ from pydantic_ai.toolsets import (
 from .gate import AsyncGate
 from .held import Held, Pending
 from .operation import Operation
-from .tools import about, needs_async, operation_of, require_after_pause, told
+from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
 
 
 @dataclass
@@ -45,7 +45,7 @@ class Gated(AbstractCapability[Any]):
     """
 
     def __post_init__(self) -> None:
-        needs_async(self.gate)
+        check_async_gate(self.gate)
 
     def get_ordering(self) -> CapabilityOrdering:
         """Innermost: others can change the arguments, and approvers must see what the tool gets."""
@@ -71,8 +71,8 @@ class _GatedToolset(WrapperToolset[Any]):
             renamed = [tool.args_validator for name, tool in tools.items() if name not in all_tools]
             missing -= {name for name, tool in all_tools.items() if tool.args_validator not in renamed}
             if missing:
-                there = ", ".join(sorted(tools))
-                raise UserError(f"cannot gate unknown tools: {', '.join(sorted(missing))}; the tools are {there}")
+                available = ", ".join(sorted(tools))
+                raise UserError(f"cannot gate unknown tools: {', '.join(sorted(missing))}; the tools are {available}")
         return tools
 
     async def call_tool(
@@ -88,9 +88,9 @@ class _GatedToolset(WrapperToolset[Any]):
             operation = operation_of(self.operations[name], tool_args, {})
             permit = await require_after_pause(self.gate, operation, approval_id)
         except Pending as held:
-            raise ApprovalRequired(about(held)) from held
+            raise ApprovalRequired(pending_details(held)) from held
         except Held as held:
-            raise ToolFailed(told(held)) from held
+            raise ToolFailed(message_for_model(held)) from held
         async with permit:
             return await super().call_tool(name, tool_args, ctx, tool)
 

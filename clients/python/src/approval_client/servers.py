@@ -16,12 +16,13 @@ from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import proto
-from .held import Closed, Unavailable
+from .held import Closed, InvalidOperation, Refused, Unavailable
 
-TEMPORARY = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
-SHORTEST_ATTEMPT = 0.5
+TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
+SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
+MIN_ATTEMPT_TIMEOUT_SECONDS = 0.5
 
-OPTIONS = [
+CHANNEL_OPTIONS = [
     # A gate and its subscriptions use separate connections, so that a slowly read stream cannot
     # block calls.
     ("grpc.use_local_subchannel_pool", 1),
@@ -48,10 +49,8 @@ METHODS = {
 class Tls:
     """How to verify the server and to identify the client. All are PEM."""
 
-    authorities: bytes | None = None
-    """The certificate authorities for the server's certificate. Default: those that gRPC ships
-    with.
-    """
+    ca_certificates: bytes | None = None
+    """The CA certificates that verify the server. Default: those that gRPC ships with."""
     certificate: bytes | None = None
     """The client's certificate with its chain."""
     key: bytes | None = None
@@ -84,18 +83,18 @@ class Servers:
         self.token_file = None if token_file is None else Path(token_file)
         self.token = self._read_token()
         self.tls, self.deadline, self.wait = tls or Tls(), deadline, wait
-        self.answering = 0
+        self.preferred = 0
         """The server that answered last."""
 
     def channel(self, api: Any, server: int) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
         secure, address = self.addresses[server % len(self.addresses)]
         if not secure:
-            return api.insecure_channel(address, OPTIONS)
+            return api.insecure_channel(address, CHANNEL_OPTIONS)
         tls = self.tls
         name = [("grpc.ssl_target_name_override", tls.server_name)] if tls.server_name else []
-        credentials = grpc.ssl_channel_credentials(tls.authorities, tls.key, tls.certificate)
-        return api.secure_channel(address, credentials, [*OPTIONS, *name])
+        credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
+        return api.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *name])
 
     def metadata(self, request: Message) -> list[tuple[str, str]]:
         """The namespace and the credential. The token's file is read for each call, so that a new
@@ -131,65 +130,69 @@ class Attempts:
 
     def __init__(self, servers: Servers, wait: float) -> None:
         self.servers = servers
-        self.server = servers.answering
-        begun = time.monotonic()
-        self.waited, self.end = begun + wait, begun + servers.deadline
+        self.server = servers.preferred
+        started = time.monotonic()
+        self.wait_end, self.end = started + wait, started + servers.deadline
         self.failures, self.backoff = 0, Backoff()
+        self.unknown_outcome: Unavailable | None = None
 
     def begin(self, request: Message) -> dict[str, Any]:
         """The timeout and the credential of the next attempt. Sets how long the authority may still
         wait.
         """
         now = time.monotonic()
-        wait, left = max(self.waited - now, 0), max(self.end - now, 0)
+        wait, left = max(self.wait_end - now, 0), max(self.end - now, 0)
         if isinstance(request, proto.RequireApprovalRequest):
             request.ClearField("wait")
             if wait:
                 request.wait.FromMilliseconds(int(wait * 1000))
         # Half of the remaining time, so that a server that never answers leaves time for the next
         # one.
-        timeout = min(max(wait + (left - wait) / 2, SHORTEST_ATTEMPT), left)
+        timeout = min(max(wait + (left - wait) / 2, MIN_ATTEMPT_TIMEOUT_SECONDS), left)
         self.request, self.metadata = request, self.servers.metadata(request)
         return {"timeout": timeout, "metadata": self.metadata}
 
     def succeeded(self) -> None:
-        self.servers.answering = self.server
+        self.servers.preferred = self.server
 
     def failed(self, error: grpc.RpcError) -> float:
-        """The delay before the next attempt, in seconds. Raises Unavailable if there will be no
-        next attempt.
-        """
-        code, details, (reason, state, retry_after) = error.code(), error.details(), explained(error)
+        """The delay before the next attempt, in seconds. Raises Held if there will be none."""
+        code, details, (reason, state, retry_after) = error.code(), error.details(), error_details(error)
         if code == grpc.StatusCode.UNAUTHENTICATED and self.servers.metadata(self.request) != self.metadata:
             return 0  # The token was replaced meanwhile.
-        if code == grpc.StatusCode.INVALID_ARGUMENT:
-            raise Unavailable("invalid", f"the authority refused the call: {details}", reason)
-        if code not in TEMPORARY and not (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None):
+        is_temporary = code in TEMPORARY_CODES or (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None)
+        if not is_temporary and code not in SERVER_FAILURE_CODES:
+            message = f"the authority refused the call: {details}"
+            if code == grpc.StatusCode.INVALID_ARGUMENT:
+                raise InvalidOperation(message, reason)
             # Errors about an approval include its state.
-            kind = Closed if state else Unavailable
-            raise kind("refused", f"the authority refused the call: {details}", reason, state)
+            raise Closed(message, reason, state) if state else Refused(message, reason)
+        outage = Unavailable(f"the authority is unavailable: {details}", reason)
+        # A later "nothing was changed" is true only of its own attempt.
+        if reason == "OUTCOME_UNKNOWN":
+            self.unknown_outcome = outage
         self.failures += 1
         self.server = (self.server + 1) % len(self.servers.addresses)
         # Another server may be able to answer.
-        pause = 0 if self.failures % len(self.servers.addresses) else max(self.backoff.next(), retry_after or 0)
-        if time.monotonic() + pause >= self.end:
-            raise Unavailable("unreachable", f"the authority cannot be reached: {details}", reason)
-        return pause
+        delay = 0 if self.failures % len(self.servers.addresses) else max(self.backoff.next(), retry_after or 0)
+        if not is_temporary or time.monotonic() + delay >= self.end:
+            raise self.unknown_outcome or outage
+        return delay
 
 
 class Backoff:
     """Exponential backoff up to 5 s, with jitter so that callers do not all retry at once."""
 
     def __init__(self) -> None:
-        self.longest = 0.1
+        self.max_delay = 0.1
 
     def next(self) -> float:
-        pause = self.longest * random.uniform(0.5, 1)
-        self.longest = min(self.longest * 2, 5)
-        return pause
+        delay = self.max_delay * random.uniform(0.5, 1)
+        self.max_delay = min(self.max_delay * 2, 5)
+        return delay
 
 
-def explained(error: grpc.RpcError) -> tuple[str, str, float | None]:
+def error_details(error: grpc.RpcError) -> tuple[str, str, float | None]:
     """The authority's ErrorReason, the approval's state if that caused the error, and the requested
     retry delay in seconds, at most a minute.
     """
@@ -225,14 +228,14 @@ def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, st
     secure = parts.scheme == "https"
     if not secure and tls:
         raise ValueError(f"{url}: is not an https URL")
-    if not secure and not allow_plaintext and not _is_this_machine(host):
+    if not secure and not allow_plaintext and not _is_loopback(host):
         raise ValueError(f"{url}: is a remote address without TLS; use https, or set allow_plaintext")
     # Many systems try ::1 first for localhost, where another user of the machine could listen.
     host = "127.0.0.1" if host == "localhost" else f"[{host}]" if ":" in host else host
     return secure, f"{host}:{parts.port or (443 if secure else 80)}"
 
 
-def _is_this_machine(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
         return host == "localhost" or ip_address(host).is_loopback
     except ValueError:

@@ -10,7 +10,7 @@ from .arguments import is_declared
 from .gate import AsyncGate, AsyncPermit
 from .held import Pending
 from .operation import Operation
-from .tools import about, gated_with, needs_async, require_after_pause, told, with_context
+from .tools import check_async_gate, gated_with, message_for_model, pending_details, require_after_pause, with_context
 
 _CALL: ContextVar[ToolContext[Any]] = ContextVar("call")
 
@@ -25,7 +25,7 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
     this or another process. Any response will do, and approves nothing by itself. The agent
     needs a session manager, which remembers the approval.
     """
-    needs_async(gate)
+    check_async_gate(gate)
 
     async def require(operation: Operation) -> AsyncPermit:
         call = _CALL.get()
@@ -40,13 +40,13 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
             except Pending as held:
                 call.agent.state.set(key, held.approval.id)
                 # It returns if the app has answered this interrupt already.
-                call.interrupt(f"{held.approval.id}-{attempt}", reason=about(held))
+                call.interrupt(f"{held.approval.id}-{attempt}", reason=pending_details(held))
                 attempt += 1
 
     def decorate(function: Callable[..., Any]) -> Any:
-        named = with_context(gated_with(gate, operation, told, require)(function), ToolContext, "strands", _CALL)
-        declared = named.__annotations__.items()
+        wrapped = with_context(gated_with(gate, operation, message_for_model, require)(function), ToolContext, "strands", _CALL)
+        declared = wrapped.__annotations__.items()
         context = next(name for name, kind in declared if is_declared(("strands", "ToolContext"), kind))
-        return tool(context=context, **options)(named)
+        return tool(context=context, **options)(wrapped)
 
     return decorate

@@ -11,18 +11,18 @@ import grpc
 import grpc.aio
 
 from . import proto
-from .servers import METHODS, Backoff, Servers, explained
+from .servers import METHODS, Backoff, Servers, error_details
 
 log = logging.getLogger(__package__)
 
-QUIET = 60.0
+IDLE_TIMEOUT_SECONDS = 60.0
 """A stream that is silent for this many seconds is dead, because a bookmark arrives every 15 s."""
 
 Message = proto.ApprovalEvent | proto.Bookmark | proto.Approval
 """An event, a bookmark, or a pending approval."""
 
 
-class Ended(Exception):
+class SubscriptionError(Exception):
     """The subscription cannot continue. Subscriptions recover from all other errors."""
 
     def __init__(self, reason: str, message: str) -> None:
@@ -45,8 +45,8 @@ class _Subscription:
         self._servers, self._request = servers, proto.WatchApprovalsRequest()
         self._request.CopyFrom(request)
         self._attempts, self._backoff = 0, Backoff()
-        self.beginnings = 0
-        """How many times the list of pending approvals has started. When it increases, discard the
+        self.snapshot_count = 0
+        """How many snapshots of the pending approvals have started. When it increases, discard the
         approvals received before that message.
         """
 
@@ -54,7 +54,7 @@ class _Subscription:
         """A new connection to the next server, and the stream on it."""
         channel = self._servers.channel(api, self._attempts)
         self._attempts += 1
-        self.beginnings += self._request.start == proto.START_PENDING
+        self.snapshot_count += self._request.start == proto.START_PENDING
         path, response = METHODS[self._request.DESCRIPTOR.full_name]
         watch = channel.unary_stream(path, proto.WatchApprovalsRequest.SerializeToString, response.FromString)
         return channel, watch(self._request, metadata=self._servers.metadata(self._request))
@@ -70,19 +70,19 @@ class _Subscription:
         yield getattr(response, kind), response.cursor
 
     def _interrupted(self, error: grpc.RpcError | None) -> float:
-        """The delay before the next attempt, in seconds. Raises Ended if there will be no next
-        attempt.
+        """The delay before the next attempt, in seconds. Raises SubscriptionError if there will be
+        none.
         """
         if error is None:
             return self._backoff.next()
-        reason, _, retry_after = explained(error)
+        reason, _, retry_after = error_details(error)
         # A missing credential or role is not fatal, because people renew them while subscribers
         # run.
         if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED) or reason in (
             "CURSOR_EXPIRED",
             "HISTORY_CHANGED",
         ):
-            raise Ended(reason, error.details()) from error
+            raise SubscriptionError(reason, error.details()) from error
         log.warning("resuming the stream of approvals: %s", error.details())
         return max(self._backoff.next(), retry_after or 0)
 
@@ -102,18 +102,18 @@ class Subscription(_Subscription):
                     while response := self._next(stream):
                         yield from self._received(response)
                     error = None
-                except grpc.RpcError as broken:
-                    error = broken
+                except grpc.RpcError as failure:
+                    error = failure
             time.sleep(self._interrupted(error))
 
     def _next(self, stream: Any) -> proto.WatchApprovalsResponse | None:
-        silence = Timer(QUIET, stream.cancel)
-        silence.daemon = True
-        silence.start()
+        idle_timer = Timer(IDLE_TIMEOUT_SECONDS, stream.cancel)
+        idle_timer.daemon = True
+        idle_timer.start()
         try:
             return next(stream, None)
         finally:
-            silence.cancel()
+            idle_timer.cancel()
 
 
 class AsyncSubscription(_Subscription):
@@ -128,12 +128,12 @@ class AsyncSubscription(_Subscription):
             channel, stream = self._open(grpc.aio)
             async with channel:
                 try:
-                    while response := await asyncio.wait_for(stream.read(), QUIET):
+                    while response := await asyncio.wait_for(stream.read(), IDLE_TIMEOUT_SECONDS):
                         for message in self._received(response):
                             yield message
                     error = None
                 except asyncio.TimeoutError:
                     error = None
-                except grpc.RpcError as broken:
-                    error = broken
+                except grpc.RpcError as failure:
+                    error = failure
             await asyncio.sleep(self._interrupted(error))

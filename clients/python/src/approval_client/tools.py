@@ -9,15 +9,16 @@ from dataclasses import replace
 from typing import Any, get_type_hints
 
 from . import proto
-from .arguments import chosen, is_declared
+from .arguments import is_declared, model_arguments
 from .gate import AsyncGate, AsyncPermit, Gate
-from .held import Closed, Held, Pending, Unavailable
+from .held import Closed, Held, InvalidOperation, Pending, Refused
 from .operation import Operation
 
 
-def told(held: Held) -> str:
-    """What a model reads instead of a result."""
-    if isinstance(held, Closed) and held.state == "CONSUMED":
+def message_for_model(held: Held) -> str:
+    """The message that a model reads instead of a tool's result."""
+    was_used = isinstance(held, Closed) and held.state == "CONSUMED"
+    if was_used or isinstance(held, Refused) and held.reason == "STOPPED_AFTER_USE":
         return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
@@ -26,13 +27,13 @@ def told(held: Held) -> str:
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 
-def about(held: Pending) -> dict[str, str]:
+def pending_details(held: Pending) -> dict[str, str]:
     """What the app gets for a waiting call: the approval's id, title and page URL."""
     return {"approval": held.approval.id, "title": held.approval.title, "url": held.url}
 
 
 def gated(
-    gate: Gate | AsyncGate, operation: Callable[..., Operation], held_result: Callable[[Held], object] = told
+    gate: Gate | AsyncGate, operation: Callable[..., Operation], held_result: Callable[[Held], object] = message_for_model
 ) -> Callable[[Callable[..., Any]], Any]:
     """Decorates a tool, which then runs only with an approval. If it is held, the model reads why
     instead of a result.
@@ -47,7 +48,7 @@ def gated(
     With an AsyncGate it is async.
 
     `held_result` builds the result of a held call, for tools whose result is not text.
-    `told(held)` is the text.
+    `message_for_model(held)` is the text.
 
     Raises TypeError if it cannot gate the tool.
     """
@@ -63,7 +64,7 @@ def gated_with(
     """Like `gated`, with a custom result for held calls and a custom replacement for
     `gate.require`.
     """
-    take: Callable[[Operation], Any] = require or gate.require
+    get_permit: Callable[[Operation], Any] = require or gate.require
 
     def decorate(tool: Callable[..., Any]) -> Any:
         if not inspect.isroutine(tool):
@@ -74,35 +75,35 @@ def gated_with(
             raise TypeError(f"{name} is a generator, which runs after the gate: return the complete result")
         if inspect.iscoroutinefunction(tool) and isinstance(gate, Gate):
             raise TypeError(f"{name} is async: give it an AsyncGate")
-        named = naming(operation, tool)
+        build_operation = operation_builder(operation, tool)
 
         if isinstance(gate, AsyncGate):
 
-            async def later(*args: Any, **kwargs: Any) -> Any:
+            async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
                 try:
-                    permit = await take(named(*args, **kwargs))
+                    permit = await get_permit(build_operation(*args, **kwargs))
                 except Held as held:
                     return held_result(held)
                 async with permit:
                     result = tool(*args, **kwargs)
                     return _complete(name, await result if inspect.isawaitable(result) else result)
 
-            return _appearing_as(tool, later)
+            return _wraps(tool, async_wrapper)
 
-        def now(*args: Any, **kwargs: Any) -> Any:
+        def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             try:
-                permit = take(named(*args, **kwargs))
+                permit = get_permit(build_operation(*args, **kwargs))
             except Held as held:
                 return held_result(held)
             with permit:
                 return _complete(name, tool(*args, **kwargs))
 
-        return _appearing_as(tool, now)
+        return _wraps(tool, sync_wrapper)
 
     return decorate
 
 
-def _appearing_as(tool: Callable[..., Any], wrapper: Any) -> Any:
+def _wraps(tool: Callable[..., Any], wrapper: Any) -> Any:
     """Like `functools.wraps`, but without `__wrapped__`, through which smolagents would find the
     ungated source and send it off for execution.
     """
@@ -125,7 +126,7 @@ def _types(tool: Callable[..., Any]) -> dict[str, Any]:
         return {}
 
 
-def needs_async(gate: Gate | AsyncGate) -> None:
+def check_async_gate(gate: Gate | AsyncGate) -> None:
     """Raises TypeError for a synchronous gate, which would consume the approval without anything
     being executed.
     """
@@ -133,29 +134,29 @@ def needs_async(gate: Gate | AsyncGate) -> None:
         raise TypeError(f"this needs an AsyncGate, not a {type(gate).__name__}")
 
 
-def naming(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., Operation]:
+def operation_builder(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., Operation]:
     """Returns a function that maps a tool's call arguments to the call's operation."""
     signature, types = inspect.signature(tool), _types(tool)
 
-    def named(*args: Any, **kwargs: Any) -> Operation:
+    def build_operation(*args: Any, **kwargs: Any) -> Operation:
         call = signature.bind(*args, **kwargs)
         call.apply_defaults()
         return operation_of(operation, call.arguments, types)
 
-    return named
+    return build_operation
 
 
 def operation_of(operation: Callable[..., Operation], arguments: Mapping[str, Any], types: Mapping[str, Any]) -> Operation:
     """The operation of a tool call. Without a context, it gets the arguments that the model chose.
-    Raises Unavailable.
+    Raises InvalidOperation.
     """
-    named = operation(**arguments)
-    if named.context is not None:
-        return named
+    result = operation(**arguments)
+    if result.context is not None:
+        return result
     try:
-        return replace(named, context=chosen(arguments, types))
+        return replace(result, context=model_arguments(arguments, types))
     except ValueError as error:
-        raise Unavailable("invalid", f"invalid operation: {error}") from error
+        raise InvalidOperation(f"invalid operation: {error}") from error
 
 
 def _complete(name: str, result: object) -> object:
@@ -200,16 +201,16 @@ def with_context(tool: Callable[..., Any], kind: type, package: str, current: Co
             current.reset(token)
 
     @functools.wraps(tool)
-    def now(**arguments: Any) -> Any:
+    def sync_wrapper(**arguments: Any) -> Any:
         with call(arguments):
             return tool(**arguments)
 
     @functools.wraps(tool)
-    async def later(**arguments: Any) -> Any:
+    async def async_wrapper(**arguments: Any) -> Any:
         with call(arguments):
             return await tool(**arguments)
 
-    wrapper: Any = later if inspect.iscoroutinefunction(tool) else now
+    wrapper: Any = async_wrapper if inspect.iscoroutinefunction(tool) else sync_wrapper
     if not own:
         signature = inspect.signature(tool)
         added = inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, annotation=kind)

@@ -12,7 +12,7 @@ import models
 from approval_client import proto
 
 
-def test_two_calls_of_a_message_are_decided_apart_and_outlive_their_processes(approver, tmp_path):
+def test_parallel_calls_are_decided_separately_and_survive_restarts(approver, tmp_path):
     first, second, results = str(uuid4()), str(uuid4()), []
 
     def inputs(history):

@@ -38,7 +38,7 @@ class Machine:
         write(project / SCRIPT, f'#!/bin/sh\necho "$1" >>{self.log}\n[ "$1" != apply ]\n')
         (project / SCRIPT).chmod(0o755)
         programs.mkdir()
-        self.binary.symlink_to(RUN["program"])
+        self.binary.symlink_to(RUN["binary"])
         (programs / "node").symlink_to(os.environ["NODE"])
         self.agent = kind(directory / "home", project, f"{programs}:{os.defpath}")
         self.token = self.agent.home / ".config/approvals/agent"

@@ -53,7 +53,7 @@ def executions(gate, workspace, when_held, caches_tool=True, **settings):
 
 
 @pytest.mark.parametrize("kind", [Gate, AsyncGate])
-def test_a_call_waits_for_the_decision(kind, run):
+def test_call_waits_for_the_decision(kind, run):
     gate, workspace = kind(run["authority"], run["tokens"]["backend"], wait=60, deadline=70), str(uuid4())
     with ThreadPoolExecutor() as threads:
         threads.submit(approve, run, workspace)
@@ -61,6 +61,6 @@ def test_a_call_waits_for_the_decision(kind, run):
 
 
 @pytest.mark.parametrize(("settings", "expected"), [({}, 1), ({"cache": True}, 0), ({"cache": True, "caches_tool": False}, 1)])
-def test_a_repeated_call_runs_only_without_the_cache(settings, expected, run):
+def test_repeated_call_runs_only_without_the_cache(settings, expected, run):
     gate, workspace = Gate(run["authority"], run["tokens"]["backend"]), str(uuid4())
     assert executions(gate, workspace, lambda: approve(run, workspace), **settings) == expected

@@ -5,7 +5,7 @@ from approval_client.tools import gated
 from smolagents import tool
 
 
-def test_a_tool_is_held_and_its_source_has_the_gate(run):
+def test_tool_is_held_and_its_source_has_the_gate(run):
     gate = Gate(run["authority"], run["tokens"]["backend"])
 
     @tool

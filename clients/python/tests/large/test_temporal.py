@@ -16,10 +16,10 @@ from temporalio.testing import WorkflowEnvironment
 
 
 @contextmanager
-def worker(client, folder):
+def worker(client, directory):
     """A worker in its own process, which is killed at the end."""
     command = [sys.executable, Path(__file__).with_name("temporal_worker.py"), client.service_client.config.target_host]
-    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": f"{folder}:{os.environ['PYTHONPATH']}"}) as process:
+    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": f"{directory}:{os.environ['PYTHONPATH']}"}) as process:
         try:
             yield
         finally:
@@ -39,7 +39,7 @@ async def waits(approver, client, workspace):
         await asyncio.sleep(0.05)
 
 
-def test_two_calls_of_a_workflow_are_decided_apart_and_outlive_their_workers(run, approver, tmp_path):
+def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
     (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
     (tmp_path / "deleting.py").write_text(module)
     first, second, denied, withdrawn, expired = (str(uuid4()) for _ in range(5))

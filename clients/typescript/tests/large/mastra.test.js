@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { Decision, Result } from "approval-client";
 import { approver, decide, expire, results, step } from "../steps.js";
 
-test("two calls of a message are decided apart, and outlive their processes", async () => {
+test("parallel calls are decided separately and survive restarts", async () => {
   const [first, second, denied] = [randomUUID(), randomUUID(), randomUUID()];
   const [both, other] = step("mastra", "start", `${first} ${second}`, denied).map(({ runId }) => runId);
   assert.deepEqual(await results(first, second), [[Result.UNSPECIFIED], []], "Mastra makes one call after the other");
@@ -22,14 +22,14 @@ test("two calls of a message are decided apart, and outlive their processes", as
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
 });
 
-test("an expired call does not hold up the next one", async () => {
+test("an expired call does not block the next one", async () => {
   const [expired, next] = [randomUUID(), randomUUID()];
   const [{ runId }] = step("mastra", "start", `${expired} ${next}`);
   await expire(expired);
   assert.equal(step("mastra", "resume", runId)[0].finishReason, "suspended");
   await decide(next);
-  const [told, done] = JSON.parse(step("mastra", "resume", runId)[0].text);
-  assert.match(told, /its approval has expired. Call this again/);
+  const [messageForModel, done] = JSON.parse(step("mastra", "resume", runId)[0].text);
+  assert.match(messageForModel, /its approval has expired. Call this again/);
   assert.equal(done, `deleted ${next}`);
   assert.deepEqual(await results(expired, next), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
 });
