@@ -12,7 +12,7 @@ groups:
           summary: No server is ready; everything that needs an approval is held.
           runbook: docs/runbook.md#approvalauthoritynoserverready
       - alert: ApprovalAuthorityDatabaseUnreachable
-        expr: sum(rate(approval_authority_database_connections_failed_total[2m])) > 0
+        expr: sum(rate(approval_authority_database_connection_failures_total[2m])) > 0
         for: 1m
         labels:
           severity: critical
@@ -35,19 +35,19 @@ groups:
           summary: "{{ $labels.grpc_method }} fails with INTERNAL, which indicates a bug in the service."
           runbook: docs/runbook.md#approvalauthorityinternalerrors
       - alert: ApprovalAuthorityCommitOutcomeUnknown
-        expr: sum(increase(approval_authority_commits_unknown_total{found="nothing"}[15m])) > 0
+        expr: sum(increase(approval_authority_unconfirmed_commits_total{outcome="unresolved"}[15m])) > 0
         labels:
           severity: critical
         annotations:
           summary: The outcome of a COMMIT is unknown and could not be determined.
           runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
       - alert: ApprovalAuthorityBackgroundJobStuck
-        expr: time() - max by (work) (approval_authority_background_job_last_run_timestamp_seconds) > 120
+        expr: time() - max by (task) (approval_authority_background_job_last_run_timestamp_seconds) > 120
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "No server has completed the background job {{ $labels.work }} for two minutes."
+          summary: "No server has completed the background job {{ $labels.task }} for two minutes."
           runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
       - alert: ApprovalAuthorityFeedLags
         expr: max by (instance) (approval_authority_feed_lag_seconds) > 10
@@ -102,12 +102,12 @@ groups:
         annotations:
           summary: The database has lost events; a consumed approval may be open again.
           runbook: docs/runbook.md#approvalauthorityeventslost
-      - alert: ApprovalAuthorityPartFails
+      - alert: ApprovalAuthorityComponentFailing
         # An unreachable database and the endpoints have their own alerts.
-        expr: max by (instance, part) (approval_authority_failing{part!~"the database|the endpoint .*"}) > 0
+        expr: max by (instance, component) (approval_authority_failing{component!~"database|notify_endpoint"}) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "On {{ $labels.instance }}, {{ $labels.part }} is failing."
-          runbook: docs/runbook.md#approvalauthoritypartfails
+          summary: "On {{ $labels.instance }}, the component {{ $labels.component }} is failing."
+          runbook: docs/runbook.md#approvalauthoritycomponentfailing

@@ -26,7 +26,7 @@ tests:
   - name: the database is gone
     interval: 1m
     input_series:
-      - series: 'approval_authority_database_connections_failed_total{instance="a"}'
+      - series: 'approval_authority_database_connection_failures_total{instance="a"}'
         values: '0 0 0 5 60 120 180 240'
     alert_rule_test:
       - eval_time: 3m
@@ -82,9 +82,9 @@ tests:
   - name: what became of a commit is not known
     interval: 1m
     input_series:
-      - series: 'approval_authority_commits_unknown_total{found="nothing"}'
+      - series: 'approval_authority_unconfirmed_commits_total{outcome="unresolved"}'
         values: '0 0 0 0 1 1'
-      - series: 'approval_authority_commits_unknown_total{found="committed"}'
+      - series: 'approval_authority_unconfirmed_commits_total{outcome="committed"}'
         values: '0 1 2 3 4 5'
     alert_rule_test:
       - eval_time: 3m
@@ -101,11 +101,11 @@ tests:
   - name: a background job is stuck on every server
     interval: 1m
     input_series:
-      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="deadlines",instance="a"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{task="deadlines",instance="a"}'
         values: '0 60 120 120 120 120 120 120'
-      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="deadlines",instance="b"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{task="deadlines",instance="b"}'
         values: '0 60 60 60 60 60 60 60'
-      - series: 'approval_authority_background_job_last_run_timestamp_seconds{work="retention",instance="a"}'
+      - series: 'approval_authority_background_job_last_run_timestamp_seconds{task="retention",instance="a"}'
         values: '0+60x7'
     alert_rule_test:
       - eval_time: 4m
@@ -116,7 +116,7 @@ tests:
         exp_alerts:
           - exp_labels:
               severity: warning
-              work: deadlines
+              task: deadlines
             exp_annotations:
               summary: 'No server has completed the background job deadlines for two minutes.'
               runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
@@ -267,37 +267,39 @@ tests:
   - name: the disk is full, and most calls only read
     interval: 1m
     input_series:
-      - series: 'approval_authority_failing{instance="a",part="writing to the database"}'
+      - series: 'approval_authority_failing{instance="a",component="database_writes"}'
         values: '1x10'
     alert_rule_test:
       - eval_time: 6m
-        alertname: ApprovalAuthorityPartFails
+        alertname: ApprovalAuthorityComponentFailing
         exp_alerts:
           - exp_labels:
               severity: warning
               instance: a
-              part: writing to the database
+              component: database_writes
             exp_annotations:
-              summary: 'On a, writing to the database is failing.'
-              runbook: docs/runbook.md#approvalauthoritypartfails
+              summary: 'On a, the component database_writes is failing.'
+              runbook: docs/runbook.md#approvalauthoritycomponentfailing
   - name: a renewed certificate cannot be used
     interval: 1m
     input_series:
-      - series: 'approval_authority_failing{instance="a",part="reloading the certificates"}'
+      - series: 'approval_authority_failing{instance="a",component="certificate_reload"}'
         values: '1x10'
-      - series: 'approval_authority_failing{instance="a",part="the database"}'
+      - series: 'approval_authority_failing{instance="a",component="database"}'
+        values: '1x10'
+      - series: 'approval_authority_failing{instance="a",component="notify_endpoint"}'
         values: '1x10'
     alert_rule_test:
       - eval_time: 4m
-        alertname: ApprovalAuthorityPartFails
+        alertname: ApprovalAuthorityComponentFailing
         exp_alerts: []
       - eval_time: 6m
-        alertname: ApprovalAuthorityPartFails
+        alertname: ApprovalAuthorityComponentFailing
         exp_alerts:
           - exp_labels:
               severity: warning
               instance: a
-              part: reloading the certificates
+              component: certificate_reload
             exp_annotations:
-              summary: 'On a, reloading the certificates is failing.'
-              runbook: docs/runbook.md#approvalauthoritypartfails
+              summary: 'On a, the component certificate_reload is failing.'
+              runbook: docs/runbook.md#approvalauthoritycomponentfailing

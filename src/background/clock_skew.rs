@@ -15,7 +15,7 @@ const MAX_SKEW: SignedDuration = SignedDuration::from_secs(10);
 
 /// Compares the clocks periodically until the future is dropped.
 pub(super) async fn run(store: &Store) {
-    let outage = Outage::of("this machine's clock".into());
+    let outage = Outage::of("clock", "this machine's clock".into());
     loop {
         let before = Timestamp::now();
         // The other background jobs log database failures.

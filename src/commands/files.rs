@@ -65,7 +65,7 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
             let files = files.clone();
             let read = spawn_blocking(move || files.read()).await;
             let is_good = matches!(read, Ok(Ok(_)));
-            failing("reloading the policy and the tokens").set((!is_good).into());
+            failing("policy_reload").set((!is_good).into());
             match read {
                 Ok(Ok(access)) => replace(&in_force, access).await,
                 Ok(Err(FileErrors(errors))) => {

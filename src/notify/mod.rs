@@ -62,7 +62,7 @@ impl Notifier {
         let store = store.with_own_share();
         let workers = endpoints.into_iter().map(|endpoint| EndpointWorker {
             metrics: EndpointMetrics::new(&endpoint.name),
-            outage: Outage::of(format!("the endpoint {}", endpoint.name).into()),
+            outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
             endpoint,
             store: store.clone(),
             changed: store.announcer().changed_logs(),

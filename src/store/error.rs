@@ -9,11 +9,14 @@ use crate::telemetry::outage::Outage;
 
 /// Logs failures to reach the database.
 pub static CONNECTION_OUTAGE: Outage =
-    Outage::with_recovery_time(Cow::Borrowed("the database"), Duration::from_secs(2));
+    Outage::with_recovery_time("database", Cow::Borrowed("the database"), Duration::from_secs(2));
 
 /// Logs writes that fail because the database is out of space.
-pub static WRITE_OUTAGE: Outage =
-    Outage::with_recovery_time(Cow::Borrowed("writing to the database"), Duration::from_secs(2));
+pub static WRITE_OUTAGE: Outage = Outage::with_recovery_time(
+    "database_writes",
+    Cow::Borrowed("writing to the database"),
+    Duration::from_secs(2),
+);
 
 /// The message prefix if the database rejects the user or the password.
 const LOGIN_REFUSED: &str = "the login was refused";

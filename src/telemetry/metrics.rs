@@ -35,7 +35,7 @@ pub struct Metrics {
     pub ready: IntGauge,
     /// By kind of credential.
     pub expires: IntGaugeVec,
-    /// By the component's name in the log.
+    /// By component, such as `database`. The runbook lists them.
     pub failing: IntGaugeVec,
     pub lost_histories: IntCounter,
     pub calls_handled: IntCounterVec,
@@ -109,10 +109,10 @@ impl Metrics {
         )?;
         let [unknown_commit_committed, unknown_commit_rolled_back, unknown_commit_unresolved] =
             counters(
-                "approval_authority_commits_unknown_total",
+                "approval_authority_unconfirmed_commits_total",
                 "Commits that the database did not confirm, by their outcome",
-                "found",
-                ["committed", "rolled_back", "nothing"],
+                "outcome",
+                ["committed", "rolled_back", "unresolved"],
             )?;
         let events = register_int_counter_vec!(
             "approval_authority_events_total",
@@ -133,14 +133,14 @@ impl Metrics {
         let last_run = register_int_gauge_vec!(
             "approval_authority_background_job_last_run_timestamp_seconds",
             "When each background job last completed, as Unix time",
-            &["work"]
+            &["task"]
         )?;
         let failing = register_int_gauge_vec!(
             "approval_authority_failing",
             "Above 0 while a dependency is failing",
-            &["part"]
+            &["component"]
         )?;
-        failing.with_label_values(&["the database"]).set(0);
+        failing.with_label_values(&["database"]).set(0);
         Ok(Self {
             failing,
             lost_histories: register_int_counter!(
@@ -198,7 +198,7 @@ impl Metrics {
                 "Calls that failed with OUTCOME_UNKNOWN, because their commit was still in doubt"
             )?,
             connections_failed: register_int_counter!(
-                "approval_authority_database_connections_failed_total",
+                "approval_authority_database_connection_failures_total",
                 "Failed attempts to connect to the database"
             )?,
             feed_lag: register_gauge!(
@@ -222,8 +222,8 @@ impl Metrics {
             )?,
             notify_attempts: register_int_counter_vec!(
                 "approval_authority_notify_attempts_total",
-                "Attempts to deliver a notification, by result",
-                &["endpoint", "result"]
+                "Attempts to deliver a notification, by outcome",
+                &["endpoint", "outcome"]
             )?,
             notify_waiting_since: register_int_gauge_vec!(
                 "approval_authority_notify_waiting_since_timestamp_seconds",

@@ -24,6 +24,8 @@ const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 /// An external dependency that can fail.
 #[derive(Debug)]
 pub struct Outage {
+    /// Its `component` label in the metrics, such as `database`. Several outages can share one.
+    component: &'static str,
     /// Its name in the log, such as "the database".
     name: Cow<'static, str>,
     /// It counts as recovered after this long without a failure, because some attempts may succeed
@@ -44,13 +46,23 @@ struct OngoingFailure {
 }
 
 impl Outage {
-    pub const fn of(name: Cow<'static, str>) -> Self {
-        Self::with_recovery_time(name, Duration::ZERO)
+    pub const fn of(component: &'static str, name: Cow<'static, str>) -> Self {
+        Self::with_recovery_time(component, name, Duration::ZERO)
     }
 
     /// For a dependency with many concurrent users.
-    pub const fn with_recovery_time(name: Cow<'static, str>, recovery_time: Duration) -> Self {
-        Self { name, recovery_time, fails: AtomicBool::new(false), failure: Mutex::new(None) }
+    pub const fn with_recovery_time(
+        component: &'static str,
+        name: Cow<'static, str>,
+        recovery_time: Duration,
+    ) -> Self {
+        Self {
+            component,
+            name,
+            recovery_time,
+            fails: AtomicBool::new(false),
+            failure: Mutex::new(None),
+        }
     }
 
     /// Records a failure that may be transient.
@@ -84,7 +96,7 @@ impl Outage {
         if let Some(over) = failure.take_if(|failure| failure.last.elapsed() >= self.recovery_time)
         {
             self.fails.store(false, Ordering::Release);
-            failing(&self.name).dec();
+            failing(self.component).dec();
             let seconds = over.last.duration_since(over.since).as_secs();
             tracing::info!(seconds, "{} has recovered", self.name);
         }
@@ -106,7 +118,7 @@ impl Outage {
         self.fails.store(true, Ordering::Release);
         let is_new = failure.is_none();
         if is_new {
-            failing(&self.name).inc();
+            failing(self.component).inc();
         }
         let new = OngoingFailure { since: now, last: now, logged: now, is_error };
         let known = failure.get_or_insert(new);
@@ -124,14 +136,14 @@ impl Outage {
 impl Drop for Outage {
     fn drop(&mut self) {
         if *self.fails.get_mut() {
-            failing(&self.name).dec();
+            failing(self.component).dec();
         }
     }
 }
 
 /// The metric that is above 0 while a component is failing. An alert watches it.
-pub fn failing(part: &str) -> IntGauge {
-    METRICS.failing.with_label_values(&[part])
+pub fn failing(component: &'static str) -> IntGauge {
+    METRICS.failing.with_label_values(&[component])
 }
 
 /// Reports that a log no longer has the event of this revision.
@@ -150,7 +162,7 @@ mod tests {
 
     #[test]
     fn outage_is_logged_once_a_minute() {
-        let (outage, begin) = (Outage::of("a test".into()), Instant::now());
+        let (outage, begin) = (Outage::of("test", "a test".into()), Instant::now());
         let lines = |seconds: std::ops::Range<u64>, is_error| {
             let ages = seconds.filter_map(|second| {
                 outage.line_due(is_error, begin + Duration::from_secs(second))
@@ -161,8 +173,8 @@ mod tests {
         assert_eq!(lines(150..160, true), [150], "a refusal is told at once");
         outage.works();
         assert_eq!(lines(160..170, false), [0], "another outage");
-        assert_eq!(failing("a test").get(), 1);
+        assert_eq!(failing("test").get(), 1);
         drop(outage);
-        assert_eq!(failing("a test").get(), 0);
+        assert_eq!(failing("test").get(), 0);
     }
 }

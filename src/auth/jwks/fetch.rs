@@ -65,7 +65,7 @@ impl RemoteKeys {
         let (publish, keys) = watch::channel(Arc::default());
         let (unknown_keys, requests) = mpsc::channel(MAX_WAITING_CALLS);
         let (refresh, refreshes) = mpsc::channel(1);
-        let outage = Outage::of(format!("fetching the keys of the issuer {issuer}").into());
+        let outage = Outage::of("jwks", format!("fetching the keys of the issuer {issuer}").into());
         let refresher = Refresher { issuer: issuer.to_owned(), client, url, policy, outage };
         tokio::spawn(refresher.run(publish, requests, refreshes));
         Ok(Self { keys, unknown_keys, refresh })

@@ -80,7 +80,7 @@ impl Checker {
             ..Extensions::default()
         };
         let name = format!("the authority at {}", authority.server);
-        let outage = Outage::with_recovery_time(name.into(), RECOVERY_TIME);
+        let outage = Outage::with_recovery_time("authority", name.into(), RECOVERY_TIME);
         Self { authority, extensions, outage }
     }
 

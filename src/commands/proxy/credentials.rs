@@ -42,7 +42,7 @@ impl Credentials {
     /// Changes nothing unless both files are valid.
     pub(super) fn reload(&self) {
         let secrets = self.files.read();
-        failing("reloading the credentials").set(secrets.is_err().into());
+        failing("credential_reload").set(secrets.is_err().into());
         match secrets {
             Ok(secrets) => {
                 self.current.send_replace(secrets);

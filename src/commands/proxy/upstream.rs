@@ -123,7 +123,7 @@ impl Upstream {
         builder.set_host(false).pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
         let pooled = builder.build(connector.clone());
         let unpooled = builder.pool_max_idle_per_host(0).build(connector);
-        let outage = Outage::with_recovery_time("the backend".into(), RECOVERY_TIME);
+        let outage = Outage::with_recovery_time("backend", "the backend".into(), RECOVERY_TIME);
         Ok(Self { origin, reads_bodies, outage, pooled, unpooled })
     }
 

@@ -53,7 +53,7 @@ pub(in crate::commands) async fn watched(
                 continue;
             }
             let parsed = contents.parse(end);
-            failing("reloading the certificates").set(parsed.is_err().into());
+            failing("certificate_reload").set(parsed.is_err().into());
             match parsed {
                 Ok((config, its_end)) => {
                     sender.send_replace(Arc::new(config));

@@ -335,7 +335,7 @@ async fn check_login(store: &Store) -> Result<CheckResult> {
     match store.session_mode().await {
         Ok(SessionMode::Dedicated | SessionMode::Pooled) => {}
         Ok(SessionMode::WithoutSettings(statements)) => {
-            failing("keeping settings behind the pooler").set(1);
+            failing("pooler_settings").set(1);
             tracing::warn!(
                 "the pooler does not keep session settings, so set them on the role: {statements}"
             );

@@ -42,7 +42,7 @@ impl TraceExporter {
             .with_resource(resource)
             .with_batch_exporter(LoggingExporter {
                 exporter,
-                outage: Outage::of("the collector of traces".into()),
+                outage: Outage::of("trace_collector", "the collector of traces".into()),
             })
             .build();
         traces::begin(provider.tracer("approval-authority"));

@@ -123,8 +123,11 @@ impl OidcProvider {
             client,
             endpoints: Mutex::default(),
             codes: Semaphore::new(MAX_CONCURRENT_EXCHANGES),
-            outage: Outage::of("the login to the inbox page".into()),
-            secret_outage: Outage::of("the client secret of the inbox page".into()),
+            outage: Outage::of("oidc_provider", "the login to the inbox page".into()),
+            secret_outage: Outage::of(
+                "oidc_client_secret",
+                "the client secret of the inbox page".into(),
+            ),
         })
     }
 

@@ -342,7 +342,7 @@ async fn expired_certificate_is_logged_and_not_loaded() {
     let log = secured.process.logs("cert expired at 2020-01-01").await;
     assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
     secured.ask(None, TOKEN).await.expect("the good one is shown");
-    until_failing(admin, "reloading the certificates").await;
+    until_failing(admin, "certificate_reload").await;
     let next_week = ending_in(Duration::from_hours(7 * 24));
     secured.authority.certify_with(&[SERVER_NAME], next_week).write(&dir);
     secured.process.logs(RELOADED_MESSAGE).await;

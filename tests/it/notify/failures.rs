@@ -46,7 +46,7 @@ async fn a_refused_event_is_sent_again_before_all_others() {
     }
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
     assert!(elsewhere.received().is_empty(), "the operator named one URL");
-    let failed = "approval_authority_notify_attempts_total{endpoint=\"audit\",result=\"failed\"}";
+    let failed = "approval_authority_notify_attempts_total{endpoint=\"audit\",outcome=\"failed\"}";
     assert_eq!(metric(admin, failed).await, 2);
     while metric(admin, waiting).await > 0 {}
 }
@@ -125,7 +125,7 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let stop = StopRequest { reason: "an agent runs wild".to_owned(), ..Default::default() };
     alice.approvals.stop(stop).await.expect("stopped");
     assert!(next().await.contains("Stopped: everything"));
-    let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",result=\"failed\"}";
+    let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",outcome=\"failed\"}";
     assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
 }
 

@@ -172,7 +172,7 @@ async fn an_invalid_file_changes_nothing() {
     let mut process = Process::serve(&database.url).await;
     let (backend, newcomer) = (process.caller("backend").await, process.caller("newcomer").await);
     let admin = process.admin().await;
-    let series = "approval_authority_failing{part=\"reloading the policy and the tokens\"}";
+    let series = "approval_authority_failing{component=\"policy_reload\"}";
     let good = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
     let bad = policy_with("approvals_required = 2", "approvals_required = 0")
         .replace("max_pending = 100", "max_pending = 0");

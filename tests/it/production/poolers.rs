@@ -93,7 +93,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let listens = [("DATABASE__NOTIFY_URL", &database.url[..])];
     let mut server = Process::with_settings(&pooler.url(&database), &listens).await;
-    until_failing(server.admin().await, "keeping settings behind the pooler").await;
+    until_failing(server.admin().await, "pooler_settings").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
     let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
     let guide = section("Reloads, restores and poolers").replace("approvals_server", "service");

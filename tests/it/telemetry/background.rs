@@ -27,9 +27,9 @@ async fn fill(database: &Database, which: &str) {
 }
 
 /// When this background job last succeeded; 0 before the first time.
-fn last_run(page: &BTreeMap<String, f64>, work: &str) -> f64 {
+fn last_run(page: &BTreeMap<String, f64>, task: &str) -> f64 {
     let series =
-        format!("approval_authority_background_job_last_run_timestamp_seconds{{work=\"{work}\"}}");
+        format!("approval_authority_background_job_last_run_timestamp_seconds{{task=\"{task}\"}}");
     page[&series]
 }
 
@@ -89,7 +89,7 @@ async fn a_failed_round_does_not_count_as_a_run() {
         );
     }
     let each = |page: &BTreeMap<String, f64>| {
-        ["deadlines", "retention", "pending"].map(|work| last_run(page, work))
+        ["deadlines", "retention", "pending"].map(|task| last_run(page, task))
     };
     assert_eq!(each(&numbers(admin).await), [0.0; 3]);
 

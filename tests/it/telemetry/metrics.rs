@@ -71,7 +71,7 @@ async fn outcomes_events_and_decisions_are_counted() {
         assert_eq!(page[&count], times, "{decision}");
     }
     assert_eq!(page["approval_authority_database_pool_limit"], 8.0);
-    assert_eq!(page["approval_authority_database_connections_failed_total"], 0.0);
+    assert_eq!(page["approval_authority_database_connection_failures_total"], 0.0);
 }
 
 /// At least the time that the call had to wait, and at most the time that the caller measured.
@@ -160,8 +160,8 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     let backend = process.caller("backend").await;
     backend.require("w0", "delete_workspace").await;
     let found = |page: &BTreeMap<String, f64>| {
-        ["committed", "rolled_back", "nothing"].map(|found| {
-            page[&format!("approval_authority_commits_unknown_total{{found=\"{found}\"}}")]
+        ["committed", "rolled_back", "unresolved"].map(|outcome| {
+            page[&format!("approval_authority_unconfirmed_commits_total{{outcome=\"{outcome}\"}}")]
         })
     };
     assert_eq!(found(&numbers(admin).await), [0.0; 3]);

@@ -93,7 +93,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     let admin = admin_of(&mut log).await;
     until(&mut log, "the database is failing").await;
     let page = numbers(admin).await;
-    assert!(page["approval_authority_database_connections_failed_total"] >= 1.0);
+    assert!(page["approval_authority_database_connection_failures_total"] >= 1.0);
     assert_eq!(page["approval_authority_ready"], 0.0);
     let denied = "approval_authority_gate_outcomes_total{outcome=\"denied\"}";
     assert_eq!(page[denied], 0.0, "counters are there before they count");
@@ -242,8 +242,8 @@ async fn the_json_log_has_an_object_on_each_line() {
     assert!(!lines.concat().contains('\u{202e}'), "{lines:?}");
 }
 
-/// Waits until the metrics say that a part fails.
-pub async fn until_failing(admin: SocketAddr, part: &str) {
-    let series = format!("approval_authority_failing{{part=\"{part}\"}}");
+/// Waits until the metrics say that a component is failing.
+pub async fn until_failing(admin: SocketAddr, component: &str) {
+    let series = format!("approval_authority_failing{{component=\"{component}\"}}");
     until_page(admin, |page| page.get(&series) == Some(&1.0)).await;
 }

@@ -88,7 +88,7 @@ async fn server_reports_clock_skew() {
     let mut process = Process::serve(&database.url).await;
     let admin = process.admin().await;
     process.logs(" s behind the database's").await;
-    until_failing(admin, "this machine's clock").await;
+    until_failing(admin, "clock").await;
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn server_reports_that_nobody_can_log_in() {
     let mut process = Process::with_config(&database.url, &policy_text(), &config).await;
     let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
     browser.get(format!("http://{inbox}/login")).send().await.expect("a page");
-    until_failing(process.admin().await, "the login to the inbox page").await;
+    until_failing(process.admin().await, "oidc_provider").await;
 }
 
 const EVENTS_GONE_MESSAGE: &str = "events that this server has seen are missing";

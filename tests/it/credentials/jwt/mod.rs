@@ -255,7 +255,7 @@ async fn issuer_without_keys_is_logged_until_it_has_one() {
     let (database, keys) = (Database::new().await, JwksServer::new(&[]).await);
     let mut process =
         Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
-    until_failing(process.admin().await, COMPONENT).await;
+    until_failing(process.admin().await, "jwks").await;
     process.logs(&format!("{COMPONENT} is failing")).await;
     keys.publish(&[Key::ec().jwk("k")]);
     process.signal(Signal::SIGHUP);

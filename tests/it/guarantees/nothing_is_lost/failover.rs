@@ -125,8 +125,8 @@ async fn cancelling<T>(admin: &Client, call: JoinHandle<T>) -> (T, i64) {
 /// How many COMMITs were not confirmed, by what was found out: committed, rolled back, nothing.
 async fn unknown_commits(page: SocketAddr) -> [f64; 3] {
     let numbers = numbers(page).await;
-    ["committed", "rolled_back", "nothing"].map(|found| {
-        numbers[&format!("approval_authority_commits_unknown_total{{found=\"{found}\"}}")]
+    ["committed", "rolled_back", "unresolved"].map(|outcome| {
+        numbers[&format!("approval_authority_unconfirmed_commits_total{{outcome=\"{outcome}\"}}")]
     })
 }
 
