@@ -20,7 +20,7 @@ use bench::{
 
 const CALLERS: usize = 64;
 
-/// The two servers take turns, so that a change of the machine's speed concerns both.
+/// The two servers take turns, so that changes in machine load affect both.
 const ROUNDS: usize = 5;
 
 #[tokio::main]
@@ -85,7 +85,7 @@ struct Log {
 }
 
 impl Log {
-    /// Notes when the checkpoint has which size, until it has stayed the same for a while.
+    /// Records each checkpoint's size and time, until the size stops changing.
     async fn follow(bench: &Bench, namespace: &str) -> Self {
         let namespace = Namespace::parse(namespace).expect("a name");
         let (client, name) = (bench.connect().await, namespace.clone());

@@ -1,5 +1,5 @@
-//! How fast the feed is, and what a subscriber costs. `make bench` runs it; figures of one run
-//! belong together, and only those: the machine is whatever it is.
+//! Measures the feed's latency and throughput, and the cost of a subscriber. `make bench` runs it.
+//! Compare only figures of one run.
 //!
 //! The server is a process of its own, the subscribers are in this one and share its cores with it.
 
@@ -27,7 +27,7 @@ const FLOOD_EVENTS: usize = 2_000;
 const CATCH_UP_EVENTS: usize = 200_000;
 
 fn main() {
-    // A subscriber that fails would be waited for.
+    // Otherwise the bench would wait forever for a failed subscriber.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
@@ -71,8 +71,8 @@ async fn memory(bench: &Bench) {
     println!("memory of an idle subscriber: {each:.1} KiB ({IDLE_SUBSCRIBERS} of them)");
 }
 
-/// From an event's time, which is read before its commit, to a subscriber's hands; and then a
-/// flood.
+/// Measures the delay from an event's timestamp, which is read before its commit, to its delivery.
+/// Then measures a burst.
 async fn delay(bench: &Bench, subscribers: usize) {
     let namespace = format!("delay-{subscribers}");
     let callers = connections(bench, subscribers).await;
@@ -89,7 +89,7 @@ async fn delay(bench: &Bench, subscribers: usize) {
     for number in 0..EVENTS {
         backend.require(&namespace, &format!("w{number}")).await;
     }
-    // Until everybody has been told of these.
+    // Wait until all subscribers have received these.
     ready.wait().await;
     let began = Instant::now();
     let writing = futures_util::stream::iter(0..FLOOD_EVENTS)

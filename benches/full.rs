@@ -31,10 +31,10 @@ const FULL_NAMESPACE: &str = "default";
 /// Closed approvals that are written at once.
 const CHUNK_SIZE: usize = 50_000;
 
-/// With ten million closed, fifty open ones lie in each, of a hundred that there may be.
+/// With ten million closed approvals, each has fifty open ones. The limit is a hundred.
 const WORKSPACES: usize = 20_000;
 
-/// Workspaces of a tree in which nothing was ever asked: too many to be looked at one by one.
+/// The size of a tree without approvals: too many workspaces to query one by one.
 const UNUSED_WORKSPACES: i32 = 12_000;
 
 /// Approvals that are consumed by one measurement at most.
@@ -44,7 +44,7 @@ const PREPARED_APPROVALS: usize = 12_000;
 const LISTED_WORKSPACE: &str = "w7";
 const PAGE_SIZE: usize = 50;
 
-/// Each is measured so often in each namespace.
+/// Repetitions of each measurement in each namespace.
 const ROUNDS: usize = 3;
 
 const CALLERS: [usize; 2] = [1, 16];

@@ -29,8 +29,8 @@ const DEFAULT_CALLERS: usize = 64;
 /// Connection counts to try for the simple gate. The fastest is used.
 const CONNECTIONS: [usize; 3] = [8, 16, 32];
 
-/// Callers on one connection to the server: fewer than may ask for health there at once (16), since
-/// the place of a call is free again only a little after its answer has come.
+/// Callers per connection. It is below the limit of 16 concurrent health checks, because a call's
+/// slot is released shortly after its response.
 const CALLERS_PER_CONNECTION: usize = 12;
 
 /// The number of prepared approvals, which limits the number of calls.
@@ -225,7 +225,7 @@ async fn consume(bench: &Bench, count: usize) -> Figures {
     calls::consume(bench, "consume", place, callers, prepared(count)).await
 }
 
-/// How many a measurement will not use up: one caller makes fewer calls.
+/// More than a measurement can consume. A single caller needs fewer.
 fn prepared(callers: usize) -> usize {
     if callers == 1 { PREPARED_APPROVALS / 4 } else { PREPARED_APPROVALS }
 }
@@ -270,7 +270,7 @@ impl Table {
         rates.fold(0.0, f64::max)
     }
 
-    /// Prints the ratios that say how good it is, and all of it for programs.
+    /// Prints the key ratios, and all results in machine-readable form.
     fn finish(&self, kib: i64) {
         let seconds = |what, callers| self.of(what, callers).p50.as_secs_f64();
         let rate = |what, callers| self.of(what, callers).per_second;

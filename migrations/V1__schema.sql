@@ -50,15 +50,15 @@ CREATE TABLE approval_authority.logs (
     CONSTRAINT logs_floor_is_a_revision CHECK (floor_revision >= 0)
 );
 COMMENT ON TABLE approval_authority.logs IS 'One event log for each namespace';
-COMMENT ON COLUMN approval_authority.logs.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.logs.namespace IS 'The namespace: a tenant, such as an organisation';
 COMMENT ON COLUMN approval_authority.logs.epoch IS
     'Identifies the history. A restored database gets a new epoch, so that old cursors are refused';
 COMMENT ON COLUMN approval_authority.logs.floor_revision IS
-    'The last revision that retention has deleted; 0 while the log is whole';
+    'The last revision that retention has deleted; 0 while the log is complete';
 COMMENT ON COLUMN approval_authority.logs.floor_tag IS
     'Tag of the event at floor_revision, to check a cursor that stands there';
 COMMENT ON COLUMN approval_authority.logs.floor_time IS
-    'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is whole';
+    'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is complete';
 
 CREATE TABLE approval_authority.log_locks (
     namespace text COLLATE "C" NOT NULL,
@@ -69,8 +69,8 @@ CREATE TABLE approval_authority.log_locks (
     CONSTRAINT log_locks_lockable_is_true CHECK (lockable)
 );
 COMMENT ON TABLE approval_authority.log_locks IS
-    'Whoever appends to a log locks its row here. The row never changes: dead versions would slow the lock down';
-COMMENT ON COLUMN approval_authority.log_locks.namespace IS 'The organisation';
+    'A transaction locks this row to append to the log. The row never changes: dead versions would slow the lock down';
+COMMENT ON COLUMN approval_authority.log_locks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.log_locks.lockable IS
     'Always true. FOR UPDATE needs the right to update a column, and the service has it for this column';
 
@@ -147,7 +147,7 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_closing_has_a_time CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
 COMMENT ON TABLE approval_authority.approvals IS 'Each request for a human approval, in its current state';
-COMMENT ON COLUMN approval_authority.approvals.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.approvals.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.approvals.id IS 'UUIDv7, from the time of the database';
 COMMENT ON COLUMN approval_authority.approvals.workspace_id IS
     'The workspace on which the operation acts; it need not be in workspaces';
@@ -176,7 +176,7 @@ COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
     'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
 COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
-    'Groups, of each of which at least one person must approve';
+    'Groups that each need at least one approver';
 COMMENT ON COLUMN approval_authority.approvals.condition IS
     'The condition of the policy that set the terms; null: they are those of the action';
 COMMENT ON COLUMN approval_authority.approvals.series_hash IS
@@ -234,7 +234,7 @@ CREATE TABLE approval_authority.open_approvals (
 );
 COMMENT ON TABLE approval_authority.open_approvals IS
     'The approvals that are pending, or approved and unused. Triggers on approvals add and delete them, so the service can neither hide one nor open two for an operation. The rows of namespace * are samples for the planner';
-COMMENT ON COLUMN approval_authority.open_approvals.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.open_approvals.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS 'The approval. Its state is in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.request_hash IS 'As in approvals';
@@ -268,7 +268,7 @@ CREATE TABLE approval_authority.denials (
 );
 COMMENT ON TABLE approval_authority.denials IS
     'The denials in their cooldown, and those of the last 24 hours. A trigger on approvals writes them, so the service can neither forget nor remove one. The rows of namespace * are samples for the planner';
-COMMENT ON COLUMN approval_authority.denials.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.denials.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.denials.denial_hash IS 'The approval''s denial_hash, or else its request_hash';
 COMMENT ON COLUMN approval_authority.denials.approval_id IS 'The approval that was denied';
 COMMENT ON COLUMN approval_authority.denials.workspace_id IS 'As in approvals';
@@ -366,7 +366,7 @@ CREATE TABLE approval_authority.events (
 );
 COMMENT ON TABLE approval_authority.events IS
     'The event logs, in commit order. Each event holds the changeable part of its approval after the change';
-COMMENT ON COLUMN approval_authority.events.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.events.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.events.revision IS 'Position in the log: counts up by 1, in commit order';
 COMMENT ON COLUMN approval_authority.events.type IS 'The kind of change';
 COMMENT ON COLUMN approval_authority.events.workspace_id IS
@@ -422,7 +422,7 @@ CREATE TABLE approval_authority.budget_uses (
 );
 COMMENT ON TABLE approval_authority.budget_uses IS
     'The operations that budgets have allowed. A trigger on events writes them, so the service can neither forget nor remove one';
-COMMENT ON COLUMN approval_authority.budget_uses.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.budget_uses.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_uses.revision IS 'Its event, which has the context and the reason';
 COMMENT ON COLUMN approval_authority.budget_uses.id IS 'UUIDv7, as in approvals';
 COMMENT ON COLUMN approval_authority.budget_uses.workspace_id IS 'As in approvals';
@@ -460,7 +460,7 @@ CREATE TABLE approval_authority.workspaces (
 );
 COMMENT ON TABLE approval_authority.workspaces IS
     'The trees of workspaces, along which approvals escalate. The rows of namespace * are samples for the planner';
-COMMENT ON COLUMN approval_authority.workspaces.namespace IS 'The organisation';
+COMMENT ON COLUMN approval_authority.workspaces.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
 COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
@@ -489,7 +489,7 @@ CREATE TABLE approval_authority.passkeys (
 COMMENT ON TABLE approval_authority.passkeys IS
     'Invitations, and the passkeys that were registered with them. Only the schema''s owner adds or removes one';
 COMMENT ON COLUMN approval_authority.passkeys.id IS 'Names the invitation in its link, and later the passkey. Not a secret';
-COMMENT ON COLUMN approval_authority.passkeys.principal IS 'Who signs in with it';
+COMMENT ON COLUMN approval_authority.passkeys.principal IS 'The principal that signs in with it';
 COMMENT ON COLUMN approval_authority.passkeys.user_handle IS 'WebAuthn''s id of the person, shared by all their passkeys';
 COMMENT ON COLUMN approval_authority.passkeys.invitation_hash IS 'SHA-256 of the secret in the invitation''s link';
 COMMENT ON COLUMN approval_authority.passkeys.invite_time IS 'When the invitation was created';
@@ -582,11 +582,11 @@ CREATE TABLE approval_authority.endpoint_cursors (
     CONSTRAINT endpoint_cursors_endpoint_fkey FOREIGN KEY (endpoint)
         REFERENCES approval_authority.endpoints (name) ON DELETE CASCADE
 );
-COMMENT ON TABLE approval_authority.endpoint_cursors IS 'How far each endpoint has got in each log';
+COMMENT ON TABLE approval_authority.endpoint_cursors IS 'The position of each endpoint in each log';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.endpoint IS 'The endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.namespace IS
     'The log. The row "*" marks an endpoint for all: a log without a cursor is newer than it, and is read from the beginning';
-COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS 'The last revision that the endpoint has got';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS 'The last revision delivered to the endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS 'Tag of that event; 0 before the first';
 
 CREATE TABLE approval_authority.trees (
@@ -687,16 +687,16 @@ CREATE TABLE approval_authority.stops (
     CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT stops_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace)
 );
-COMMENT ON TABLE approval_authority.stops IS 'While a stop is in force, nothing that it concerns is allowed';
-COMMENT ON COLUMN approval_authority.stops.namespace IS 'The organisation';
+COMMENT ON TABLE approval_authority.stops IS 'Emergency stops. An active stop refuses every operation that it applies to';
+COMMENT ON COLUMN approval_authority.stops.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it';
 COMMENT ON COLUMN approval_authority.stops.workspace_id IS 'The workspace, with all below it; * stands for all';
 COMMENT ON COLUMN approval_authority.stops.requester IS 'A principal, or a name in on_behalf_of; null: everybody';
 COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
 COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
 COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
-COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When. Older approvals end, also if the stop is lifted before';
-COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was lifted; null: it is in force';
+COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When it began. It ends older approvals even if it is resumed first';
+COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
 COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
 COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
 CREATE INDEX stops_with_effect ON approval_authority.stops (namespace) WHERE NOT is_over;
@@ -987,7 +987,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.remember_denial() IS
-    'Adds a denial to denials, and deletes those of its namespace that matter no more';
+    'Adds a denial to denials, and deletes those of its namespace that no longer matter';
 CREATE TRIGGER approvals_denied AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (NEW.state = 'DENIED' AND OLD.state <> 'DENIED')
     EXECUTE FUNCTION approval_authority.remember_denial();
@@ -1203,7 +1203,7 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that the last event of the log tells of a moved or deleted workspace';
+COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that the last event of the log records a moved or deleted workspace';
 CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE OR DELETE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_move();
@@ -1225,7 +1225,7 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that the last event of the log tells of a stop that begins or ends';
+COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that the last event of the log records a stop that begins or ends';
 CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();

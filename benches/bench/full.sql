@@ -1,5 +1,5 @@
--- So many closed approvals from one number to another, with five events each, and an open one with two for every ten; as the service
--- leaves them. In {workspaces} workspaces.
+-- Inserts a range of closed approvals with five events each, and for every ten an open one with two
+-- events, as the service would write them. They are spread over {workspaces} workspaces.
 WITH request AS MATERIALIZED (
     SELECT n, (lpad(to_hex((extract(epoch FROM t.closed) * 1000)::bigint), 12, '0') || t.random)::uuid AS id,
         (lpad(to_hex((extract(epoch FROM t.opened) * 1000)::bigint), 12, '0') || t.random)::uuid AS open_id,

@@ -1,4 +1,4 @@
-//! Callers that call, and how long it took them.
+//! Runs concurrent callers and measures their latency.
 
 use std::{
     sync::{
@@ -11,10 +11,10 @@ use std::{
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-/// Before anything counts.
+/// The warm-up, which is not measured.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// How long callers call.
+/// The duration of a measurement.
 const MEASURE_DURATION: Duration = Duration::from_secs(3);
 
 /// The rate and the latencies of some calls.
@@ -25,7 +25,7 @@ pub struct Figures {
     pub p50: Duration,
     pub p99: Duration,
     pub p999: Duration,
-    /// All calls, also those before anything counted.
+    /// All calls, including the warm-up.
     pub calls: usize,
     pub database: Costs,
 }
@@ -38,8 +38,8 @@ pub struct Costs {
     pub wal_bytes: u64,
 }
 
-/// Lets callers call, each as soon as its last call is answered. `call` is given the number of the
-/// call, which is another for each of this measurement; `most`: how many there may be.
+/// Runs callers in a closed loop. `call` gets a number that is unique within this measurement.
+/// `most` limits the number of calls.
 pub async fn measure<C, F>(
     what: &str,
     callers: Vec<C>,
@@ -101,7 +101,7 @@ impl Figures {
         )
     }
 
-    /// The same for programs; times in milliseconds.
+    /// The row in machine-readable form; times in milliseconds.
     pub fn json(&self) -> Value {
         let Self { what, callers, per_second, .. } = self;
         let [p50, p99, p999] = [self.p50, self.p99, self.p999].map(milliseconds);

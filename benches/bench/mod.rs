@@ -150,7 +150,7 @@ impl Server {
 }
 
 impl Bench {
-    /// On a database of its own, which is gone with it.
+    /// Uses a temporary database.
     pub async fn start() -> Self {
         Self::start_build(Path::new(CURRENT_BINARY)).await
     }
@@ -223,7 +223,7 @@ impl Bench {
         self.servers.push(Server::start(&self.program, &config).await);
     }
 
-    /// One of those who have a token, on a connection of its own.
+    /// A caller with a token, on its own connection.
     pub async fn caller(&self, subject: &str) -> Caller {
         self.caller_of(&self.servers[0], subject).await
     }
@@ -303,7 +303,7 @@ impl Interceptor for Credential {
     }
 }
 
-/// Somebody who calls the server.
+/// An authenticated client.
 #[derive(Clone)]
 pub struct Caller(pub ApprovalServiceClient<InterceptedService<Channel, Credential>>);
 
@@ -373,7 +373,7 @@ impl Caller {
     }
 }
 
-/// The value below which so many of a hundred lie.
+/// A percentile.
 pub fn percentile(values: &mut [Duration], percent: usize) -> Duration {
     values.sort_unstable();
     values[(values.len() * percent / 100).min(values.len() - 1)]

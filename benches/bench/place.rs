@@ -1,5 +1,4 @@
-//! Where the operations of one measurement are: namespaces of its own, with workspaces that have a
-//! parent.
+//! The namespaces and workspaces of one measurement. Each workspace has a parent.
 
 use std::sync::Arc;
 
@@ -38,7 +37,7 @@ impl Place {
         Self { namespaces, workspaces, first: 0 }
     }
 
-    /// A part of a namespace that is there: the operations from a number on.
+    /// A range of operations in an existing namespace, starting at a number.
     pub fn within(namespace: &str, workspaces: usize, first: usize) -> Self {
         Self { namespaces: [namespace.to_owned()].into(), workspaces, first }
     }
@@ -61,7 +60,7 @@ impl Place {
         client.execute(fill, &[&namespaces, &workspaces]).await.expect("filled");
     }
 
-    /// Another for each number.
+    /// A distinct operation for each number.
     pub fn operation(&self, number: usize) -> Operation {
         let namespaces = self.namespaces.len();
         let workspace = (number / namespaces) % self.workspaces;

@@ -1,5 +1,5 @@
-# Each alert as it fires, and, before that, as it does not.
-# promtool test rules deploy/prometheus/alerts_test.yml
+# Tests that each alert fires, and not too early.
+#   promtool test rules deploy/prometheus/alerts_test.yml
 rule_files:
   - alerts.yml
 evaluation_interval: 1m

@@ -77,14 +77,14 @@ const SINCE: &str =
     of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");
 
 const ALL: &str = concat!(
-    "-- stops(): of all organisations, and whether older approvals may still be open
+    "-- stops(): of all namespaces, and whether older approvals may still be open
 SELECT ",
     stop!(),
     ", s.is_swept FROM approval_authority.stops AS s WHERE NOT s.is_over ORDER BY s.stop_time"
 );
 
 const SAME: &str = concat!(
-    "-- same_stop(): one in force, by the same approver for the same reason
+    "-- same_stop(): an active one, by the same approver for the same reason
 SELECT ",
     stop!(),
     " FROM approval_authority.stops AS s

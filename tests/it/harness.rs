@@ -18,8 +18,7 @@ use tonic_types::StatusExt;
 
 pub use crate::server::TestServer;
 
-/// Everybody that tests speak for. Each one's token is the subject with `-token-for-tests` behind
-/// it.
+/// The tests' subjects. Each token is the subject followed by `-token-for-tests`.
 pub const SUBJECTS: &[(&str, &[&str])] = &[
     ("backend", &[]),
     ("backend-2", &[]),
@@ -81,7 +80,7 @@ workspaces = ["*"]
 actions = ["secret_write"]
 "#;
 
-/// A binding of one subject's, for the end of a policy; `rest` says where it holds.
+/// A binding for one subject, to append to a policy. `rest` has its scope.
 pub fn binding(role: &str, subject: &str, rest: &str) -> String {
     format!("\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"tokens:{subject}\"]\n{rest}\n")
 }
@@ -99,7 +98,7 @@ impl Interceptor for Credential {
     }
 }
 
-/// Somebody who calls a server.
+/// A client of a test server.
 #[derive(Clone)]
 pub struct Caller {
     pub approvals: ApprovalServiceClient<InterceptedService<Channel, Credential>>,
@@ -108,7 +107,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// One of `SUBJECTS`, on a connection of its own; nobody, without a credential, for "".
+    /// One of `SUBJECTS`, on its own connection. "" has no credential.
     pub async fn new(address: SocketAddr, subject: &str) -> Self {
         match subject {
             "" => Self::with(address, None).await,
@@ -120,14 +119,13 @@ impl Caller {
         Self::with(address, Some(format!("Bearer {token}").parse().expect("ASCII"))).await
     }
 
-    /// One of `SUBJECTS`, on a connection that is made when it is needed: the server need not be
-    /// there.
+    /// One of `SUBJECTS`, on a lazy connection, so the server need not be running.
     pub fn lazy(address: SocketAddr, subject: &str) -> Self {
         let token = format!("Bearer {subject}-token-for-tests").parse().expect("ASCII");
         Self::over(endpoint(address).connect_lazy(), Some(token))
     }
 
-    /// One of `SUBJECTS`, on a connection that takes little more than it reads (RFC 9113 section
+    /// One of `SUBJECTS`, on a connection with a small flow-control window (RFC 9113 section
     /// 6.9.2).
     pub async fn with_min_windows(address: SocketAddr, subject: &str) -> Self {
         const MIN_WINDOW_BYTES: u32 = 65_535;
@@ -144,7 +142,7 @@ impl Caller {
         Self::over(channel, credential)
     }
 
-    /// By a channel of the test's own.
+    /// Uses the given channel.
     pub fn over(channel: Channel, credential: Option<MetadataValue<Ascii>>) -> Self {
         let with = Credential(credential);
         Self {

@@ -11,7 +11,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "pod" -}}
 automountServiceAccountToken: false
-enableServiceLinks: false             # their variables could begin as our own do
+enableServiceLinks: false             # their variables could share our prefix
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}

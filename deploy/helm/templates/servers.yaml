@@ -23,7 +23,7 @@ spec:
     spec:
       serviceAccountName: {{ .Release.Name }}
       {{- include "pod" . | nindent 6 }}
-      # 5 s in which callers learn that it stops, 10 s of server.drain_grace, and some more.
+      # 5 s for callers to notice the shutdown, 10 s of server.drain_grace, and a margin.
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname

@@ -1,4 +1,4 @@
-//! Answers that are not taken.
+//! Clients that don't read their responses.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::{
 
 const CALLS_PER_PRINCIPAL: u32 = 3;
 
-/// A server on which an answer may wait for so long.
+/// A server with this write timeout.
 async fn server(unread: Duration) -> (Database, TestServer) {
     let limits = Limits {
         calls_per_principal: CALLS_PER_PRINCIPAL as usize,
@@ -32,7 +32,7 @@ async fn server(unread: Duration) -> (Database, TestServer) {
     (database, server)
 }
 
-/// Records something with some 60 KB to it.
+/// Creates a request of about 60 KB.
 async fn record(server: &TestServer) {
     let kind = Some(prost_types::value::Kind::StringValue("x".repeat(60_000)));
     let fields = [("payload".to_owned(), prost_types::Value { kind })];
@@ -45,8 +45,8 @@ async fn list(caller: &Caller) -> Result<(), tonic::Status> {
     caller.list(Default::default()).await.map(|_| ())
 }
 
-/// A peer whose windows take so many bytes of each response, and who has received that much of
-/// `CALLS_PER_PRINCIPAL` responses.
+/// A peer with this flow-control window, which it has filled for each of `CALLS_PER_PRINCIPAL`
+/// responses.
 async fn peer(server: &TestServer, window: u32) -> Peer {
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, window)]).await;
     for call in 0..CALLS_PER_PRINCIPAL {
@@ -59,8 +59,8 @@ async fn peer(server: &TestServer, window: u32) -> Peer {
     peer
 }
 
-/// By HTTP/2's windows a peer can answer every ping and still take nothing. With a window of one
-/// byte the transport takes the whole response, and keeps it.
+/// With HTTP/2 flow control, a peer can answer every ping and still accept no data. With a one-byte
+/// window, the transport buffers the whole response.
 #[tokio::test]
 async fn unread_response_counts_against_the_call_limit() {
     let (_database, server) = server(LIMITS.write_timeout).await;
@@ -94,7 +94,7 @@ async fn connection_with_an_unread_closed_stream_is_closed() {
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
     peer.call(1, "WatchApprovals", "viewer").await;
     peer.read_to(HEADERS).await.expect("the beginning of the stream");
-    // Until there is more than is made ahead for it.
+    // Exceed the stream's read-ahead buffer.
     let backend = server.caller("backend").await;
     for number in 0..40 {
         backend.require(&format!("w{number}"), "delete_workspace").await;
@@ -114,13 +114,13 @@ async fn stream_that_is_read_outlives_the_write_timeout() {
     stream.message().await.expect("a message").expect("an event");
 }
 
-/// A peer that does not even read what TCP brings it. It is closed although it takes part in TCP.
+/// A peer that never reads its socket is disconnected, although its TCP connection is alive.
 #[tokio::test]
 async fn a_peer_that_reads_nothing_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     let mut peer = Peer::new(server.address, &[]).await;
     let pings = super::peer::frame(super::peer::PING, 0, 0, &[0; 8]).repeat(10_000);
-    // Each ping is answered, until neither side's buffers take any more.
+    // The server answers each ping until the buffers on both sides are full.
     until("the connection is closed", async || {
         let sent = tokio::time::timeout(Duration::from_secs(1), peer.send(&pings)).await;
         matches!(sent, Ok(Err(_)))
@@ -129,7 +129,7 @@ async fn a_peer_that_reads_nothing_is_closed() {
     assert_others_are_served(server.address).await;
 }
 
-/// Nobody needs long names to ask for, and nobody knows who asks.
+/// These calls are unauthenticated, and no valid name is long.
 #[tokio::test]
 async fn unauthenticated_requests_have_a_small_size_limit() {
     let (_database, server) = server(LIMITS.write_timeout).await;
@@ -143,7 +143,7 @@ async fn unauthenticated_requests_have_a_small_size_limit() {
     assert_eq!(check(4_200).await, Code::OutOfRange);
 }
 
-/// Health may be watched by anybody, for ever; not by any number.
+/// Anybody can watch health indefinitely, but the number of watchers is limited.
 #[tokio::test]
 async fn unauthenticated_calls_are_limited_per_connection() {
     const STREAMS: usize = 16;
@@ -166,7 +166,7 @@ async fn unauthenticated_calls_are_limited_per_connection() {
         let block = headers(path, None);
         peer.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.expect("sent");
     }
-    // The others begin to be answered.
+    // The other calls start to get responses.
     let mut ended = async || loop {
         let answer = peer.read_to(HEADERS).await.expect("the third ends at once");
         if answer.flags & END_STREAM != 0 {

@@ -1,5 +1,4 @@
-//! Calls: how many there may be at once, of one principal and in all, and what a call holds that
-//! does not end.
+//! Limits on concurrent calls, per principal and in total, and the resources of unfinished calls.
 
 use std::time::Duration;
 

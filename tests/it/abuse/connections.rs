@@ -57,7 +57,7 @@ async fn connections_without_a_complete_request_are_closed() {
     }
 }
 
-/// A stream's machine is gone, and TCP has not heard of it.
+/// A subscriber's machine is gone, but its TCP connection is still open.
 #[tokio::test]
 async fn connections_without_a_ping_response_are_closed() {
     let database = Database::new().await;
@@ -94,7 +94,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
             flood.push(connect(server.address).await);
         } else {
             let mut peer = Peer::new(server.address, &[]).await;
-            // It may have had to give way already.
+            // It may have been evicted already.
             let _ = peer.read_to(SETTINGS).await;
             flood.push(peer.socket);
         }
@@ -106,7 +106,7 @@ async fn idle_connections_are_evicted_for_new_ones() {
         flood.iter().filter(|socket| is_open(socket)).count() < MAX_CONNECTIONS
     })
     .await;
-    // Neither who has a call in progress nor who had one gave way to those that never had.
+    // Connections that never made a call did not evict those with a current or earlier call.
     idle.require("w2", "delete_workspace").await;
     let event = stream.message().await.expect("a message").expect("no end");
     assert!(event.message.is_some());

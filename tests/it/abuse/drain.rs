@@ -1,4 +1,4 @@
-//! A server that drains ends, whoever is connected.
+//! A draining server exits, even if clients stay connected.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
     ends(&mut process).await;
 }
 
-/// They hold up nothing, and so the drain is complete.
+/// They don't delay the drain, so it completes.
 #[tokio::test]
 async fn drain_does_not_wait_for_connections_without_a_preface() {
     use approval_authority::server::Drained;

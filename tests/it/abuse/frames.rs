@@ -1,5 +1,4 @@
-//! Floods of HTTP/2's own frames. The server keeps serving others, and holds no more memory for
-//! it than a few connections are worth.
+//! Floods of HTTP/2 frames. The server keeps serving other clients, and its memory stays bounded.
 
 use std::time::Duration;
 
@@ -22,9 +21,9 @@ const MAX_MEMORY_KIB: i64 = 64 * 1024;
 /// Peers at once.
 const PEERS: usize = 4;
 
-/// Sends some bytes again and again from several peers that read nothing, up to so many bytes each,
-/// or until they are held up or closed; meanwhile others are served. Then the server holds little
-/// more memory than before.
+/// Several peers send the same bytes repeatedly without reading, until they reach a byte limit,
+/// block or are disconnected. Other clients must be served meanwhile, and the server's memory must
+/// barely grow.
 async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: usize) {
     let database = Database::new().await;
     let server = Process::serve(&database.url).await;
@@ -44,7 +43,7 @@ async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: us
                 }
                 stream += 2;
             }
-            // It stays for as long as the others are at it.
+            // Keep the connection open until the other peers finish.
             peer
         });
     }
@@ -61,13 +60,13 @@ async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: us
 
 const MIB: usize = 1024 * 1024;
 
-/// CVE-2023-44487: calls that are taken back at once, so that they count among none.
+/// CVE-2023-44487: calls that are reset immediately, so that they count against no limit.
 #[tokio::test]
 async fn server_survives_a_rapid_reset_flood() {
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     let pairs = move |first: u32| {
         let mut bytes = Vec::new();
-        // Streams only go up: each lot takes up where the last one ended.
+        // Stream ids must increase, so each batch continues after the last one.
         let streams = (0..100).map(|n| (first - 1) * 100 + 2 * n + 1);
         for stream in streams {
             bytes.extend(frame(HEADERS, END_HEADERS, stream, &block));
@@ -137,7 +136,7 @@ async fn server_survives_a_settings_flood() {
     flood(|_| frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 255, 255]).repeat(1_000), 50 * MIB).await;
 }
 
-/// CVE-2024-27316 and its like: a list of headers that never ends.
+/// CVE-2024-27316 and similar: an endless header list.
 #[tokio::test]
 async fn server_survives_a_continuation_flood() {
     let mut block = Vec::new();
@@ -159,7 +158,7 @@ async fn server_survives_an_empty_data_flood() {
     flood(empty, 20 * MIB).await;
 }
 
-/// Calls that are made and not taken, in any number.
+/// Any number of calls whose responses are never read.
 #[tokio::test]
 async fn server_survives_a_flood_of_calls_with_unread_responses() {
     let block = headers(&approvals("GetPolicy"), Some(&token("viewer")));
@@ -178,7 +177,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
     const FLOW_CONTROL_ERROR: u32 = 3;
     let (_database, server) = TestServer::new().await;
     let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
-    // Until they are acknowledged the server's settings bind nobody.
+    // The server's settings apply only after the peer has acknowledged them.
     peer.read_to(SETTINGS).await.expect("the server's settings");
     peer.send(&frame(SETTINGS, ACK, 0, &[])).await.expect("sent");
     let reflection = headers("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", None);
@@ -186,7 +185,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
     // Asks for the list of services, as often as fits into 300 bytes.
     let asks = [0, 0, 0, 0, 3, 0x3a, 1, b'*'].repeat(37);
     for _ in 0..230 {
-        // Once it has been told off, it is not listened to.
+        // After the error, the server ignores it.
         let _ = peer.send(&frame(DATA, 0, 1, &asks)).await;
     }
     let received = loop {
@@ -207,7 +206,7 @@ async fn headers_and_streams_are_limited_by_the_settings() {
     assert!(received.contains(&(MAX_CONCURRENT_STREAMS, 1024)), "{received:?}");
     assert!(received.contains(&(MAX_HEADER_LIST_SIZE, 16 * 1024)), "{received:?}");
 
-    // Longer than it was told to: refused by the transport, which goes on.
+    // The transport refuses headers above the advertised limit, and keeps the connection.
     let mut block = headers(&approvals("Decide"), Some(&token("alice")));
     literal(&mut block, "x", &"y".repeat(12_000));
     let first = frame(HEADERS, END_STREAM, 1, &block);

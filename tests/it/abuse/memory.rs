@@ -1,5 +1,5 @@
-//! Clients that make the server hold memory for them. It may use 256 MiB, and a person can go on
-//! working.
+//! Clients that make the server hold memory. It must stay within 256 MiB and keep serving
+//! approvers.
 
 use std::{future::Future, time::Duration};
 
@@ -29,7 +29,7 @@ const MEMORY_LIMIT_MIB: u64 = 256;
 /// The timeout of every connection, on a machine that does much else.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A person lists what is pending and decides, while something goes on.
+/// An approver lists and decides requests during the load.
 async fn works_during<T>(server: &Process, attack: &str, attacking: impl Future<Output = T>) -> T {
     let (alice, backend) = (server.caller("alice").await, server.caller("backend-2").await);
     let work = async {
@@ -101,7 +101,7 @@ fn delimited(number: u8, content: &[u8]) -> Vec<u8> {
     field
 }
 
-/// A context of one text.
+/// A context with one string.
 fn text(bytes: usize) -> Struct {
     let value = delimited(3, "x".repeat(bytes).as_bytes());
     Struct::from_encoded(delimited(1, &[delimited(1, b"a"), delimited(2, &value)].concat()))

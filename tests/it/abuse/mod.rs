@@ -1,5 +1,4 @@
-//! Callers and peers that mean no good, or do no good: each is bounded, and everybody else is
-//! served.
+//! Malicious and broken clients: their resource use is bounded, and other clients are still served.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -29,14 +28,14 @@ async fn assert_others_are_served(address: SocketAddr) {
     served.await.expect("served while it goes on");
 }
 
-/// As a probe does it: on a connection that is made for it.
+/// Uses a new connection, as a probe does.
 async fn check_health(address: SocketAddr) {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
     let channel = endpoint.connect().await.expect("a connection");
     HealthClient::new(channel).check(HealthCheckRequest::default()).await.expect("healthy");
 }
 
-/// Returns once something holds.
+/// Waits until a condition is true.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waited = timeout(TEST_TIMEOUT, async {
         while !holds().await {

@@ -1,4 +1,4 @@
-//! A peer that speaks HTTP/2 frame by frame (RFC 9113), and so can say what no client would.
+//! A peer that sends raw HTTP/2 frames (RFC 9113), including ones that no real client would send.
 
 use std::{io, net::SocketAddr};
 
@@ -21,7 +21,7 @@ pub const GOAWAY: u8 = 7;
 pub const WINDOW_UPDATE: u8 = 8;
 pub const CONTINUATION: u8 = 9;
 
-/// Of a SETTINGS or a PING: the answer to one.
+/// The flag that acknowledges a SETTINGS or PING frame.
 pub const ACK: u8 = 1;
 pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
@@ -34,7 +34,7 @@ pub const REFUSED_STREAM: u32 = 7;
 pub const CANCEL: u32 = 8;
 pub const ENHANCE_YOUR_CALM: u32 = 11;
 
-/// A message of gRPC's with nothing in it.
+/// An empty gRPC message.
 pub const EMPTY_MESSAGE: [u8; 5] = [0; 5];
 
 pub struct Peer {
@@ -151,7 +151,7 @@ impl Peer {
         self.send(&frame(HEADERS, END_HEADERS, stream, &block)).await.expect("sent");
     }
 
-    /// Makes a call that asks for nothing in particular.
+    /// Makes a call with an empty request.
     pub async fn call(&mut self, stream: u32, call: &str, subject: &str) {
         self.begin(stream, call, subject).await;
         self.send(&frame(DATA, END_STREAM, stream, &EMPTY_MESSAGE)).await.expect("sent");
@@ -161,18 +161,17 @@ impl Peer {
         self.send(&frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())).await.expect("sent");
     }
 
-    /// The next frame; none once the connection has ended. Pings are answered, so that nobody takes
-    /// the peer for gone.
+    /// The next frame, or `None` once the connection is closed. Answers pings to keep it alive.
     pub async fn read(&mut self) -> Option<Frame> {
         let frame = self.read_silently().await?;
         if frame.kind == PING && frame.flags & ACK == 0 {
-            // If it cannot be sent, the next read tells.
+            // If the write fails, the next read fails too.
             let _ = self.send(&self::frame(PING, ACK, 0, &frame.payload)).await;
         }
         Some(frame)
     }
 
-    /// The next frame, without a sign of life.
+    /// The next frame, without answering pings.
     pub async fn read_silently(&mut self) -> Option<Frame> {
         let read = timeout(TEST_TIMEOUT, async {
             let mut head = [0; 9];

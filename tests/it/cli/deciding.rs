@@ -1,4 +1,4 @@
-//! Nothing is decided that was not shown, on a terminal and without one.
+//! A decision requires that the request was shown, with or without a terminal.
 
 use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest, Start};
 use prost_types::{ListValue, Struct, Value, value::Kind};
@@ -191,7 +191,7 @@ async fn without_a_terminal_a_decision_needs_the_request_hash() {
         assert_eq!(other.code, Some(6), "{other:?}");
         assert!(other.err.contains("review it again"), "{other:?}");
     }
-    // One hash does not do for two.
+    // One hash cannot confirm two requests.
     let hash = ["--request-hash", &one.request_hash];
     let blind = alice.runs(&[&["approve", &one.id, &two.id], &hash[..]].concat()).await;
     assert_eq!(blind.code, Some(2), "{blind:?}");
@@ -297,8 +297,8 @@ async fn a_long_context_is_paged_and_the_question_repeats_the_operation() {
     assert_eq!(terminal.ends().await.0, Some(1));
 }
 
-/// A terminal has a long line go on at its left edge, where words of the requester's would pass for
-/// the program's.
+/// A terminal wraps long lines to its left edge, where the requester's text could pass for our own
+/// output.
 #[tokio::test]
 async fn no_line_is_wider_than_the_terminal() {
     let (_database, server) = TestServer::new().await;
@@ -342,7 +342,7 @@ async fn no_line_is_wider_than_the_terminal() {
             assert!(styled.chars().count() <= 80, "{line:?} in {screen}");
         }
     }
-    // A pipe is given lines as they are.
+    // Lines are not wrapped for a pipe.
     let piped = alice.runs(&["show", &approval.id]).await;
     assert!(piped.out.lines().any(|line| line.len() > 5_000), "{piped:?}");
 }

@@ -81,7 +81,7 @@ impl Dev {
         self.output.lines().find(|line| line.starts_with(". ")).expect("printed").to_owned()
     }
 
-    /// A caller with the token that was kept for it.
+    /// A caller with the token that `dev` has stored.
     pub async fn caller(&self, subject: &str) -> Caller {
         let token = std::fs::read_to_string(self.dir.join(format!("{subject}.token")));
         Caller::with_token(self.address, token.expect("kept").trim()).await
@@ -105,7 +105,7 @@ impl Drop for Dev {
         if !self.remove {
             return;
         }
-        // Its PostgreSQL goes when it goes, and then the directory.
+        // Dropping it stops its PostgreSQL and then removes the directory.
         let postgres = self.dir.join("postgres/data/postmaster.pid");
         if let Some(pid) = self.child.id() {
             // After SIGTERM, it would wait for the test's connections, which this thread drives.

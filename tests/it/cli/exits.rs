@@ -1,4 +1,4 @@
-//! The exit codes, each by what leads to it.
+//! Each exit code and its causes.
 
 use std::{os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
@@ -220,7 +220,7 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
     assert!(message.contains("retry with --idempotency-key "), "{message}");
 }
 
-/// As of a mount that has gone away.
+/// Simulates a mount that has disappeared.
 #[tokio::test]
 async fn a_command_ends_if_its_token_file_hangs() {
     let (_database, server) = TestServer::new().await;

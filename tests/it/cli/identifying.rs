@@ -17,7 +17,7 @@ async fn unique_id_prefix_or_suffix_is_accepted() {
         assert_eq!(shown.code, Some(0), "{name}: {shown:?}");
         assert!(shown.out.contains(&one.id), "{name}: {shown:?}");
     }
-    // Both were made within a minute of one another, and so begin alike.
+    // Both were created within a minute, so their ids share a prefix.
     let ambiguous = alice.runs(&["show", &one.id[..6]]).await;
     assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");
     for Approval { id, workspace_id, .. } in [&one, &two] {
@@ -75,7 +75,7 @@ async fn id_takes_precedence_over_a_workspace_of_the_same_name() {
         let shown = alice.runs(&["show", name]).await;
         assert!(shown.out.contains(&one.id) && !shown.out.contains(&other.id), "{shown:?}");
     }
-    // Fewer characters can be of either.
+    // A shorter prefix is ambiguous.
     pending(&server, &one.id[32..]).await;
     let ambiguous = alice.runs(&["show", &one.id[32..]]).await;
     assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");

@@ -1,4 +1,4 @@
-//! The commands of people, through the real program against a real server.
+//! The CLI commands, run as the real binary against a real server.
 
 use std::{
     fs::File,
@@ -38,7 +38,7 @@ pub mod stats;
 mod status;
 mod watching;
 
-/// Somebody at a terminal, or a script of theirs.
+/// A CLI user, interactive or scripted.
 pub struct Person {
     server: SocketAddr,
     token: Token,
@@ -81,7 +81,7 @@ impl Person {
     }
 }
 
-/// The program, without what this test run's own environment says to it.
+/// The binary, without the environment variables of this test run.
 pub fn bare(arguments: &[&str]) -> Command {
     let mut command = program();
     for name in ["NO_COLOR", "CLICOLOR", "CLICOLOR_FORCE", "CI", "DISPLAY", "WAYLAND_DISPLAY"] {
@@ -111,7 +111,7 @@ pub struct Terminal {
     child: Child,
     keyboard: File,
     shown: mpsc::UnboundedReceiver<Vec<u8>>,
-    /// All that was shown so far.
+    /// The output so far.
     pub screen: String,
 }
 
@@ -124,7 +124,7 @@ impl Terminal {
         let terminal = openpty(size, None).expect("a terminal");
         let end = || Stdio::from(terminal.slave.try_clone().expect("a copy"));
         let child = command.stdin(end()).stdout(end()).stderr(end()).spawn().expect("the program");
-        // The last copies of the terminal's end are the program's.
+        // The child must hold the only remaining handles to its end of the terminal.
         drop((command, terminal.slave));
         let keyboard = File::from(terminal.master);
         let mut screen = keyboard.try_clone().expect("a copy");
@@ -140,7 +140,7 @@ impl Terminal {
         Self { child, keyboard, shown, screen: String::new() }
     }
 
-    /// Waits until this is shown, after what was shown before the last time.
+    /// Waits for this text to appear after the previous match.
     pub async fn shows(&mut self, words: &str) {
         let from = self.screen.len();
         let mut bytes = Vec::new();
@@ -157,7 +157,7 @@ impl Terminal {
         self.keyboard.write_all(keys.as_bytes()).expect("typed");
     }
 
-    /// Waits for the end; the exit code, and all that was shown.
+    /// Waits for the exit. Returns the exit code and all output.
     pub async fn ends(mut self) -> (Option<i32>, String) {
         while let Some(chunk) = self.shown.recv().await {
             self.screen.push_str(&String::from_utf8_lossy(&chunk));
@@ -166,7 +166,7 @@ impl Terminal {
     }
 }
 
-/// Asks for the deletion of a workspace; the approval that is pending.
+/// Requests the deletion of a workspace. Returns the pending approval.
 pub async fn pending(server: &TestServer, workspace: &str) -> Approval {
     asked(server, request(workspace, "delete_workspace")).await
 }

@@ -10,7 +10,7 @@ use crate::{
     server::policy_text,
 };
 
-/// Puts a word for all that differs from run to run.
+/// Replaces values that differ between runs with placeholders.
 fn scrubbed(text: &str, approval: &Approval) -> String {
     let strings = text.split('"').map(|part| match part {
         hash if hash.len() == 64 && hash.bytes().all(|digit| digit.is_ascii_hexdigit()) => "HASH",
@@ -103,7 +103,7 @@ async fn lists_show_requester_operation_reason_and_time() {
            \"nobody has used it since May\"\r\n";
     assert_eq!(scrubbed(&terminal, &approval), expected);
 
-    // The reason is as long as reasons may be, and moves the cursor. Only `show` has the whole.
+    // The reason has the maximum length and moves the cursor. Only `show` prints all of it.
     let long = format!("\u{1b}[2J\n{}", "long ".repeat(300).trim());
     let request = RequireApprovalRequest { reason: long, ..request("w2", "secret_write") };
     let second = asked(&server, request).await;

@@ -1,4 +1,4 @@
-//! Every reason that a server gives to a command: by a real run of it, its words and its exit code.
+//! Triggers each error reason with a real command, and checks the message and the exit code.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -132,7 +132,7 @@ async fn each_error_reason_has_its_exit_code() {
     let mut stream = alice.watch(watch::from(Start::Oldest)).await.expect("a stream");
     let mut others = Vec::new();
     while others.len() < 7 {
-        // Calls that have just ended may still have their places.
+        // Calls that have just finished may still count against the limit.
         others.extend(alice.watch(watch::from(Start::Oldest)).await);
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);

@@ -1,4 +1,4 @@
-//! `watch`, over servers that come and go.
+//! `watch` across server restarts.
 
 use std::{process::Stdio, time::Duration};
 

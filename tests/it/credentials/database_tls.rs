@@ -1,4 +1,4 @@
-//! TLS to PostgreSQL: a database that can prove its name is used, and no other.
+//! TLS to PostgreSQL: the service connects only if the certificate matches the host name.
 
 use std::{
     fs,
@@ -29,7 +29,7 @@ pub const NAME: &str = "db.test";
 const HBA: &str = "local all all trust\nhostssl all authority 127.0.0.0/8 scram-sha-256\n";
 pub const PASSWORD: &str = "password-for-tests";
 
-/// A cluster that is reached over the network, and an authority that vouches for it.
+/// A cluster that listens on TCP, and the CA for its certificate.
 pub struct TlsDatabase {
     cluster: Cluster,
     data: PathBuf,
@@ -41,7 +41,7 @@ pub struct TlsDatabase {
 impl TlsDatabase {
     /// It has no TLS as yet.
     pub async fn new() -> Self {
-        // The usual port, on an address of its own: all that begin with 127 are this machine's.
+        // The default port on a unique address. All of 127.0.0.0/8 is loopback.
         let [second, third, fourth, ..] = Uuid::new_v4().into_bytes();
         let address = Ipv4Addr::new(127, second | 1, third, fourth);
         let dir = cluster_dir();
@@ -63,8 +63,8 @@ impl TlsDatabase {
         connect(&self.cluster.url("postgres")).await
     }
 
-    /// Writes a file of the server's, which reads its key only if it is its own and nobody else
-    /// can.
+    /// Writes a file for PostgreSQL, which requires that it owns its key and nobody else can read
+    /// it.
     fn write(&self, file: &str, text: &str) {
         let path = self.data.join(file);
         fs::write(&path, text).expect("written");
@@ -73,11 +73,11 @@ impl TlsDatabase {
         chown(&path, Some(owner), None).expect("given");
     }
 
-    /// Has the server show a certificate, or a new one.
+    /// Installs or replaces the server's certificate.
     pub async fn show(&self, Certified { cert, key }: &Certified) {
         self.write("server.crt", cert);
         self.write("server.key", key);
-        // New sessions begin with this setting, so that they tell one reload from the next.
+        // New sessions get this setting, which shows when the reload has happened.
         let mark = Uuid::new_v4().to_string();
         let admin = self.admin().await;
         for (setting, value) in [("ssl", "on"), ("application_name", &mark)] {
@@ -101,7 +101,7 @@ impl TlsDatabase {
         )
     }
 
-    /// The file with the authority that vouches for it.
+    /// The CA certificate file.
     pub fn ca(&self) -> PathBuf {
         self.dir.path().join("ca.pem")
     }
@@ -112,7 +112,7 @@ impl TlsDatabase {
     }
 }
 
-/// Why a database is not used.
+/// The error from connecting to a database.
 async fn refused(store: Store) -> String {
     match store.schema_status().await {
         Err(StoreError::Unavailable(why)) => why,
@@ -144,7 +144,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
         let other_authority = refused(other_authority.expect("a store")).await;
         assert!(other_authority.contains("invalid peer certificate"), "{other_authority}");
     }
-    // The system's authorities know nothing of it, if there are any.
+    // The system's trust store, if there is one, lacks this CA.
     match opens(&secured.url(NAME, "sslmode=require"), None) {
         Ok(system) => assert!(refused(system).await.contains("UnknownIssuer")),
         Err(none) => assert!(format!("{none:?}").contains("system"), "{none:?}"),

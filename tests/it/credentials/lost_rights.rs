@@ -93,7 +93,7 @@ async fn a_distrusted_principal_neither_decides_nor_revokes() {
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
 }
 
-/// A call about "w1" that has been let in and waits, and the approval that it waits for.
+/// An authenticated call about "w1" that is waiting, and its approval.
 async fn waiting(
     backend: &Caller,
 ) -> (String, JoinHandle<Result<RequireApprovalResponse, Status>>) {
@@ -103,7 +103,7 @@ async fn waiting(
     let waiting = backend.clone();
     let call = tokio::spawn(async move { waiting.ask(call).await });
     tokio::task::yield_now().await;
-    // A call behind it on the same connection is answered, so it has been let in.
+    // A later call on the same connection has returned, so this one has been authenticated.
     backend.require("w2", "delete_workspace").await;
     (held, call)
 }

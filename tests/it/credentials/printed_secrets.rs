@@ -1,6 +1,5 @@
-//! Nothing secret is printed: not in the log at its loudest, nor in answers, metrics, spans or the
-//! titles of processes. A whole run of the program, with what goes right and with what goes wrong,
-//! is searched for every secret that it was given.
+//! No secret appears in the most verbose log, responses, metrics, spans or process titles. The test
+//! runs the binary through successes and failures, and searches its output for every secret.
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
@@ -37,7 +36,7 @@ use crate::{
 /// The name that the service's certificate is for.
 const SERVER_NAME: &str = "authority.test";
 
-/// Everything that was printed, by all commands together, and said to callers.
+/// The output of all commands, and all responses to callers.
 #[derive(Clone)]
 struct Transcript(watch::Sender<String>);
 
@@ -46,7 +45,7 @@ impl Transcript {
         self.0.send_modify(|transcript| transcript.extend([text, "\n"]));
     }
 
-    /// All that a status says, details included.
+    /// The complete status, including its details.
     fn add_refusal<T: std::fmt::Debug>(&self, answer: Result<T, Status>, code: Code) {
         let status = answer.expect_err("refused");
         assert_eq!(status.code(), code, "{status:?}");
@@ -203,7 +202,7 @@ impl Scene {
         endpoint.connect().await.map_err(|error| Status::from_error(error.into()))
     }
 
-    /// Calls that go right, and calls that go wrong.
+    /// Successful and failing calls.
     async fn calls(&mut self, port: u16) {
         let plain = self.channel(port, None).await.expect("connected");
         let with = |authorization: &[u8]| {
@@ -257,7 +256,7 @@ impl Scene {
             self.secrets.extend([("a JWT", jwt), ("a JWT's signature", signature)]);
         }
 
-        // Two credentials; a certificate of nobody's; no TLS.
+        // Two credentials; a certificate without a principal; no TLS.
         let certified = self.clients.certify(&["spiffe://test/backend"]);
         let channel = self.channel(port, Some(&certified)).await.expect("connected");
         let two =
@@ -273,7 +272,7 @@ impl Scene {
         socket.write_all(plain.as_bytes()).await.expect("sent");
     }
 
-    /// Files that change under the server, and are not good.
+    /// Files that become invalid while the server runs.
     async fn reloads(&self, server: Pid) {
         let stay = "kept the old policy and tokens";
         let entry = |line: &str| format!("[[tokens]]\nsubject = \"ci\"\n{line}\n");

@@ -39,8 +39,8 @@ async fn removed_token_cannot_decide() {
     let decide = PathAndQuery::from_static("/approvals.v1.ApprovalService/Decide");
     let codec = tonic_prost::ProstCodec::<DecideRequest, DecideResponse>::default();
     let answer = tokio::spawn(async move { client.client_streaming(call, decide, codec).await });
-    // The server takes calls of a connection in order: when it answers this one, it has let the
-    // other in.
+    // The server accepts a connection's calls in order, so this response proves that the other call
+    // was authenticated.
     let same_connection =
         Caller::over(channel, Some("Bearer backend-token-for-tests".parse().expect("ASCII")));
     same_connection.approvals.clone().get_policy(GetPolicyRequest {}).await.expect("answered");

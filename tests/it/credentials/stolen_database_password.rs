@@ -374,8 +374,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     assert!(why.contains("permission denied") && why.contains("as the owner"), "{why}");
 }
 
-/// Of databases that belong to somebody who may not make roles, and to somebody who may. The role
-/// is the cluster's.
+/// Covers database owners with and without CREATEROLE. Roles are shared by the whole cluster.
 #[tokio::test]
 async fn migrate_makes_the_role_or_says_what_to_run() {
     let dir = cluster_dir();

@@ -457,7 +457,7 @@ async fn a_client_certificate_works_over_plain_http_too() {
         ("--http1.1", &[][..], "unauthenticated"),
         ("--http2", &[][..], "unauthenticated"),
     ] {
-        // Whether a response arrives that is sent before the request is read is a matter of luck.
+        // A response that is sent before the request is read may or may not arrive.
         for _ in 0..30 {
             let mut curl = Command::new("curl");
             curl.current_dir(dir.path()).args(["-sS", version, "--cacert", "ca.pem"]);

@@ -1,4 +1,4 @@
-//! An approval covers the whole body. Where nothing is gated, a body may be as long as it likes.
+//! An approval covers the complete body. Ungated requests have no limit on its size.
 
 use approval_client::proto::Struct;
 use http::uri::PathAndQuery;

@@ -96,7 +96,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     let refused = moved.watch(resumed).await.expect_err("another history");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
 
-    // A call that says two things is refused where it arrives.
+    // A call with two different namespaces is refused by the cell that receives it.
     let address = envoy.trim_start_matches("http://").parse().expect("an address");
     let mut caller = Caller::with_token(address, token.trim()).await;
     let mut list = Request::new(ListApprovalsRequest { namespace, ..Default::default() });

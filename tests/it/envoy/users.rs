@@ -13,11 +13,10 @@ use crate::{
     server::{Process, write_deployment},
 };
 
-/// Where Envoy's configuration has the filter that asks.
+/// The position of the ext_authz filter in Envoy's configuration.
 const FILTER: &str = "          - name: envoy.filters.http.ext_authz\n";
 
-/// A server with this key in its configuration, and an Envoy with one more filter before the one
-/// that asks.
+/// A server with this configuration key, and an Envoy with an extra filter before ext_authz.
 async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
     let database = Database::new().await;
     let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n[mcp]\npath = \"/mcp\"\n");

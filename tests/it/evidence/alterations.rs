@@ -74,7 +74,7 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
             format!("CREATE TABLE {table}_before AS SELECT * FROM approval_authority.{table}");
         owner.batch_execute(&copy).await.expect("copied");
         for (column, kind) in columns(&owner, table).await {
-            // It says nothing about the story.
+            // It is not part of the recorded history.
             if column == "erase_time" {
                 continue;
             }

@@ -154,7 +154,7 @@ async fn new_history(site: &Site, database: &Database) {
     assert!(done.status.success(), "{done:?}");
 }
 
-/// What a server remembers outlives it.
+/// A server's remembered checkpoints survive a restart.
 fn keep_checkpoints(site: &Site, server: &Process) {
     std::fs::copy(server.file("evidence.heads"), site.file("evidence.heads")).expect("copied");
 }

@@ -1,4 +1,4 @@
-//! An authority that says what a test tells it to.
+//! A fake authority with scripted responses.
 
 use std::{
     collections::HashMap,

@@ -52,8 +52,8 @@ async fn list(url: &str) -> String {
     answer.text().await.expect("a body")
 }
 
-/// The first result that is reported for an approval. Streams never go quiet, so it is the search
-/// that has a deadline.
+/// The first reported result of an approval. Streams never go idle, so the timeout covers the whole
+/// search.
 async fn reported(viewer: &Caller, id: &str) -> proto::Result {
     let mut request = watch::from(proto::Start::Oldest);
     request.event_types = vec![EventType::ResultReported.into()];
@@ -127,7 +127,7 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     assert_eq!(list(&url).await, "w2\n", "what is not gated needs no authority");
 }
 
-/// A gate to nobody.
+/// A gate without a reachable server.
 async fn nowhere() -> Gate {
     let address: SocketAddr = ([127, 0, 0, 1], 1).into();
     gate(address).await

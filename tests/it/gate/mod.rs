@@ -28,7 +28,7 @@ mod subscribing;
 pub struct Token(TempDir);
 
 impl Token {
-    /// That of one of the harness's subjects, or of nobody.
+    /// The token of one of the harness's subjects, or an unknown one.
     pub fn of(subject: &str) -> Self {
         Self::new(&format!("{subject}-token-for-tests"))
     }
@@ -58,8 +58,7 @@ pub fn to(servers: &[SocketAddr], token: &Token) -> Builder {
     others.iter().fold(Gate::builder(first).token_file(token.path()), Builder::endpoint)
 }
 
-/// A gate of a subject's to some servers, with other settings. Its token's file is gone, and it is
-/// used on.
+/// A subject's gate with custom settings. It keeps working after its token file is deleted.
 pub async fn gate_of(
     subject: &str,
     servers: &[SocketAddr],
@@ -91,7 +90,7 @@ pub fn permitted(outcome: Outcome) -> Permit {
     }
 }
 
-/// Lets it be, and returns the id of the approval that was consumed.
+/// Expects the operation to be allowed, and returns the id of the consumed approval.
 #[track_caller]
 pub fn let_through(outcome: Outcome) -> String {
     permitted(outcome).approval().expect("consumed").id.clone()

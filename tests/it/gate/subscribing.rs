@@ -1,4 +1,4 @@
-//! A subscription goes on, whatever ends its stream.
+//! A subscription resumes however its stream ends.
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ async fn subscription_survives_a_server_shutdown() {
         let listen = address.to_string();
         server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
     }
-    // Another one goes on from where the caller stored it.
+    // A new subscription resumes from the stored cursor.
     let (event, cursor) = event(&mut gate.subscribe(after(&cursors[3]))).await;
     assert_eq!((event.revision, &cursor), (revision - 2, &cursors[4]));
 }
@@ -118,7 +118,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
     assert!(matches!(ended(after(&cursors[2])).await, SubscriptionError::HistoryChanged));
 }
 
-/// Asks in the way of a loop that has other things to do too: it drops the future each time.
+/// Polls as a `select!` loop does, dropping the future each time.
 async fn next_with_cancellation(subscription: &mut Subscription, turns: usize) -> Option<Message> {
     for _ in 0..turns {
         tokio::select! {
@@ -142,8 +142,7 @@ async fn dropping_the_future_makes_no_extra_connection() {
     let broken = Relay::new(gone, Duration::ZERO).await;
     let mut subscription = viewer(broken.address).await.subscribe(from(Start::Oldest));
     assert!(next_with_cancellation(&mut subscription, 100).await.is_none());
-    // Pauses of at least 50, 100, 200, 400 and 800 ms lie within these two seconds, if they took no
-    // longer.
+    // Backoff delays of at least 50, 100, 200, 400 and 800 ms fit into these two seconds.
     assert!((1..40).contains(&broken.connections()), "{}", broken.connections());
 }
 

@@ -19,7 +19,7 @@ use crate::tool::{optional_tool, tool};
 pub const PHONE: (u32, u32) = (390, 844);
 pub const DESKTOP: (u32, u32) = (1280, 900);
 
-/// A browser with one page. The page is closed when the test lets go of it.
+/// A browser with one page, which is closed on drop.
 pub struct Browser(BufReader<UnixStream>);
 
 /// The socket of the driver. `None`: there is no browser.
@@ -176,7 +176,7 @@ impl Browser {
         std::fs::write(format!("{dir}/{name}.html"), html.as_str().expect("text")).expect("saved");
     }
 
-    /// Checks the page for people who cannot see it, or cannot see it well.
+    /// Checks the page's accessibility.
     pub async fn check(&mut self) {
         let violations = self.run("return await violations()").await;
         assert_eq!(violations, json!([]));

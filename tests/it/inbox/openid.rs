@@ -1,4 +1,4 @@
-//! Logins at an OpenID provider that nobody here wrote.
+//! Logins at a third-party OpenID provider.
 
 use std::process::Stdio;
 

@@ -139,7 +139,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     browser.see("Denied by alice").await;
     let denied = site.backend.get(&approval).await.expect("the approval");
     assert_eq!(denied.close_reason, "we still need it");
-    // Somebody else is faster, and no script tells.
+    // Another approver decides first, and no script updates the page.
     let approval = site.request("w2", "delete_workspace").await;
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     site.process.caller("bob").await.deny(&approval).await;

@@ -37,9 +37,9 @@ pub struct Provider {
     pub issuer: String,
     key: Key,
     logins: Mutex<HashMap<String, PendingLogin>>,
-    /// What is changed in the claims of the next ID tokens.
+    /// Overrides for the claims of the next ID tokens.
     pub forged: Mutex<Value>,
-    /// What the provider says elsewhere about those who log in.
+    /// The provider's userinfo response.
     pub userinfo: Mutex<Value>,
 }
 
@@ -108,7 +108,7 @@ async fn keys(State(provider): State<Arc<Provider>>) -> String {
     published(&[provider.key.jwk("1")])
 }
 
-/// Without a name it asks for one; with one it leads back.
+/// Without a name it shows a login form. With one it redirects back.
 async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQuery) -> Response {
     let query = query.unwrap_or_default();
     let asked = fields(&query);

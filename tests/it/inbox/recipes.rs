@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// A site that tells a chat of one type of event.
+/// A site that sends one type of event to a chat.
 pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, Endpoint) {
     let chat = Receiver::new().await;
     let endpoint = Endpoint::new(

@@ -19,7 +19,7 @@ use crate::{
     server::policy_text,
 };
 
-/// Replaces the policy, and waits until it is in force.
+/// Replaces the policy, and waits until it is active.
 async fn reload(site: &mut Site, policy: &str) {
     site.process.write("policy.toml", policy);
     site.process.signal(Signal::SIGHUP);

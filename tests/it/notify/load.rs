@@ -26,13 +26,13 @@ use crate::{
 
 const EVENTS: i64 = 10_000;
 
-/// Those who write most of the events, without a network between.
+/// In-process writers, which produce most of the events.
 const WRITERS: usize = 64;
 
 /// Callers at each server, whose calls its death interrupts.
 const CALLERS: usize = 4;
 
-/// Of servers, and of the receiver in between.
+/// The number of server kills. The receiver is killed in between.
 const KILLS: usize = 4;
 
 /// Between two kills.
@@ -58,7 +58,7 @@ async fn write(service: Arc<Service>, call: Require, writer: usize) {
     }
 }
 
-/// The same through a server, for as long as it is there.
+/// The same through a server, until it is killed.
 async fn ask(server: SocketAddr, name: String) {
     let (backend, alice) = (Caller::lazy(server, "backend"), Caller::lazy(server, "alice"));
     for number in 0.. {

@@ -21,8 +21,8 @@ use crate::{
 /// Less than the 30 s between two messages, and far more than a message takes without them.
 const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
 
-/// The team hears of requests below its workspace, and their first escalation is no second message.
-/// Those above hear of what is brought to them.
+/// The team is notified of requests below its workspace, with no second message for their first
+/// escalation. Channels of ancestors are notified of escalations to them.
 #[tokio::test]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let database = Database::new().await;
@@ -31,7 +31,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let of_team = Endpoint::new("team", "slack", &url(&team), "workspaces = [\"payments\"]");
     let escalated = "events = [\"ESCALATED\"]\nworkspaces = [\"org\"]";
     let of_org = Endpoint::new("org", "slack", &url(&above), escalated);
-    // Programs hear of all events below their workspaces, wherever these are brought.
+    // Webhooks get all events below their workspaces, wherever the requests are escalated.
     let mut program = Receiver::new().await;
     let for_program = "events = [\"*\"]\nworkspaces = [\"org\"]";
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
@@ -63,7 +63,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     // The documented shape of an incoming webhook with a section.
     let section = json!({"type": "mrkdwn", "text": text, "verbatim": true});
     assert_eq!(message["blocks"], json!([{"type": "section", "text": section}]));
-    // The cursor moves when the endpoint has been told, or needs not be.
+    // The cursor advances once an event is delivered or skipped.
     let passed = "SELECT revision FROM approval_authority.endpoint_cursors WHERE endpoint = 'org'";
     while database.count(passed).await < 2 {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -82,7 +82,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     assert!(message["text"].as_str().expect("a text").contains("Delete workspace w1"), "{message}");
     assert!(team.received().is_empty(), "one message is enough");
 
-    // Both chats were told of the request, so they are told of its end.
+    // Both chats were notified of the request, so they are notified of its outcome.
     server.caller("alice").await.deny(&id).await;
     for chat in [&mut team, &mut above] {
         let message = chat.next().await.json();
@@ -95,7 +95,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 async fn burst_is_one_message_without_decided_requests() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
-    // A token is the password of nobody.
+    // A token is sent as a password without a user name.
     let url = format!("http://:tk_abc@{}/ntfy/on-call_1", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
     let config = [INBOX, &endpoint.config].concat();
@@ -248,7 +248,7 @@ async fn stop_is_notified_immediately() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
-    // Whatever events it hears of.
+    // Regardless of its event filter.
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"REQUESTED\"]");
     let config = [INBOX, &endpoint.config].concat();
     let server = Process::with_config(&database.url, &policy_text(), &config).await;

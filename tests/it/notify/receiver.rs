@@ -151,7 +151,7 @@ impl Receiver {
         }
     }
 
-    /// What it has received and nobody has looked at.
+    /// The received requests that the test has not read yet.
     pub fn received(&mut self) -> Vec<Received> {
         std::iter::from_fn(|| self.requests.try_recv().ok()).collect()
     }

@@ -19,12 +19,10 @@ use crate::{
     watch::from,
 };
 
-/// In the tree that `tree-approver` may see: more than are looked at one by one before anything
-/// else.
+/// The size of the tree that `tree-approver` may see: too large to query each workspace first.
 const IN_TREE: usize = 1_500;
 
-/// So many of the newest approvals are nearly all of workspaces that are in no tree, and the older
-/// ones are not.
+/// Nearly all of this many newest approvals are outside any tree, unlike the older ones.
 const NEWEST_APPROVALS: usize = 2_500;
 const OLDER_APPROVALS: usize = 1_500;
 
@@ -264,11 +262,10 @@ async fn every_list_equals_a_simple_search() {
     }
 }
 
-/// Of a tree of which nothing is among the newest, each of many workspaces was looked at for one
-/// page.
+/// Regression: for a tree without recent approvals, one page queried each of its many workspaces.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sparse_lists_read_a_bounded_number_of_rows() {
-    /// More than are looked at one by one.
+    /// Too many to query one by one.
     const WORKSPACES: usize = 10_100;
     /// The oldest of all.
     const IN_TREE: usize = 30;
@@ -310,7 +307,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
     assert_eq!(pages, [0, 0, 20, 10], "ten thousand are looked at for each");
 }
 
-/// Five hundred of the largest contexts were fetched for a page of fifty.
+/// Regression: a page of fifty fetched five hundred of the largest contexts.
 #[tokio::test]
 async fn only_approvals_that_fit_on_a_page_are_read() {
     const PENDING_APPROVALS: usize = 60;

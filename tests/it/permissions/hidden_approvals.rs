@@ -20,7 +20,7 @@ use crate::{
 
 const MINE: &str = "workspaces = [\"mine\"]";
 
-/// A server on which the stranger is not one: bindings are added to the tests' policy.
+/// A server whose policy has extra bindings for the stranger.
 async fn with(bindings: &[String]) -> (Database, TestServer) {
     let database = Database::new().await;
     let policy = format!("{}{}", policy_text(), bindings.concat());
@@ -72,7 +72,7 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
     let on = |workspace: &str, kind| (workspace.to_owned(), kind);
     let followed = events(&backend, "", "end").await;
     let [requested, denied] = [EventType::Requested, EventType::Denied];
-    // The workspaces above, to which it was escalated, are not for a requester to know.
+    // A requester must not learn the ancestors to which it was escalated.
     assert_eq!(followed, [on("mine", requested), on("mine", denied), on("end", requested)]);
 
     let watch = WatchApprovalsRequest { start: Start::Pending.into(), ..Default::default() };
@@ -167,7 +167,7 @@ async fn a_cursor_shows_no_hidden_event() {
     }
 }
 
-/// All that a refusal says.
+/// The complete error.
 fn error_parts<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, Vec<u8>) {
     let status = answer.expect_err("refused");
     (status.code(), status.message().to_owned(), status.details().to_vec())
@@ -218,7 +218,7 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
         assert_eq!(refused, says(Uuid::now_v7().to_string()).await, "{call}");
     }
 
-    // Nor do filters tell, or calls about workspaces.
+    // Filters and workspace calls reveal nothing either.
     for include_descendants in [false, true] {
         let list = async |workspace: &str| {
             let (workspace_ids, page_size) = (vec![workspace.to_owned()], 1);
@@ -245,8 +245,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
     assert_eq!(delete("hidden").await, delete("nowhere").await);
 }
 
-/// A requester's role in one namespace opened calls in another, for who could see the approval
-/// there.
+/// Regression: a requester role in one namespace allowed calls in another, if the caller could see
+/// the approval there.
 #[tokio::test]
 async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     let everywhere = "workspaces = [\"*\"]";
@@ -338,8 +338,8 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
     }
 }
 
-/// The right was looked at before the tree was locked, and a workspace that was moved away
-/// meanwhile came back.
+/// Regression: the permission was checked before the tree was locked, so a concurrent move could be
+/// undone.
 #[tokio::test]
 async fn rights_are_checked_again_after_a_workspace_has_moved() {
     let (database, server) = with(&[binding("admin", "stranger", MINE)]).await;
@@ -371,8 +371,7 @@ async fn rights_are_checked_again_after_a_workspace_has_moved() {
     }
 }
 
-/// It was brought before its parent then, and that stayed to be read there when the workspace had
-/// been moved away.
+/// Regression: an escalation stayed visible in the old parent after the workspace was moved.
 #[tokio::test]
 async fn a_former_parent_cannot_see_escalated_requests() {
     let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;

@@ -90,7 +90,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
         },
         // These approvers are not for all actions.
         "Stop" => "NOT_AN_APPROVER",
-        // What it has requested here.
+        // Its own requests here.
         "WatchApprovals" if role == "requester" && holds_in_the_namespace => "here",
         "WatchApprovals" | "ListApprovals" | "ListWorkspaces" => match bound {
             Above if reads => "above below here",
@@ -364,7 +364,7 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
     let database = Database::new().await;
     let (_server, actors) = scene(&database.url).await;
     let before = versions(&database).await;
-    // Somebody else's, of which nothing but a report is expected.
+    // Another requester's approval, which only awaits a result.
     let anothers = |index: usize| actors[(index + 1) % actors.len()].own_consumed.clone();
     let cells = join_all(actors.iter().enumerate().map(async |(index, actor)| {
         let mut cells = Vec::new();

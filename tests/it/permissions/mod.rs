@@ -236,7 +236,7 @@ async fn nobody_approves_their_own_request() {
     assert_eq!(state, proto::ApprovalState::Pending);
 }
 
-/// A stream once outlived its credential.
+/// Regression: a stream outlived its credential.
 #[tokio::test]
 async fn stream_ends_when_its_credential_expires() {
     let database = crate::database::Database::new().await;

@@ -102,7 +102,7 @@ async fn a_cycle_or_an_unknown_parent_is_refused() {
     assert_eq!(refusal(&refused), cycle);
 }
 
-/// The search for cycles once stopped after a thousand levels.
+/// Regression: cycle detection stopped after a thousand levels.
 #[tokio::test]
 async fn a_cycle_in_a_deep_tree_is_refused() {
     let (database, server) = TestServer::new().await;

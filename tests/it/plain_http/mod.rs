@@ -1,4 +1,4 @@
-//! Calls over plain HTTP, by the Connect protocol, from clients that nobody here wrote.
+//! Calls over plain HTTP with the Connect protocol, from third-party clients.
 
 use std::process::Output;
 
@@ -83,7 +83,7 @@ async fn disconnected_client_consumes_no_approval() {
     socket.shutdown().await.expect("ended");
     assert_eq!(socket.read_to_end(&mut Vec::new()).await.expect("an end"), 0, "no response");
     holder.rollback().await.expect("released");
-    // Behind whatever became of the first.
+    // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
     assert_eq!(alice.get(&approved).await.expect("it").state(), ApprovalState::Approved);
 }

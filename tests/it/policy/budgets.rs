@@ -226,7 +226,7 @@ async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_kil
 
 #[tokio::test]
 async fn after_a_restore_each_budget_is_used_up_for_one_window() {
-    // The backup is older than the organisation.
+    // The backup is older than the namespace.
     let database = Database::new().await;
     let started = database.owners_store().begin_new_history().await.expect("no server");
     started.end().await.expect("ended");

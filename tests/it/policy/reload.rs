@@ -23,9 +23,9 @@ use crate::{
     telemetry::numbers,
 };
 
-/// Logged when both files were good.
+/// Logged when both files are valid.
 const RELOADED_MESSAGE: &str = "reloaded the policy and the tokens";
-/// Logged when one was not.
+/// Logged when a file is invalid.
 const KEPT_OLD_MESSAGE: &str = "kept the old policy and tokens";
 
 fn digest(policy: &str) -> String {
@@ -58,14 +58,14 @@ async fn digest_in_force(caller: &Caller) -> String {
 }
 
 impl Process {
-    /// Has the files read again and waits until they are in force.
+    /// Reloads the files and waits until they are active.
     async fn reload(&mut self) {
         self.signal(Signal::SIGHUP);
         let log = self.logs(RELOADED_MESSAGE).await;
         assert!(!log.iter().any(|line| line.contains("ERROR")), "{log:#?}");
     }
 
-    /// Has the files read again, and returns the errors that are logged.
+    /// Reloads the files, and returns the logged errors.
     async fn reload_with_errors(&mut self) -> Vec<String> {
         self.signal(Signal::SIGHUP);
         let mut faults = self.logs(KEPT_OLD_MESSAGE).await;
@@ -227,7 +227,7 @@ async fn an_invalid_file_changes_nothing() {
     assert_eq!(digest_in_force(&newcomer).await, digest(&good));
 }
 
-/// Makes a pipe of a file, so that who reads it waits for us.
+/// Replaces a file with a FIFO, so that its reader blocks until we write.
 fn make_pipe(file: &Path) {
     std::fs::remove_file(file).expect("removed");
     let made = std::process::Command::new("mkfifo").arg(file).status().expect("mkfifo");

@@ -92,8 +92,8 @@ impl<'a> Pod<'a> {
         command
     }
 
-    /// Moves a listener to a free port of loopback, after a look that it listens on the pod's port
-    /// of that name.
+    /// Checks that a listener uses the pod's port of that name, then moves it to a free loopback
+    /// port.
     async fn listen(&self, command: &mut Command, key: &str, port: &str) -> SocketAddr {
         let name = format!("APPROVAL_AUTHORITY_{key}__LISTEN");
         let variables = list(&self.container["env"]);

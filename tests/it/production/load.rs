@@ -41,13 +41,13 @@ const ACTION: &str = "secret_write";
 const BACKEND: &str = "tokens:backend";
 const APPROVER: &str = "tokens:alice";
 
-/// So many of a thing that some of them were begun after the last of those before had ended.
+/// Enough that some must have started after all earlier ones had finished.
 const PROGRESS_COUNT: usize = 2 * WORKERS;
 
 /// Longer than anything here takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Before a verdict is tried again that was not taken.
+/// The delay before a failed verdict is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The terms of the built-in policy.
@@ -76,7 +76,7 @@ struct Recorder {
     calls: Mutex<Vec<Call>>,
     /// Operations that were let through, executed and reported, of each worker.
     executed: watch::Sender<[usize; WORKERS]>,
-    /// Why operations were held for want of an answer, and reports were not recorded.
+    /// The errors for which operations were held or reports were lost.
     faults: watch::Sender<Vec<String>>,
 }
 
@@ -93,7 +93,7 @@ impl Recorder {
 }
 
 impl Load {
-    /// Begins at servers on one database, with gates that know all of them.
+    /// Starts the load on servers that share a database. Each gate knows all servers.
     pub async fn start(servers: &[SocketAddr], change: impl Fn(Builder) -> Builder) -> Self {
         let recorder = Arc::new(Recorder {
             began: Instant::now(),
@@ -130,7 +130,7 @@ impl Load {
         self.recorder.began.elapsed()
     }
 
-    /// Returns once operations have been executed that were asked for after this.
+    /// Waits until operations that were requested after this call have run.
     pub async fn until_progress(&self) {
         let mut executed = self.recorder.executed.subscribe();
         // Two more of each: the second was asked for after this.
@@ -142,7 +142,8 @@ impl Load {
         executed.expect("there is a sender");
     }
 
-    /// Returns once operations are held for want of an answer that were asked for after this.
+    /// Waits until operations that were requested after this call are held because no server
+    /// responds.
     pub async fn is_held(&self) {
         let mut faults = self.recorder.faults.subscribe();
         let enough = faults.borrow().len() + PROGRESS_COUNT;
@@ -197,8 +198,7 @@ impl Load {
     }
 }
 
-/// Asks for one operation after the other, each until it is let through, and reports what became of
-/// it.
+/// Requests operations in sequence, retries each until it is allowed, and reports its result.
 async fn work(worker: usize, gate: Gate, recorder: Arc<Recorder>, over: watch::Receiver<bool>) {
     for number in 0.. {
         let operation = record::Operation {
@@ -270,7 +270,7 @@ async fn approve(
             recorder.write(began, APPROVER, ask.clone(), answer.clone());
             match answer {
                 Answer::Done(_) => break,
-                // A verdict whose answer was lost, and the operation has gone on since.
+                // The verdict's response was lost, and the operation has run since.
                 Answer::Refused(reason) if reason == "NOT_PENDING" => break,
                 _ => tokio::time::sleep(RETRY_DELAY).await,
             }
@@ -278,7 +278,7 @@ async fn approve(
     }
 }
 
-/// Follows the log up to the revision that `end` tells at last.
+/// Follows the log up to the revision that `end` eventually provides.
 async fn follow(gate: Gate, mut end: watch::Receiver<Option<i64>>) -> Vec<WatchApprovalsResponse> {
     let mut subscription = gate.subscribe(from(Start::Oldest));
     let mut received: Vec<WatchApprovalsResponse> = Vec::new();

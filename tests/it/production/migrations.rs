@@ -1,4 +1,4 @@
-//! The schema: up, down, up; and that it explains and defends itself.
+//! Migrations and their reversals, and the schema's comments and constraints.
 
 use std::{fs, path::Path};
 
@@ -180,7 +180,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
     }
 }
 
-/// The settings were read on new connections only, and a running server went on answering.
+/// Regression: settings were checked only on new connections, so a running server kept responding.
 #[tokio::test]
 async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let dir = cluster_dir();

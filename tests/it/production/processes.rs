@@ -1,5 +1,4 @@
-//! The program as a process: how it starts, refuses to start, and stops; and signals to other
-//! processes.
+//! Startup, refusal to start and shutdown of the binary, and helpers that signal other processes.
 
 use std::{process::Stdio, time::Duration};
 
@@ -53,8 +52,7 @@ fn is_running(pid: &i32) -> bool {
     state.is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 
-/// A cluster whose processes are there and do nothing, as behind a network that drops everything.
-/// They go on when this is dropped.
+/// A frozen cluster, as in a network partition. It resumes when this is dropped.
 pub struct FrozenCluster(Vec<i32>);
 
 impl FrozenCluster {
@@ -80,7 +78,7 @@ pub async fn refuses(dir: &std::path::Path) -> String {
     String::from_utf8(output.stderr).expect("text")
 }
 
-/// As all that is in deploy/ does it.
+/// As the files in deploy/ do.
 #[tokio::test]
 async fn environment_variables_can_name_files_with_the_database_urls() {
     let database = Database::new().await;

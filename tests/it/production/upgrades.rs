@@ -72,7 +72,7 @@ async fn servers_run_and_start_during_a_migration() {
     assert!(refuses(dir.path()).await.contains("99.0.0"), "it is too old for the schema now");
 }
 
-/// All that `migrate` could change.
+/// Everything that `migrate` could change.
 const SCHEMA: &str = "SELECT string_agg(o.line, E'\\n' ORDER BY o.line) FROM (
     SELECT format('%s %s', c.relname, c.relacl) FROM pg_class AS c
     WHERE c.relnamespace = 'approval_authority'::regnamespace
@@ -80,7 +80,7 @@ const SCHEMA: &str = "SELECT string_agg(o.line, E'\\n' ORDER BY o.line) FROM (
     UNION ALL SELECT format('epoch %s', l.epoch) FROM approval_authority.logs AS l
 ) AS o (line)";
 
-/// A release is taken back, with all that its deployment runs before it serves.
+/// Rolls back a release, including the steps that its deployment runs before serving.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_release_works_on_a_newer_schema_if_allowed() {
     let database = Database::new().await;

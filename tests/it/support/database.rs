@@ -159,8 +159,7 @@ impl Database {
         data.parent().expect("the cluster's").join("postgres.log")
     }
 
-    /// Moves the database's clock: all that the service knows of time. An interval of SQL, from the
-    /// real time on.
+    /// Offsets the database's clock, the service's only time source, by an SQL interval.
     pub async fn move_clock(&self, interval: &str) {
         let clock = format!(
             "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz

@@ -164,12 +164,12 @@ impl JwksServer {
         *self.answer.lock().expect("no panic") = None;
     }
 
-    /// How often somebody has come for the keys.
+    /// The number of key fetches so far.
     pub fn fetches(&self) -> usize {
         *self.fetches.borrow()
     }
 
-    /// Waits until somebody has come so many times more.
+    /// Waits for this many more fetches.
     pub async fn fetched_again(&self, times: usize) {
         let mut fetches = self.fetches.clone();
         let before = *fetches.borrow();

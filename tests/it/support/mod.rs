@@ -1,4 +1,4 @@
-//! What tests need to run: databases, servers, issuers, certificates and faulty networks.
+//! Test fixtures: databases, servers, issuers, certificates and faulty networks.
 
 pub mod certificates;
 pub mod database;

@@ -40,17 +40,17 @@ use crate::{
     harness::{BINDINGS, Caller, SUBJECTS},
 };
 
-/// Longer than tests move the clock, but for those of retention itself.
+/// Longer than any test advances the clock, except the retention tests.
 pub const RETENTION: SignedDuration = SignedDuration::from_hours(90 * 24);
 
-/// More than tests ask for, but for those of the limits themselves.
+/// Higher than any test needs, except the tests of the limits.
 pub const LIMITS: Limits = Limits {
     connections: 10_000,
     calls: 10_000,
     calls_per_principal: 10_000,
     memory: 1024 * 1024 * 1024,
     write_timeout: Duration::from_secs(60),
-    // Never: peers that are closed for another reason must not be closed for this one.
+    // Effectively never, so that this timeout cannot hide why a peer was closed.
     ping_interval: Duration::from_secs(24 * 3600),
 };
 
@@ -59,7 +59,7 @@ pub fn policy_text() -> String {
     format!("{BUILT_IN}{BINDINGS}")
 }
 
-/// The tokens of everybody that tests speak for.
+/// The tokens of the tests' subjects.
 pub fn tokens_text() -> String {
     let entries = SUBJECTS.iter().map(|(subject, groups)| {
         tokens::entry(subject, &format!("{subject}-token-for-tests"), groups).expect("a subject")
@@ -125,7 +125,7 @@ impl TestServer {
         Self::start_with(url, access, LIMITS, Some(inbox)).await
     }
 
-    /// Puts another policy and other tokens in force, as a SIGHUP does; and no issuers.
+    /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
     pub async fn reload(&self, policy: &str, tokens: &str) {
         let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
         old.commits.close().await;
@@ -161,7 +161,7 @@ impl TestServer {
         let (stop, stopped) = oneshot::channel();
         let running = tokio::spawn(async move {
             let stopped = async {
-                // A test that ends without a word stops its server too.
+                // Dropping it stops the server.
                 let _ = stopped.await;
             };
             server.run(listener, stopped).await
@@ -180,7 +180,7 @@ impl TestServer {
     }
 }
 
-/// A server that is a process of its own. It is killed when the test lets go of it.
+/// A server in its own process, which is killed on drop.
 pub struct Process {
     pub address: SocketAddr,
     pub child: Child,
@@ -198,8 +198,8 @@ impl Process {
         Self::launch(url, policy, "", &[]).await
     }
 
-    /// `serve` with a certificate, where a client certificate speaks for a DNS name in it, and one
-    /// such name has a role.
+    /// `serve` with TLS. A client certificate authenticates as its DNS name, and one such name has
+    /// a role.
     pub async fn with_certificates(
         url: &str,
         shown: &Certified,
@@ -236,7 +236,7 @@ impl Process {
         Self::launch(url, policy, more, &[]).await
     }
 
-    /// `serve` with more in its configuration, and variables of others than the program's own.
+    /// `serve` with extra configuration and third-party environment variables.
     pub async fn with_variables(url: &str, more: &str, variables: &[(&str, &str)]) -> Self {
         let variables: Vec<(String, &str)> =
             variables.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
@@ -292,7 +292,7 @@ impl Process {
         self.dir.path().join(name)
     }
 
-    /// What is logged from where the last look ended up to a line with these words, which ends it.
+    /// The unread log lines, up to and including the first that contains these words.
     pub async fn logs(&mut self, words: &str) -> Vec<String> {
         until(&mut self.log, words).await
     }
@@ -301,17 +301,17 @@ impl Process {
         Caller::new(self.address, subject).await
     }
 
-    /// Where those who run it look. It is said once, at the beginning of the log.
+    /// The address of the admin listener. It is logged once, at startup.
     pub async fn admin(&mut self) -> SocketAddr {
         admin_of(&mut self.log).await
     }
 
-    /// Memory that it holds.
+    /// Its resident memory.
     pub fn resident_kib(&self) -> i64 {
         self.memory_kib("VmRSS:")
     }
 
-    /// The most memory that it has held.
+    /// Its peak resident memory.
     pub fn peak_kib(&self) -> i64 {
         self.memory_kib("VmHWM:")
     }
@@ -323,7 +323,7 @@ impl Process {
         line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number")
     }
 
-    /// Asks it to stop and waits until it has; then the rest of what it logged.
+    /// Stops it gracefully, and returns the rest of its log.
     pub async fn stop(mut self) -> Vec<String> {
         self.signal(nix::sys::signal::Signal::SIGTERM);
         let ended = tokio::time::timeout(Duration::from_secs(30), self.child.wait()).await;
@@ -355,31 +355,31 @@ pub async fn start(mut command: Command) -> (Child, SocketAddr) {
     loop {
         let line = lines.next_line().await.expect("output").expect("it listens before it ends");
         if let Some(address) = line.strip_prefix("listening on ") {
-            // What follows is read and thrown away, so that the program never waits for us.
+            // Discard further output, so that the process never blocks on the pipe.
             tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
             return (child, address.parse().expect("an address"));
         }
     }
 }
 
-/// What a program logs, line by line, however late it is looked at.
+/// Buffers a process's log lines until the test reads them.
 pub fn log_of(child: &mut Child) -> mpsc::UnboundedReceiver<String> {
     let mut lines = BufReader::new(child.stderr.take().expect("piped")).lines();
     let (sender, log) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok(Some(line)) = lines.next_line().await {
-            // It is read to its end, so that the program never waits for us.
+            // Read to the end, so that the process never blocks on the pipe.
             let _ = sender.send(line);
         }
     });
     log
 }
 
-/// Where a program says at its start that those who run it can look.
+/// Reads the admin listener's address from the startup log.
 pub async fn admin_of(log: &mut mpsc::UnboundedReceiver<String>) -> SocketAddr {
     let lines = until(log, "readiness on http://").await;
     let (_, address) = lines.last().and_then(|line| line.split_once("http://")).expect("there");
-    // In JSON there is more behind it.
+    // In a JSON log, more fields follow.
     let address = address.split('"').next().expect("the first part");
     address.trim().parse().expect("an address")
 }
@@ -395,7 +395,7 @@ pub async fn until(log: &mut mpsc::UnboundedReceiver<String>, words: &str) -> Ve
     lines
 }
 
-/// Writes the files of a deployment; returns the configuration's.
+/// Writes the files of a deployment. Returns the path of the configuration.
 pub fn write_deployment(dir: &Path, url: &str, more: &str) -> PathBuf {
     std::fs::write(dir.join("tokens.toml"), tokens_text()).expect("written");
     std::fs::write(dir.join("policy.toml"), policy_text()).expect("written");

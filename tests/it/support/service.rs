@@ -1,5 +1,4 @@
-//! The service without its wire: the executor and the feed on a database, driven by hand. There is
-//! no background jobs.
+//! The executor and the feed on a database, called directly, without gRPC or background jobs.
 
 use approval_api::{
     digest::Context,
@@ -76,7 +75,7 @@ impl Service {
         self.executor.require(call, CommitRights::default(), &CancellationToken::new()).await
     }
 
-    /// Asks, and is held.
+    /// Makes a request that is held.
     pub async fn pending(&self) -> Uuid {
         match self.require(call()).await.expect("an answer") {
             Permission::Pending(approval) => approval.id(),

@@ -1,4 +1,4 @@
-//! Programs of others that the tests run.
+//! Third-party binaries that the tests run.
 
 use std::{
     net::SocketAddr,

@@ -326,7 +326,7 @@ impl Audit {
         let cooldown_end = approval.status.cooldown_end.map(Timestamp::as_microsecond);
         if is_erased && cooldown_end > Some(self.log.time + MAX_DELAY_MICROS) {
             self.record_error(AFTER_EVENTS, || {
-                format!("approval {} was erased while its denial is in force", approval.id())
+                format!("approval {} was erased while its denial is active", approval.id())
             });
         }
         if !escalates_in_time(approval, events) {

@@ -27,7 +27,7 @@ fn claims() -> Value {
     })
 }
 
-/// The same, with some of another value, or none where it is null.
+/// The same claims with overrides. A null removes a claim.
 fn claims_with(changed: &Value) -> Value {
     let mut claims = claims();
     for (name, value) in changed.as_object().expect("an object") {
@@ -40,7 +40,7 @@ fn claims_with(changed: &Value) -> Value {
     claims
 }
 
-/// Whom a token speaks for, among these issuers.
+/// Authenticates a token against these issuers.
 async fn examine(issuers: &Issuers, token: &str) -> Result<Identity, TokenError> {
     let token = Unverified::parse(token)?;
     let now = Timestamp::from_second(NOW).expect("a time");
@@ -48,7 +48,7 @@ async fn examine(issuers: &Issuers, token: &str) -> Result<Identity, TokenError>
     Ok(verified.identity)
 }
 
-/// Why one is refused, as it is logged.
+/// The logged reason for refusing a token.
 async fn refusal_reason(issuers: &Issuers, token: &str) -> String {
     examine(issuers, token).await.expect_err("refused").to_string()
 }
@@ -289,7 +289,7 @@ async fn an_issuer_cannot_sign_for_another() {
     let identity = examine(&issuers, &token).await.expect("good");
     assert_eq!(identity.principal.as_str(), "partner:alice");
     assert_eq!(identity.groups[0].as_str(), "partner:org-admins");
-    // Another's key, under the same id; and another's token, whatever led it there.
+    // Another issuer's key with the same id, and another issuer's token.
     let forged = of_partner.token("k", &claims());
     assert_eq!(refusal_reason(&issuers, &forged).await, "the signature is invalid");
     let corp = issuer("corp", &[of_partner.jwk("k")]);
@@ -322,10 +322,10 @@ async fn a_key_is_found_by_its_id_or_by_being_the_only_one() {
     );
     assert_eq!(refusal_reason(&corp(&[]), &unnamed).await, "the issuer has no known keys");
 
-    // An id need not be of one key only.
+    // Several keys can share an id.
     let same = corp(&[two.jwk("same"), Key::ed().jwk("same"), one.jwk("same")]);
     assert!(examine(&same, &one.token("same", &claims())).await.is_ok());
-    // A long name is not logged at length.
+    // A long name is truncated in the log.
     let long = refusal_reason(&both, &one.token(&"k".repeat(5_000), &claims())).await;
     assert!(long.len() < 200, "{long}");
 }
@@ -356,7 +356,7 @@ async fn keys_for_other_purposes_are_ignored() {
         (json!({"kty": "oct", "kid": "k", "k": encoded([7; 32])}), false),
         (json!("k"), false),
     ] {
-        // A good key beside it is used all the same.
+        // A valid key in the same set is still used.
         let set = key_set(&[jwk.clone(), Key::ed().jwk("other")]);
         assert_eq!(set.named("k").len(), usize::from(used), "{jwk}");
         assert_eq!(set.named("other").len(), 1, "{jwk}");

@@ -23,7 +23,7 @@ use crate::{
 
 mod forged_tokens;
 
-/// Alice of one issuer and Alice of the other both ask; a group of the first decides.
+/// Two issuers each have a requester named Alice. A group of the first issuer decides.
 const BINDINGS: &str = r#"
 [[bindings]]
 role = "requester"
@@ -49,7 +49,7 @@ fn table(name: &str, jwks: &str) -> String {
     )
 }
 
-/// Claims of somebody in some groups; good for so many seconds and the leeway.
+/// Claims with these groups, valid for this many seconds plus the leeway.
 fn claims_for(issuer: &str, subject: &str, groups: &[&str], seconds: i64) -> Value {
     json!({
         "iss": format!("https://{issuer}.example"), "aud": "approval-authority", "sub": subject,
@@ -61,7 +61,7 @@ fn claims(issuer: &str, subject: &str, groups: &[&str]) -> Value {
     claims_for(issuer, subject, groups, 3600)
 }
 
-/// Asks as whoever a token speaks for.
+/// Makes a request with this token.
 async fn asks(process: &Process, token: &str) -> Result<Outcome, Code> {
     let caller = Caller::with_token(process.address, token).await;
     let asked = caller.ask(request("w1", "secret_write")).await;
@@ -82,7 +82,7 @@ async fn equal_names_from_different_sources_are_different_principals() {
         Caller::with_token(process.address, &key.token("k", &claims)).await
     };
 
-    // Each asks for the same, and they do not meet.
+    // Both request the same operation, and get separate approvals.
     let of_corp_alice = caller(&of_corp, claims("corp", "alice", &["org-admins"])).await;
     let of_partner_alice = caller(&of_partner, claims("partner", "alice", &["org-admins"])).await;
     let held = of_corp_alice.require("w1", "secret_write").await;
@@ -109,7 +109,7 @@ async fn equal_names_from_different_sources_are_different_principals() {
     assert_eq!(approved.verdicts[0].approver, "corp:bob");
     let through = of_corp_alice.require("w1", "secret_write").await;
     assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
-    // Tokens go on as ever.
+    // Static tokens still work.
     process.caller("alice").await.approve(&id(&backends)).await;
 }
 
@@ -169,7 +169,7 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
     assert_eq!(asks(&process, &new.token("new", &good)).await, Ok(Outcome::Pending));
 }
 
-/// A server in this process with one issuer, whose keys are fetched at a pace.
+/// An in-process server with one issuer, whose keys are fetched at the given intervals.
 async fn server_with_refresh(
     keys: &JwksServer,
     pace: RefreshPolicy,
@@ -183,7 +183,7 @@ async fn server_with_refresh(
     (database, server, fetched)
 }
 
-/// As fast as it goes, but for keys that are not known.
+/// Refresh as often as possible, except for unknown keys.
 const FAST_REFRESH: RefreshPolicy = RefreshPolicy {
     default_ttl: Duration::from_millis(5),
     min_ttl: Duration::from_millis(5),
@@ -218,13 +218,13 @@ async fn keys_are_kept_while_the_issuer_is_unreachable() {
     keys.fetched_again(3).await;
     alice.require("w1", "secret_write").await;
 
-    // It is back with another key, which nobody has to name for it to be known.
+    // The issuer returns with a new key, which is fetched before any token names it.
     keys.publish(&[new.jwk("new")]);
     keys.fetched_again(3).await;
     caller(&new, "new").await.require("w1", "secret_write").await;
     let refused = alice.ask(request("w1", "secret_write")).await;
     assert_eq!(refused.expect_err("withdrawn").code(), Code::Unauthenticated);
-    // An issuer that publishes no key vouches for nobody.
+    // If an issuer publishes no keys, all its tokens are refused.
     keys.publish(&[]);
     keys.fetched_again(3).await;
     let refused = caller(&new, "new").await.ask(request("w1", "secret_write")).await;
@@ -287,7 +287,7 @@ async fn a_watch_ends_when_its_token_expires() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let (_database, server, _) = server_with_refresh(&keys, RefreshPolicy::default()).await;
-    // Over already, but for the leeway.
+    // Expired, but within the leeway.
     let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
     let watch = WatchApprovalsRequest { start: Start::Unspecified.into(), ..Default::default() };
@@ -376,7 +376,7 @@ async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
     let token = new.token("new", &claims("corp", "alice", &[]));
     assert_eq!(asks(&process, &token).await, Ok(Outcome::Pending));
 
-    // If the issuer is away, its keys stay, and the files are read all the same.
+    // If the issuer is unreachable, its keys are kept and the reload still succeeds.
     keys.go_away();
     process.signal(Signal::SIGHUP);
     process.logs("reloaded the policy and the tokens").await;

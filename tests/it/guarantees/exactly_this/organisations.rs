@@ -1,4 +1,4 @@
-//! Commands of many organisations in one batch.
+//! Commands of many namespaces in one batch.
 
 use approval_api::names::{Namespace, Text};
 use approval_authority::auth::commit_rights::CommitRights;
@@ -33,7 +33,7 @@ async fn pending(service: &Service, number: usize) -> Uuid {
     }
 }
 
-/// A verdict of alice's in an organisation.
+/// A verdict of alice's in a namespace.
 async fn decide(
     service: &Service,
     number: usize,
@@ -76,7 +76,7 @@ async fn batch_numbers_each_log_independently() {
     assert_eq!(service.database.count(whole).await, ORGANISATIONS as i64);
 }
 
-/// The id of another organisation's approval was sent while that one was being decided.
+/// The id of another namespace's approval was sent while that one was being decided.
 #[tokio::test]
 async fn a_command_reaches_no_approval_of_another_organisation() {
     let service = Service::new().await;
@@ -90,7 +90,7 @@ async fn a_command_reaches_no_approval_of_another_organisation() {
     decide(&service, 2, ours, Decision::Approve).await.expect("untouched");
 }
 
-/// A denial takes back what is approved for the same operation, in its own organisation alone.
+/// A denial revokes approvals of the same operation, but only in its own namespace.
 #[tokio::test]
 async fn denial_revokes_nothing_in_another_namespace() {
     let service = Service::new().await;
@@ -106,7 +106,7 @@ async fn denial_revokes_nothing_in_another_namespace() {
     assert!(matches!(answer, Permission::Approved { .. }), "{answer:?}");
 }
 
-/// Whoever holds a log delays its organisation, and no other.
+/// A lock on a log delays only that namespace.
 #[tokio::test]
 async fn a_locked_log_delays_no_other_organisation() {
     let service = Service::new().await;

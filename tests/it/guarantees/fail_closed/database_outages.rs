@@ -102,10 +102,9 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
 
-    // The processes are still there and say nothing, as behind a network that drops everything.
+    // The processes are alive but unresponsive, as in a network partition.
     let frozen = FrozenCluster::of(&cluster);
-    // Answered by the server, before the caller's own clock would have said CANCELLED or
-    // DEADLINE_EXCEEDED.
+    // The server responds before the caller's own deadline causes CANCELLED or DEADLINE_EXCEEDED.
     let mut ask = tonic::Request::new(request("w1", "delete_workspace"));
     ask.set_timeout(Duration::from_secs(5));
     let refused = backend.approvals.clone().require_approval(ask).await.expect_err("no answer");
@@ -142,7 +141,7 @@ async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_
     alice.approve(&held).await;
 }
 
-/// A row that another session held failed every command that waited with the one that needed it.
+/// Regression: a row that another session had locked failed every command in the batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_locked_approval_delays_only_its_own_commands() {
     let (database, server) = TestServer::new().await;
@@ -177,7 +176,7 @@ async fn a_locked_approval_delays_only_its_own_commands() {
     alice.approve(&locked).await;
 }
 
-/// Of several hosts the first one that said nothing kept the others from being tried.
+/// Regression: an unresponsive first host kept the other hosts from being tried.
 #[tokio::test]
 async fn a_silent_database_host_is_skipped() {
     let database = crate::database::Database::new().await;
@@ -196,8 +195,7 @@ async fn a_silent_database_host_is_skipped() {
     assert!(silent.accept().now_or_never().is_some(), "it was tried");
 }
 
-/// A standby that had become the primary was tried again only once the dead machine had been given
-/// up.
+/// Regression: a promoted standby was retried only after the connection to the dead host timed out.
 #[tokio::test]
 async fn a_database_host_is_used_again_when_it_returns() {
     let database = crate::database::Database::new().await;
@@ -220,8 +218,7 @@ async fn a_database_host_is_used_again_when_it_returns() {
     assert!(began.elapsed() < Duration::from_secs(3), "not after {:?}", began.elapsed());
 }
 
-/// The database's end of a connection that was closed goes on waiting for a lock, and with each try
-/// there would be one more.
+/// The backend of a closed connection keeps waiting for its lock, so each retry would add another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
     let service = Service::new().await;
@@ -240,8 +237,8 @@ async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
     }
 }
 
-/// A batch that met a lock on its log was parted, and each of its commands waited for that lock on
-/// a connection of its own: no other namespace got one.
+/// Regression: a batch whose log was locked was split, and its commands took all connections to
+/// wait for the lock, which starved other namespaces.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_locked_log_occupies_one_connection() {
     let service = Service::new().await;
@@ -301,14 +298,13 @@ async fn each_statement_of_a_list_has_its_own_timeout() {
     assert_eq!(listed.expect("a list").approvals.len(), 1);
 }
 
-/// A call that was cancelled while the log was held used its approval all the same, and nobody
-/// acted on it.
+/// Regression: a call that was cancelled while the log was locked still consumed its approval.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_call_consumes_no_approval() {
     tokio::join!(gone(None), gone(Some(60)));
 }
 
-/// Of a call that would wait for so many seconds, if any.
+/// The call's wait in seconds, if any.
 async fn gone(wait: Option<i64>) {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -326,19 +322,19 @@ async fn gone(wait: Option<i64>) {
     });
     database.until_a_lock_is_waited_for().await;
     cancelled.abort();
-    // Calls on the same connection, which the server reads behind the one that takes the first
-    // back: they need no log.
+    // These calls need no log. They share the connection, so the server reads them after the
+    // cancellation.
     for _ in 0..3 {
         assert_eq!(backend.require("w2", "delete_workspace").await.outcome(), Outcome::Pending);
     }
     holder.rollback().await.expect("released");
-    // Behind whatever became of the first.
+    // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
     assert_eq!(alice.get(&approved).await.expect("it").state(), ApprovalState::Approved);
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 }
 
-/// Lists, and subscribers that come back, kept those waiting who decide.
+/// Regression: lists and reconnecting subscribers delayed decisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_do_not_delay_decisions() {
     let service = Service::new().await;

@@ -1,4 +1,4 @@
-//! Bad requests: one clear answer that names everything that is wrong.
+//! An invalid request gets one error that names every invalid field.
 
 use approval_client::proto::{
     self, DecideRequest, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest,
@@ -217,7 +217,7 @@ async fn lists_have_pages_with_the_newest_approvals_first() {
     assert_eq!(fields(&refused), ["page_token"]);
 }
 
-/// A dozen requests of the largest context made a page that no client accepts.
+/// Regression: a dozen requests with the largest context made a page too large for clients.
 #[tokio::test]
 async fn no_page_is_too_large_for_a_client() {
     let (_, server) = TestServer::new().await;

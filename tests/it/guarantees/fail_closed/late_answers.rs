@@ -1,4 +1,4 @@
-//! Answers that take long go by the stops and the rights at their end, not at their beginning.
+//! Slow calls use the stops and permissions at the time of the response, not of the request.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ async fn check(proxy: Caller) -> i32 {
     answer.expect("an answer").into_inner().status.expect("a status").code
 }
 
-/// Its memory of the stops is old when it goes on.
+/// Its cached stops are stale when it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     let database = Database::new().await;
@@ -43,9 +43,9 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     there.signal(Signal::SIGSTOP);
     stop(&here.caller("alice").await, "", "").await.expect("stopped");
     drop(here);
-    // As long as it may take until a stop holds on every server.
+    // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    // Whoever does not wait for the stops answers before they can be read.
+    // A server that didn't wait for the stops would respond before they can be read.
     let slow = database.connect().await;
     let exclusively = "BEGIN; LOCK TABLE approval_authority.stops IN ACCESS EXCLUSIVE MODE";
     slow.batch_execute(exclusively).await.expect("locked");
@@ -182,7 +182,7 @@ async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
 #[tokio::test]
 async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     let (database, server) = TestServer::new().await;
-    // Nobody follows the stops here, as in a server that is frozen.
+    // Nothing refreshes the stops here, as in a frozen server.
     let stops = Stops::new(&database.store(), Duration::from_secs(60));
     let lock = database.connect().await;
     lock.batch_execute("BEGIN; LOCK TABLE approval_authority.stops").await.expect("locked");
@@ -190,7 +190,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     lock.batch_execute("COMMIT").await.expect("free");
     stops.read().await.expect("the database is back");
     stop(&server.caller("alice").await, "", "").await.expect("stopped");
-    // As long as it may take until a stop holds on every server.
+    // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(stops.in_force().await.expect("read").len(), 1);
 }

@@ -265,7 +265,7 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "delete_workspace").await;
-    // As of a server that is frozen between its reads and its writes.
+    // Simulates a server that freezes between its reads and its writes.
     let hanging = database.store().begin().await.expect("begun");
     log::lock(&hanging, &Namespace::default_namespace()).await.expect("locked");
     let stopped = tokio::time::timeout(Duration::from_secs(5), stop(&alice, "", "")).await;

@@ -1,4 +1,4 @@
-//! A stop: from its commit on, nothing that it concerns is allowed, on any server.
+//! Once a stop is committed, no server allows an operation that it applies to.
 
 use std::time::Duration;
 
@@ -140,7 +140,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(stops(&admin).await, []);
     let asked = until_allowed(&backend, "w1").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "what has ended stays ended");
-    // So does the attempt, also once nothing is left of the stop.
+    // The attempt stays refused, even after the stop has no effect any more.
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     let in_effect = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_over";
     while database.count(in_effect).await > 0 {
@@ -152,7 +152,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let twice = resume(&admin, &stopped).await.expect_err("it is lifted");
     assert_eq!(refusal(&twice), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
-    // The log tells who did what.
+    // The log records who did what.
     let mut stream = alice_of(&there).await.watch(watch::from(Start::Oldest)).await.expect("it");
     let mut received = Vec::new();
     while received.len() < 2 {
@@ -230,7 +230,7 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
             ask(workspace, action, name).await.expect("not stopped");
         }
     }
-    // Nobody takes a workspace out of it.
+    // A workspace cannot be moved out of the stopped subtree.
     is_stopped(admin.put_workspace("leaf", "").await);
     let delete = DeleteWorkspaceRequest { workspace_id: "branch".to_owned(), ..Default::default() };
     is_stopped(admin.workspaces.clone().delete_workspace(delete).await);
@@ -241,7 +241,7 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     resume(&tree, &stopped).await.expect("whoever may stop it may lift it");
     ask("leaf", "unlisted", "sam").await.expect("it goes on");
 
-    // Nobody lifts a stop of themselves.
+    // Nobody can resume a stop that applies to themselves.
     let own = stop(&bob, "", "tokens:alice").await.expect("stopped");
     let refused = resume(&alice, &own).await.expect_err("her own");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "OWN_STOP".to_owned()));
@@ -294,8 +294,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
     assert_eq!(check().await, ok);
 }
 
-/// A server that cannot read the stops any more allows nothing after a while, not even what needs
-/// no approval.
+/// A server that cannot read the stops soon refuses everything, including ungated operations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ungated_calls_end_without_the_database() {
     let dir = cluster_dir();

@@ -101,8 +101,8 @@ impl Client {
         }
     }
 
-    /// Lifts the stops that are in force, or now and then stops a workspace. The database shows
-    /// whether it worked.
+    /// Resumes the active stops, or occasionally stops a workspace. The database shows whether it
+    /// worked.
     async fn stop_or_resume(&mut self) {
         let (mut approvals, reason) = (self.caller("carol").approvals, "a drill".to_owned());
         let listed =

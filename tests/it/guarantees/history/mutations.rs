@@ -264,8 +264,8 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         history.row("silent").consumed_key = Some("another".to_owned());
     }),
     ("every_event_has_a_matching_call", "one call asks twice", |history| {
-        // Its first request may be the work of the call that consumed, and one of these of the call
-        // that asked.
+        // The consuming call may have created the first request, and the requesting call one of
+        // these.
         for id in [98, 99] {
             let row = Row { id: uuid::Uuid::from_u128(id), ..history.row("silent").clone() };
             let mut requested = history.event("silent", EventKind::Requested).clone();

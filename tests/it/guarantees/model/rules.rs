@@ -14,7 +14,7 @@ use super::types::{
     Target, ancestors, approver_named_by, rule,
 };
 
-/// How long the attempt that used an approval can read its answer again.
+/// How long the consuming attempt can replay its response.
 const REPLAY_WINDOW: u32 = 2;
 const DAY: u32 = 24 * 12;
 
@@ -33,13 +33,13 @@ pub struct Approval {
     used: u32,
     result: OperationResult,
     recent_denials: i32,
-    /// How many ancestors know, and how many of the steps towards them have passed.
+    /// How many ancestors were notified, and how many escalation steps have passed.
     escalations: usize,
     passed: usize,
 }
 
 impl Approval {
-    /// Whether the attempt that used it has the time to ask again.
+    /// Whether the consuming attempt can still replay its response.
     pub fn may_be_read_again(&self, now: u32) -> bool {
         !self.key.is_empty() && now < self.used + REPLAY_WINDOW
     }

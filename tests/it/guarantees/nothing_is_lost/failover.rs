@@ -65,8 +65,8 @@ impl Pair {
         signal(&processes(&self.primary), Signal::SIGKILL);
     }
 
-    /// The primary's machine dies, and with it what the standby had not written down. Then the
-    /// standby takes over.
+    /// The primary's machine dies, and the WAL that the standby has not written is lost. Then the
+    /// standby is promoted.
     async fn fail_over(self) -> (Cluster, Cluster) {
         self.lose_primary();
         self.promote().await
@@ -122,7 +122,7 @@ async fn cancelling<T>(admin: &Client, call: JoinHandle<T>) -> (T, i64) {
     (call.await.expect("no panic"), cancelled)
 }
 
-/// How many COMMITs were not confirmed, by what was found out: committed, rolled back, nothing.
+/// The number of unconfirmed COMMITs by outcome: committed, rolled back, unresolved.
 async fn unknown_commits(page: SocketAddr) -> [f64; 3] {
     let numbers = numbers(page).await;
     ["committed", "rolled_back", "unresolved"].map(|outcome| {
@@ -208,8 +208,8 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
 
-    // One COMMIT is cancelled while the standby is silent; then it speaks, and the executor finds
-    // out.
+    // A COMMIT is cancelled while the standby is unresponsive. Once it responds, the executor
+    // resolves the outcome.
     let frozen_standby = FrozenCluster::of(&pair.standby);
     let admin = connect(&pair.primary.url("approvals")).await;
     let consume = tokio::spawn({
@@ -235,8 +235,8 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     drop(dead);
 }
 
-/// A repeated verdict was answered from a read that waited for nothing: the denial it acknowledged
-/// was lost with the primary, and the operation was let through.
+/// Regression: a repeated verdict was acknowledged without waiting for the standby. The denial was
+/// lost with the primary, and the operation was allowed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_verdict_waits_for_the_standby_too() {
     let pair = Pair::start().await;
@@ -266,7 +266,8 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
     drop(dead);
 }
 
-/// A call joined a request whose COMMIT had been cancelled, and the next failover removed it.
+/// Regression: a call joined a request whose COMMIT had been cancelled, and the next failover lost
+/// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_joins_only_what_survives_a_failover() {
     let pair = Pair::start().await;
@@ -296,8 +297,8 @@ async fn a_call_joins_only_what_survives_a_failover() {
     drop(dead);
 }
 
-/// Subscribers were told of a verdict whose COMMIT had been cancelled, and the next failover
-/// removed it.
+/// Regression: subscribers received a verdict whose COMMIT had been cancelled, and the next
+/// failover lost it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribers_get_only_events_that_survive_a_failover() {
     let pair = Pair::start().await;

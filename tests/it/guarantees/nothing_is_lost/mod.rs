@@ -1,6 +1,6 @@
-//! Nothing is lost: every change is durable before anybody hears of it, and subscribers see every
-//! event in order. The tests record the messages of subscribers, and the pure functions in `check`
-//! check them.
+//! Nothing is lost: every change is durable before it is reported, and subscribers see every event
+//! in order. The tests record the messages of subscribers, and the pure functions in `check` check
+//! them.
 
 use approval_client::proto::{
     ApprovalEvent, WatchApprovalsResponse, watch_approvals_response::Message,

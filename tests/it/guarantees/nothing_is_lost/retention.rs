@@ -25,7 +25,7 @@ fn namespace() -> Namespace {
     Namespace::default_namespace()
 }
 
-/// Cuts all that is to be cut; returns how many events.
+/// Prunes all expired events, and returns their number.
 async fn cut(store: &Store) -> u64 {
     let mut all = 0;
     loop {
@@ -36,7 +36,7 @@ async fn cut(store: &Store) -> u64 {
     }
 }
 
-/// An approval that is asked for, given and used: three events.
+/// An approval that is requested, approved and consumed: three events.
 async fn through(service: &Service) {
     let id = service.pending().await;
     service.decide(id, Decision::Approve).await.expect("approved");
@@ -57,7 +57,7 @@ async fn log_is_pruned_up_to_the_oldest_open_approval() {
     assert_eq!((service.database.count(FLOOR).await, service.database.count(EVENTS).await), (3, 1));
     assert_eq!(service.database.count(APPROVALS).await, 1, "the open one");
 
-    // It has lapsed, and is settled now: its end is news.
+    // It expired long ago, but its event is written now, so it is recent.
     let late = service.decide(open, Decision::Approve).await;
     assert!(late.is_err());
     let newest = "SELECT max(revision) FROM approval_authority.events";
@@ -183,7 +183,7 @@ async fn server_prunes_old_events_and_their_cursors_expire() {
     assert_eq!(missing.code(), Code::NotFound);
 }
 
-/// One log with much to cut kept all others waiting until it was through.
+/// Regression: one log with a large backlog delayed retention for all others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_log_does_not_keep_others_from_being_pruned() {
     let database = Database::new().await;

@@ -1,4 +1,4 @@
-//! Subscribers that take their time.
+//! Slow subscribers.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ fn from(start: Start) -> WatchApprovalsRequest {
     WatchApprovalsRequest { start: start.into(), ..Default::default() }
 }
 
-/// A request with some 60 KB to it.
+/// A request of about 60 KB.
 fn large(workspace: &str) -> RequireApprovalRequest {
     let kind = Some(prost_types::value::Kind::StringValue("x".repeat(60_000)));
     let fields = [("payload".to_owned(), prost_types::Value { kind })];
@@ -64,7 +64,7 @@ async fn stalled_subscriber_is_disconnected_and_can_resume() {
     }
     let viewer = server.caller("viewer").await;
     let stream = viewer.watch(from(Start::Oldest)).await.expect("a stream");
-    // More than its windows hold is on its way to it. Once it is closed, its place is free.
+    // The pending data exceeds its flow-control windows. Closing the stream frees its slot.
     let other = server.caller("viewer").await;
     let until = Instant::now() + Duration::from_secs(60);
     while other.watch(from(Start::Unspecified)).await.is_err() {
@@ -94,7 +94,7 @@ async fn next(
     response.message.expect("a message")
 }
 
-/// More than are read at once, while people decide on those that have not been read yet.
+/// More than one page, while approvers decide requests on later pages.
 #[tokio::test]
 async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     const PENDING: usize = 120;

@@ -47,8 +47,8 @@ impl Snapshot {
     }
 }
 
-/// Applies events to a snapshot. Also returns the events that do not fit. `whole`: the snapshot has
-/// every approval, and not only the pending ones.
+/// Applies events to a snapshot. Also returns the events that are inconsistent with it. `whole`:
+/// the snapshot has every approval, and not only the pending ones.
 fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, Vec<Entry>) {
     let mut unfit = Vec::new();
     for event in events {

@@ -1,4 +1,5 @@
-//! From the table to the tail and back: subscriptions driven by hand, each at the very moment.
+//! Subscriptions switch between the table and the in-memory tail. The tests poll them manually to
+//! control the timing.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -24,7 +25,7 @@ const PAGE_SIZE: i64 = 512;
 /// Much longer than anything here takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Asks about so many workspaces, each of which is an event.
+/// Creates one request, and so one event, in each of this many workspaces.
 async fn write(service: &Service, revisions: Range<i64>) {
     let asked = revisions.map(|revision| async move {
         let workspace = WorkspaceId::parse(&*format!("w{revision}")).expect("a name");
@@ -48,7 +49,7 @@ fn subscribe(service: &Service) -> Subscription {
     service.feed.subscribe(&Namespace::default_namespace(), beginning)
 }
 
-/// Takes exactly these revisions.
+/// Expects exactly these revisions.
 async fn take(subscription: &mut Subscription, revisions: Range<i64>) {
     for revision in revisions {
         let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("not for ever");

@@ -35,14 +35,14 @@ const CONTEXT_BYTES: usize = 4_000;
 /// The memory for each client that does not read: a message, HTTP/2's window and the connection.
 const PER_CLIENT_KIB: i64 = 512;
 
-/// And for each that is behind the tail, a page of 64 events that it is in no hurry to take: as
-/// rows, as events, and as what the allocator does not give back.
+/// Each subscriber behind the tail also holds a page of 64 events: as rows, as events, and as
+/// memory that the allocator retains.
 const PAGE_KIB: i64 = 3 * 64 * 4;
 
 /// The memory for all other work, such as the tail of the log and other calls.
 const OTHER_KIB: i64 = 64 * 1024;
 
-/// A request that is about so large.
+/// A request of about this size.
 pub fn large(workspace: &str, bytes: usize) -> RequireApprovalRequest {
     let kind = Some(prost_types::value::Kind::StringValue("x".repeat(bytes)));
     let fields = [("payload".to_owned(), prost_types::Value { kind })];
@@ -60,12 +60,12 @@ async fn write(backend: &Caller, events: std::ops::Range<usize>) {
     join_all(writers).await;
 }
 
-/// Resident memory of a process, and the most that it has been.
+/// The current and the peak resident memory of a process.
 fn memory(process: &Process) -> [i64; 2] {
     [process.resident_kib(), process.peak_kib()]
 }
 
-/// Reads what a stream has for its subscriber, and goes on behind it when it is closed: why it was.
+/// Reads a stream, and resumes it when it is closed. Returns why it was closed.
 async fn read_and_resume(
     address: std::net::SocketAddr,
     mut stream: Streaming<WatchApprovalsResponse>,
@@ -128,7 +128,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
         + OTHER_KIB;
     assert!(most - before < bound, "{} KiB more, and {bound} are allowed", most - before);
 
-    // At last some of them read. The others go, and hold nothing up.
+    // Finally some of them read. The others disconnect without blocking anything.
     let mut rng = Rng::drawn("readers");
     for number in 0..8 {
         let at = rng.index(0..unread.len());
@@ -143,8 +143,8 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     }
 }
 
-/// A context of many small lists takes thirty times the room as proto messages, and a stream
-/// that was not read kept tens of them so.
+/// Regression: a context of many small lists is thirty times larger as proto messages, and an
+/// unread stream buffered dozens of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_messages_are_not_expanded_in_memory() {
     const PENDING: usize = 40;
@@ -165,7 +165,7 @@ async fn unread_messages_are_not_expanded_in_memory() {
     let mut unread = Vec::new();
     for start in [Start::Pending, Start::Oldest] {
         for _ in 0..STREAMS / 2 {
-            // Its first message has come; the others are not taken.
+            // Only its first message is read.
             let mut stream =
                 server.caller("viewer").await.watch(from(start)).await.expect("a stream");
             stream.message().await.expect("a message").expect("no end");

@@ -95,8 +95,8 @@ async fn events_arrive_when_the_listening_connection_is_blackholed() {
     scene.write_and_watch("everything is swallowed").await;
 }
 
-/// The connection works and delivers no notification any more. A server that starts so says what to
-/// do, and ends.
+/// The connection works but delivers no notifications. A server that starts in this state prints
+/// the remedy and exits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_arrive_when_the_session_does_not_listen() {
     let mut scene = Scene::new().await;

@@ -10,8 +10,7 @@ use tonic::Code;
 
 use crate::harness::{Caller, TestServer, id, refusal, request};
 
-/// The first events of a watch. Streams never go quiet, so it is the wait for all of them that has
-/// a deadline.
+/// The first events of a watch. Streams never go idle, so the timeout covers all of them.
 pub async fn events(
     caller: &Caller,
     request: WatchApprovalsRequest,
@@ -70,7 +69,7 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
     assert_eq!(event.actor, "tokens:backend");
 }
 
-/// Each stream of a made-up namespace left a row for good.
+/// Regression: each stream for a nonexistent namespace left a permanent row.
 #[tokio::test]
 async fn reading_an_unused_namespace_writes_nothing() {
     let (database, server) = TestServer::new().await;
@@ -155,7 +154,7 @@ async fn filters_select_events() {
     let mut of_root = from(Start::Oldest);
     of_root.workspace_ids = vec!["root".to_owned()];
     let seen = events(&alice, of_root.clone(), 1).await;
-    // The first event tells that "child" has a parent.
+    // The first event records the parent of "child".
     assert_eq!((seen[0].revision, seen[0].r#type()), (3, EventType::Escalated));
     of_root.include_descendants = true;
     let seen: Vec<i64> = events(&alice, of_root, 3).await.iter().map(|e| e.revision).collect();
@@ -230,8 +229,8 @@ async fn start_and_cursor_exclude_each_other() {
     assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
 }
 
-/// A watcher went on by number alone, and missed what another history held at numbers it had
-/// passed.
+/// Regression: a subscriber resumed by revision alone, and missed another history's events at
+/// earlier revisions.
 #[tokio::test]
 async fn a_stream_ends_when_the_log_loses_events() {
     let (database, server) = TestServer::new().await;
@@ -258,15 +257,15 @@ async fn a_stream_ends_when_the_log_loses_events() {
     assert_eq!(anew, [1, 2, 3], "the tailer has begun anew");
 }
 
-/// A tailer that found its head only after the subscriber had read an empty page sent nothing, and
-/// woke nobody.
+/// Regression: if the tailer found its head after the subscriber had read an empty page, it never
+/// woke the subscriber.
 #[tokio::test]
 async fn an_event_before_the_feeds_first_read_is_delivered() {
     let (database, server) = TestServer::new().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let namespace = Namespace::default_namespace();
     let log = database.store().log(&namespace).await.expect("a log");
-    // Nothing runs this feed, so no wake-up and no poll comes to its help.
+    // This feed is not running, so no wake-up or poll can hide the bug.
     let feed = Feed::new(database.store());
     let mut client = database.connect().await;
     let writer = client.transaction().await.expect("begun");
@@ -292,8 +291,8 @@ async fn an_event_before_the_feeds_first_read_is_delivered() {
     assert_eq!(logged.revision, log.head + 1);
 }
 
-/// An empty page was explained by a log that had grown meanwhile, and its reader was told that it
-/// had been replaced.
+/// Regression: if the log grew after an empty page was read, the reader was told that it had been
+/// replaced.
 #[tokio::test]
 async fn an_event_after_an_empty_page_does_not_look_like_another_history() {
     let (database, server) = TestServer::new().await;

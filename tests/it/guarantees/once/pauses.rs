@@ -1,4 +1,4 @@
-//! Calls of agents that pause: they ask first, and name the approval when they go on.
+//! Agents that pause: they request first, and name the approval when they resume.
 
 use approval_client::proto::{
     Approval, ApprovalState, Outcome, RequestApprovalRequest, RequireApprovalRequest,

@@ -38,8 +38,8 @@ async fn new_history(database: &Database) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Without a new history what was used after the backup would be used again: the first half shows
-/// it.
+/// Without a new history, approvals consumed after the backup could be used again, as the first
+/// half shows.
 #[tokio::test]
 async fn approvals_consumed_after_the_backup_are_not_restored() {
     let (database, server) = TestServer::new().await;
@@ -86,8 +86,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert!(new_history(&restored).await.contains("expired: 1\n"), "and again");
 }
 
-/// Killed after the first namespace, it left the approvals of the others alive, and servers started
-/// all the same.
+/// Regression: if it was killed after the first namespace, the others kept their open approvals,
+/// and servers still started.
 #[tokio::test]
 async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let (database, server) = TestServer::new().await;

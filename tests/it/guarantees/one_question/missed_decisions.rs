@@ -44,7 +44,7 @@ async fn a_decision_before_the_first_response_ends_the_wait() {
     let mut subscription = service.feed.subscribe(&Namespace::default_namespace(), log.end());
     let mut waits = pin!(wait(&service, &service.feed));
     assert!(poll!(waits.as_mut()).is_pending(), "it has asked");
-    // Asked behind it, and answered: so it is answered too, and has not been told.
+    // A later call has returned, so this one was processed too, and has not been woken.
     service.pending().await;
     service.decide(id, Decision::Approve).await.expect("approved");
     subscription.next().await.expect("the feed has told of it");

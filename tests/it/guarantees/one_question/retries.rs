@@ -11,6 +11,6 @@ async fn approvers_are_asked_once_however_often_a_call_is_repeated() {
     for caller in callers.iter().cycle().take(10) {
         assert_eq!(caller.require("w1", "delete_workspace").await, first);
     }
-    // Whoever tells approvers follows the events.
+    // Notifications follow the events.
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 1);
 }

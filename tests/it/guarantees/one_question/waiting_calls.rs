@@ -140,8 +140,8 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
         let caller = server.caller(subject).await;
         caller.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
     };
-    // Another requester's request is none of the call's business. If it asked again now, it could
-    // miss its own withdrawal.
+    // Another requester's request must not wake the call. If it asked again now, it could miss its
+    // own withdrawal.
     withdraw("backend-2", &others).await;
     withdraw("backend", &held).await;
     let answer = answer(call).await;

@@ -1,4 +1,4 @@
-//! Three nodes and the etcd that they agree by.
+//! Three nodes and their etcd.
 
 use std::{
     fs::{self, File},

@@ -9,7 +9,7 @@ use super::{
 use crate::database::connect;
 use crate::guarantees::nothing_is_lost::failover::CANCEL;
 
-/// How long a replaced primary goes on beside the new one.
+/// How long a replaced primary keeps running beside the new one.
 const OVERLAP_DURATION: Duration = Duration::from_secs(3);
 
 /// How long COMMITs are cancelled.

@@ -106,7 +106,7 @@ postgresql:
         signal(&[pid], Signal::SIGKILL);
     }
 
-    /// The machine dies. The network goes first, so that nobody hears of it.
+    /// The machine dies. The network goes down first, so that peers get no reset.
     pub fn die(&self) {
         self.unplug();
         signal(&self.processes(), Signal::SIGKILL);

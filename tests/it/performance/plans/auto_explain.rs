@@ -1,4 +1,4 @@
-//! Where PostgreSQL tells what statements did (auto_explain).
+//! Reads query plans from PostgreSQL's log (auto_explain).
 
 use std::path::PathBuf;
 
@@ -45,7 +45,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "uses_to_check",
 ];
 
-/// The databases of all tests share a log, and it does not say of which a statement is.
+/// All test databases share a log, which doesn't name the database of a statement.
 static LOG_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// The log file with the statements' plans, and the offset to read from.
@@ -64,7 +64,7 @@ impl PlanLog {
     }
 }
 
-/// Has sessions tell from now on what their statements do.
+/// Makes sessions log their plans from now on.
 pub async fn explain(database: &Database) -> PlanLog {
     let alone = LOG_LOCK.lock().await;
     let client = database.connect().await;
@@ -107,7 +107,7 @@ fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
             Some((label, _)) => label,
             None => text,
         };
-        // To compile one takes longer than any of them.
+        // JIT compilation takes longer than any of these statements.
         assert!(
             plan["JIT"].is_null() || UNPLANNED_STATEMENTS.contains(&label),
             "{label} is compiled"

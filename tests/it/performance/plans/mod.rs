@@ -28,8 +28,8 @@ mod uses;
 use auto_explain::{UNPLANNED_STATEMENTS, explain};
 use uses::use_all;
 
-/// Approvals and workspaces in the namespace that is used; and as many of both in the one that
-/// statistics tell of.
+/// The number of approvals and of workspaces, both in the tested namespace and in the one that the
+/// statistics cover.
 const APPROVALS: usize = 8_000;
 const WORKSPACES: usize = 1_499;
 const OTHER_NAMESPACE_ROWS: usize = 20_000;
@@ -101,7 +101,7 @@ pub(super) fn fill(
     )
 }
 
-/// As many namespaces with one of everything, so that an average one has next to nothing.
+/// As many namespaces with one row per table, so that the average namespace is almost empty.
 const INSERT_SMALL_NAMESPACES: &str = "
     INSERT INTO approval_authority.logs (namespace, epoch)
     SELECT 'small-' || n, gen_random_uuid() FROM generate_series(1, 1000) AS n;
@@ -221,12 +221,11 @@ async fn no_statement_reads_too_much_of_millions() {
     database.connect().await.batch_execute(lapse).await.expect("something for the background job");
     // An age that only some approvals have reached.
     let age = SignedDuration::from_hours(30 * 24);
-    // Before whom a million were brought takes longer to find out, plans told, than a call may
-    // take.
+    // With a million escalations and plan logging, this query would exceed the call timeout.
     examine(&database, age, Start::Oldest, MAX_ROWS_READ_OF_MILLIONS).await;
 }
 
-/// A database of which much was deleted by a statement, and that nobody has vacuumed since.
+/// A database after a bulk delete, before any VACUUM.
 async fn filled_and(cut: &str) -> Database {
     let database = Database::new().await;
     let client = database.connect().await;
@@ -236,7 +235,7 @@ async fn filled_and(cut: &str) -> Database {
     database
 }
 
-/// Until VACUUM comes by, the index leads through all that has been cut.
+/// Until VACUUM runs, index scans visit all deleted rows.
 #[tokio::test]
 async fn retention_does_not_read_deleted_rows() {
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 20000;
@@ -258,8 +257,8 @@ async fn retention_does_not_read_deleted_rows() {
     }
 }
 
-/// One old snapshot makes the database count past all that has been pending since; it was counted
-/// past once for each call.
+/// Regression: an old snapshot keeps the dead rows of once pending approvals, and every call
+/// scanned them.
 #[tokio::test]
 async fn pending_approvals_are_counted_once_for_a_batch() {
     const PENDING: u32 = 90;
@@ -312,7 +311,7 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
     }
 }
 
-/// Uses all of the service on a database, and looks at what each statement did there.
+/// Exercises the whole service on a database, and checks the plan of each statement.
 async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, max_rows: f64) {
     let plan_log = explain(database).await;
     assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
@@ -348,7 +347,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, ma
     assert!(unseen.is_empty(), "these were not carried out: {unseen:?}");
 }
 
-/// The labels of all statements that there are.
+/// The labels of all statements.
 fn store_labels() -> Vec<String> {
     let text = texts(&root().join("src/store"));
     let found = text.split("\"-- ").skip(1).filter_map(|rest| rest.split_once("()"));

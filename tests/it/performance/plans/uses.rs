@@ -1,4 +1,4 @@
-//! Uses of the service, so that every statement is carried out.
+//! Exercises the service, so that every statement runs.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use crate::{
     watch::{after, from},
 };
 
-/// Everything that is asked of the service, at least once.
+/// Makes every kind of call at least once.
 pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start) {
     let backend = server.caller("backend").await;
     let (alice, viewer) = (server.caller("alice").await, server.caller("viewer").await);
@@ -123,7 +123,7 @@ async fn request_groups(store: &Store) {
     store.delete_old_request_groups(crate::server::RETENTION).await.expect("deleted");
 }
 
-/// Stops nobody, so that the calls go on.
+/// The stop matches nobody, so later calls still succeed.
 async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) {
     let vouched = Actor {
         principal: Principal::parse("corp:7").expect("a name"),
@@ -170,7 +170,7 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
     tokio::join!(alice.approve(held), unlock);
 }
 
-/// An endpoint that is new, and one that has all logs before it.
+/// A new endpoint, and one that is behind on all logs.
 async fn notifications(store: &Store) {
     let all = Selector::all();
     let lease = store.take_endpoint("new", false).await.expect("asked").expect("free");
