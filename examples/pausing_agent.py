@@ -97,8 +97,9 @@ async def main() -> None:
             # Some may have been decided while nobody was here.
             for (approval_id,) in store.execute("SELECT approval FROM paused").fetchall():
                 await resume(approval_id)
-        elif isinstance(message, proto.ApprovalEvent) and message.approval.state != proto.APPROVAL_STATE_PENDING:
-            await resume(message.approval.id)
+        elif isinstance(message, proto.Event) and message.HasField("approval"):
+            if message.approval.state != proto.APPROVAL_STATE_PENDING:
+                await resume(message.approval.id)
         if not store.execute("SELECT 1 FROM paused").fetchone():
             return
 

@@ -175,15 +175,15 @@ func TestErrorReportsUnknownUnlessAResultWasReported(t *testing.T) {
 	}
 }
 
-// event returns the next event of a subscription.
-func event(t *testing.T, subscription *approvals.Subscription) (*pb.ApprovalEvent, string) {
+// event returns the next event about an approval.
+func event(t *testing.T, subscription *approvals.Subscription) (*pb.Event, string) {
 	t.Helper()
 	for {
 		message, err := subscription.Next(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if event := message.GetEvent(); event != nil {
+		if event := message.GetEvent(); event.GetApproval() != nil {
 			return event, message.GetCursor()
 		}
 	}

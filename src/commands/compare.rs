@@ -163,7 +163,7 @@ impl<'a> Recorded<'a> {
                 action: &used.action,
                 context: used.context.as_ref(),
                 request_hash: &used.request_hash,
-                requester: &used.actor,
+                requester: &used.requested_by,
                 person: &used.on_behalf_of,
                 reason: &used.reason,
                 treatment: WITHIN_BUDGET.to_owned(),

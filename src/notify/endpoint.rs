@@ -3,10 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use approval_api::{
-    names::{Namespace, WorkspaceId},
-    proto::ApprovalEvent,
-};
+use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{
         Entry, EntryKind, Event, EventKind,
@@ -134,7 +131,7 @@ impl Endpoint {
             Receiver::Webhook(webhook) => {
                 // It has no type, so that no receiver acts on it.
                 let note = "a test of this endpoint".to_owned();
-                let event = ApprovalEvent { note, ..Default::default() };
+                let event = approval_api::proto::Event { note, ..Default::default() };
                 let json = proto::line(&event).map_err(SendError::retryable)?;
                 webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &json).await
             }

@@ -341,7 +341,7 @@ impl Message {
         namespace: &Namespace,
         public_url: Option<&PublicUrl>,
     ) -> Self {
-        let stop = convert::stop_event(0, event).stop.unwrap_or_default();
+        let stop = convert::stop_of_event(namespace, event);
         let what = display::stopped(&stop.workspace_id, &stop.requester);
         let (word, fixed_subject) = match event.resumes {
             true => ("Resumed", "Operations resumed"),

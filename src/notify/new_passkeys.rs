@@ -6,7 +6,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use approval_api::proto::ApprovalEvent;
+use approval_api::proto::{Event, EventType, Passkey, event::Subject};
 use tokio::time::sleep;
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     worker::EndpointWorker,
 };
 use crate::{
-    proto,
+    proto::{self, convert},
     store::{StoreError, passkeys::PasskeyRecord},
 };
 
@@ -52,10 +52,11 @@ impl EndpointWorker {
         match &self.endpoint.receiver {
             Receiver::People(channel) => channel.send(&Message::of_passkey(key)).await,
             Receiver::Webhook(webhook) => {
-                // It has no type, so that no receiver mistakes it for an approval event.
-                let event = ApprovalEvent {
+                let event = Event {
+                    r#type: EventType::PasskeyRegistered.into(),
                     actor: key.principal.to_string(),
-                    note: format!("new passkey {}", key.id),
+                    time: key.register_time.map(convert::timestamp),
+                    subject: Some(Subject::Passkey(Passkey { id: key.id.to_string() })),
                     ..Default::default()
                 };
                 let json = proto::line(&event).map_err(SendError::retryable)?;

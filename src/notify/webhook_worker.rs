@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use approval_api::{
-    names::Namespace,
-    proto::{AllowedEvent, StopEvent, WorkspaceEvent},
-};
+use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error, policy::Policy};
 use tokio::time::Instant;
 
@@ -100,27 +97,17 @@ impl EndpointWorker {
     }
 }
 
-/// The event as protobuf JSON. Its `type` says which message it is.
+/// The event as protobuf JSON.
 fn body(
     namespace: &Namespace,
     logged: &LoggedEvent,
     policy: &Policy,
     endpoint: &Endpoint,
 ) -> Result<String, Error> {
-    let (revision, namespace) = (logged.revision, namespace.to_string());
-    let json = match &logged.entry {
-        Entry::Approval(event) => proto::line(&convert::event(revision, event, policy)?),
-        Entry::Allowed(event) => proto::line(&AllowedEvent {
-            namespace,
-            ..convert::allowed_event(revision, event, policy)?
-        }),
-        Entry::Stop(event) => {
-            let event = endpoint.visible_stop(event);
-            proto::line(&StopEvent { namespace, ..convert::stop_event(revision, &event) })
-        }
-        Entry::Workspace(event) => {
-            proto::line(&WorkspaceEvent { namespace, ..convert::workspace_event(revision, event) })
-        }
+    let convert = |entry: &Entry| convert::event(namespace, logged.revision, entry, policy);
+    let event = match &logged.entry {
+        Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
+        Entry::Approval(_) | Entry::Allowed(_) | Entry::Workspace(_) => convert(&logged.entry),
     };
-    json.map_err(Error::internal)
+    proto::line(&event?).map_err(Error::internal)
 }

@@ -3,18 +3,17 @@
 use approval_api::{
     display::{notices::balance, parameters::Highlights},
     money::Unit,
-    names::{Action, Principal},
-    proto,
+    names::{Action, Namespace, Principal},
+    proto::{self, event::Subject},
 };
 use approval_core::{
     approval::{
-        Approval, Decision, EntryKind, Event, EventKind, Operation, OperationResult, State,
+        Approval, Decision, Entry, EntryKind, EventKind, Operation, OperationResult, State,
         Verdict,
         budget::{AllowedEvent, Excess, Limit},
         gate::{Allowance, Permission},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
-        workspace::WorkspaceEvent,
     },
     error::Error,
     policy::{
@@ -169,33 +168,47 @@ pub fn permission(
     })
 }
 
-pub fn event(revision: i64, event: &Event, policy: &Policy) -> Result<proto::ApprovalEvent, Error> {
-    Ok(proto::ApprovalEvent {
-        revision,
-        r#type: event_type(event.kind).into(),
-        workspace_id: event.workspace_id.to_string(),
-        approval: Some(approval(&event.approval, policy)?),
-        actor: name(event.actor.as_ref()),
-        time: Some(timestamp(event.time)),
-        note: name(event.reason()),
-    })
-}
-
-pub fn workspace_event(revision: i64, event: &WorkspaceEvent) -> proto::WorkspaceEvent {
-    let r#type = match event.is_deleted {
-        true => proto::EventType::WorkspaceDeleted,
-        false => proto::EventType::WorkspaceMoved,
+/// Converts an entry of a log. Fails if its stored context is not JSON, which would be a bug.
+pub fn event(
+    namespace: &Namespace,
+    revision: i64,
+    entry: &Entry,
+    policy: &Policy,
+) -> Result<proto::Event, Error> {
+    let mut workspace_id = entry.workspace_id().to_string();
+    let (actor, note, subject) = match entry {
+        Entry::Approval(event) => {
+            let subject = Subject::Approval(approval(&event.approval, policy)?);
+            (name(event.actor.as_ref()), name(event.reason()), subject)
+        }
+        Entry::Allowed(event) => {
+            (event.actor.to_string(), String::new(), Subject::BudgetUse(budget_use(event, policy)?))
+        }
+        Entry::Stop(event) => {
+            let stop = stop_of_event(namespace, event);
+            workspace_id.clone_from(&stop.workspace_id);
+            (event.actor.to_string(), event.reason.to_string(), Subject::Stop(stop))
+        }
+        Entry::Workspace(event) => {
+            let workspace = proto::Workspace {
+                namespace: namespace.to_string(),
+                id: workspace_id.clone(),
+                parent_id: name(event.parent_id.as_ref()),
+                display_name: String::new(),
+            };
+            (event.actor.to_string(), String::new(), Subject::Workspace(workspace))
+        }
     };
-    proto::WorkspaceEvent {
+    Ok(proto::Event {
         revision,
-        r#type: r#type.into(),
-        namespace: String::new(),
-        workspace_id: event.workspace_id.to_string(),
-        parent_id: name(event.parent_id.as_ref()),
-        deleted: event.is_deleted,
-        actor: event.actor.to_string(),
-        time: Some(timestamp(event.time)),
-    }
+        r#type: entry_type(entry.kind()).into(),
+        actor,
+        time: Some(timestamp(entry.time())),
+        namespace: namespace.to_string(),
+        workspace_id,
+        note,
+        subject: Some(subject),
+    })
 }
 
 pub fn stop(stop: &Stop) -> proto::Stop {
@@ -211,53 +224,37 @@ pub fn stop(stop: &Stop) -> proto::Stop {
     }
 }
 
-pub fn stop_event(revision: i64, event: &StopEvent) -> proto::StopEvent {
+/// The id and the target of the stop that an event is about.
+pub fn stop_of_event(namespace: &Namespace, event: &StopEvent) -> proto::Stop {
     let workspace = (!is_everywhere(&event.workspace_id)).then_some(&event.workspace_id);
-    let stop = proto::Stop {
+    proto::Stop {
         id: event.stop_id.to_string(),
+        namespace: namespace.to_string(),
         workspace_id: name(workspace),
         requester: name(event.requester.as_ref()),
-        reason: event.reason.to_string(),
         ..Default::default()
-    };
-    let r#type = if event.resumes { proto::EventType::Resumed } else { proto::EventType::Stopped };
-    proto::StopEvent {
-        revision,
-        r#type: r#type.into(),
-        namespace: String::new(),
-        resumed: event.resumes,
-        stop: Some(stop),
-        actor: event.actor.to_string(),
-        time: Some(timestamp(event.time)),
     }
 }
 
 /// Converts the use of a budget. Fails if its stored context is not JSON, which would be a bug.
-pub fn allowed_event(
-    revision: i64,
-    event: &AllowedEvent,
-    policy: &Policy,
-) -> Result<proto::AllowedEvent, Error> {
+pub fn budget_use(event: &AllowedEvent, policy: &Policy) -> Result<proto::BudgetUse, Error> {
     let (used, amount) = (&event.used, event.used.amount.to_string());
     let unit = policy.budget_unit(&used.action, &used.context, &used.budget);
-    Ok(proto::AllowedEvent {
-        revision,
+    Ok(proto::BudgetUse {
         id: used.id.to_string(),
-        r#type: proto::EventType::Allowed.into(),
-        namespace: String::new(),
         workspace_id: event.workspace_id.to_string(),
         action: used.action.to_string(),
         title: policy.title(&event.operation()),
         context: Some(proto::context::object(&used.context).map_err(Error::internal)?),
         request_hash: used.request_hash.clone(),
-        actor: event.actor.to_string(),
+        requested_by: event.actor.to_string(),
         on_behalf_of: name(event.on_behalf_of.as_ref()),
         reason: event.reason.to_string(),
         budget: used.budget.clone(),
         formatted_amount: unit.map(|unit| unit.format(&amount)).unwrap_or_default(),
         amount,
         policy_digest: used.policy_digest.clone(),
-        time: Some(timestamp(event.time)),
+        use_time: Some(timestamp(event.time)),
     })
 }
 

@@ -12,6 +12,8 @@ use approval_core::{
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 use uuid::Uuid;
 
+use super::page_token::PageTokens;
+
 /// The longest wait for a decision.
 pub(crate) const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
@@ -222,10 +224,13 @@ impl FieldParser {
     pub fn page_token<T>(
         &mut self,
         token: &str,
-        parse: impl FnOnce(&str) -> Option<T>,
+        tokens: &PageTokens,
+        parse: impl FnOnce(&[u8]) -> Option<T>,
     ) -> Option<Option<T>> {
-        let parse =
-            |token: &str| parse(token).ok_or_else(|| "is not a valid next_page_token".to_owned());
+        let parse = |token: &str| {
+            let last = tokens.decode(token).and_then(|position| parse(&position));
+            last.ok_or_else(|| "is not a next_page_token of a list with these filters".to_owned())
+        };
         self.optional("page_token", token, parse)
     }
 

@@ -26,6 +26,7 @@ pub mod convert;
 pub mod fields;
 pub mod grpc_status;
 pub(crate) mod links;
+pub mod page_token;
 
 /// The API's descriptors, for reflection and for JSON.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));

@@ -1,6 +1,6 @@
 //! `GetApproval`, `ListApprovals` and `GetPolicy`.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use approval_api::{
     names::{Action, Namespace, OnBehalfOf, WorkspaceId},
@@ -19,7 +19,7 @@ use super::ApprovalService;
 use crate::{
     auth::{Caller, Scope},
     feed::cursor::Cursor,
-    proto::{convert, fields::FieldParser},
+    proto::{convert, fields::FieldParser, page_token::PageTokens},
     rpc::scope::{is_in_scope, selection},
     store::{
         Store,
@@ -73,7 +73,7 @@ impl ApprovalService {
         let Some(scope) = caller.scope(namespace) else { return Ok(false) };
         let store = self.store.for_reader(&caller.principal);
         match store.budget_use(namespace, id).await? {
-            Some(used) => is_in_scope(&scope, &store, namespace, &used.event.workspace_id).await,
+            Some(used) => is_in_scope(&scope, &store, namespace, &used.workspace_id).await,
             None => Ok(false),
         }
     }
@@ -108,8 +108,10 @@ impl ApprovalService {
     pub(super) async fn list(
         self: Arc<Self>,
         caller: Caller,
-        request: proto::ListApprovalsRequest,
+        mut request: proto::ListApprovalsRequest,
     ) -> Result<proto::ListApprovalsResponse, Error> {
+        let (token, size) = (mem::take(&mut request.page_token), mem::take(&mut request.page_size));
+        let tokens = PageTokens::new(&request);
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
         let workspaces =
@@ -126,8 +128,13 @@ impl ApprovalService {
             Err(_) => Err("is not a valid BudgetUses".to_owned()),
         };
         let budget_uses = fields.check("budget_uses", budget_uses);
-        let size = fields.page_size(request.page_size);
-        let before = fields.page_token(&request.page_token, |id| Uuid::try_parse(id).ok());
+        let size = fields.page_size(size);
+        let before_id = fields.optional("before_id", &request.before_id, |id| {
+            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+        });
+        let last = fields.page_token(&token, &tokens, |id| Uuid::from_slice(id).ok());
+        // The previous page had the same `before_id`, so its last item is already older.
+        let before = last.zip(before_id).map(|(last, before_id)| last.or(before_id));
         let (
             Some(namespace),
             Some(workspaces),
@@ -153,12 +160,13 @@ impl ApprovalService {
             budget_uses,
         };
         let found = self.find(&caller, &namespace, search, before, size).await?;
-        let (response, _) = list_response(&found, &caller.policy)?;
+        let (response, rest) = list_response(&found, &caller.policy)?;
+        let next_page_token = rest.map(|id| tokens.encode(id.as_bytes())).unwrap_or_default();
         let watch_cursor = match before {
             None => Cursor::at_end(&namespace, &found.log).encode(),
             Some(_) => String::new(),
         };
-        Ok(proto::ListApprovalsResponse { watch_cursor, ..response })
+        Ok(proto::ListApprovalsResponse { next_page_token, watch_cursor, ..response })
     }
 }
 
@@ -179,7 +187,7 @@ pub(crate) fn list_response(
             bytes += length;
             last.is_none() || bytes <= MAX_PAGE_BYTES
         };
-        let next_use = uses.peek().map(|logged| logged.event.used.id);
+        let next_use = uses.peek().map(|event| event.used.id);
         if let Some(approval) = approvals.next_if(|approval| Some(approval.id()) > next_use) {
             let message = convert::approval(approval, policy)?;
             if !has_room_for(message.encoded_len()) {
@@ -187,8 +195,8 @@ pub(crate) fn list_response(
             }
             response.approvals.push(message);
             last = Some(approval.id());
-        } else if let Some(logged) = uses.next() {
-            let message = convert::allowed_event(logged.revision, &logged.event, policy)?;
+        } else if let Some(event) = uses.next() {
+            let message = convert::budget_use(event, policy)?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }
@@ -198,7 +206,6 @@ pub(crate) fn list_response(
             break page.rest;
         }
     };
-    response.next_page_token = rest.as_ref().map(Uuid::to_string).unwrap_or_default();
     Ok((response, rest))
 }
 

@@ -1,12 +1,14 @@
 //! `WorkspaceService`: the trees along which approvals escalate.
 
+use std::mem;
+
 use approval_api::{escape::Visible, names::WorkspaceId, proto};
 use approval_core::error::Error;
 use tonic::{Request, Response, Status};
 
 use crate::{
     auth::{Caller, Scope},
-    proto::{convert, fields::FieldParser, workspace_service_server},
+    proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server},
     store::{Store, workspaces::Workspace},
     transport::deadline::run_unary,
 };
@@ -64,12 +66,16 @@ impl WorkspaceService {
     async fn list(
         self,
         caller: Caller,
-        request: proto::ListWorkspacesRequest,
+        mut request: proto::ListWorkspacesRequest,
     ) -> Result<proto::ListWorkspacesResponse, Error> {
+        let (token, size) = (mem::take(&mut request.page_token), mem::take(&mut request.page_size));
+        let tokens = PageTokens::new(&request);
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
-        let size = fields.page_size(request.page_size);
-        let after = fields.page_token(&request.page_token, |id| WorkspaceId::parse(id).ok());
+        let size = fields.page_size(size);
+        let after = fields.page_token(&token, &tokens, |id| {
+            WorkspaceId::parse(std::str::from_utf8(id).ok()?).ok()
+        });
         let (Some(namespace), Some(size), Some(after)) = (namespace, size, after) else {
             return Err(fields.into_error());
         };
@@ -84,7 +90,7 @@ impl WorkspaceService {
         let more = workspaces.len() > size;
         workspaces.truncate(size);
         let next_page_token = match workspaces.last() {
-            Some(last) if more => last.id.to_string(),
+            Some(last) if more => tokens.encode(last.id.as_str().as_bytes()),
             Some(_) | None => String::new(),
         };
         let workspaces = workspaces.iter().map(convert::workspace).collect();

@@ -321,7 +321,7 @@ impl Authority {
                     workspace_ids: vec![approval.workspace_id.clone()],
                     actions: vec![approval.action.clone()],
                     states: vec![ApprovalState::Approved.into(), ApprovalState::Consumed.into()],
-                    page_token: approval.id.clone(),
+                    before_id: approval.id.clone(),
                     ..Default::default()
                 };
                 self.page(&request, 1).await.map(|mut page| page.approvals.pop())

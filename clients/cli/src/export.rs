@@ -39,8 +39,10 @@ pub(super) async fn run(
         request.page_token = page.next_page_token;
         page = authority.page(&request, limit - written).await.inspect_err(|_| {
             progress("\n");
-            let before = &request.page_token;
-            print_stderr(&format!("the export is incomplete; for the rest, add --before {before}"));
+            let token = &request.page_token;
+            print_stderr(&format!(
+                "the export is incomplete; for the rest, add --page-token {token}"
+            ));
         })?;
     }
     progress("\n");

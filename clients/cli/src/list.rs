@@ -15,7 +15,7 @@ use approval_api::{
     escape::{Sentence, quoted},
 };
 use approval_client::proto::{
-    AllowedEvent, Approval, ApprovalState, BudgetUses, ListApprovalsRequest,
+    Approval, ApprovalState, BudgetUse, BudgetUses, ListApprovalsRequest,
 };
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
@@ -92,10 +92,13 @@ pub struct List {
     /// Show at most this many, newest first.
     #[arg(long, value_name = "NUMBER")]
     limit: Option<NonZeroUsize>,
-    /// Only approvals requested before the one with this id. A search stops after five seconds, and
-    /// prints the id to continue from. A CSV export has no time limit.
+    /// Only approvals requested before the one with this id.
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     before: String,
+    /// Continue a search with the same filters. A search stops after five seconds, and prints this
+    /// token. A CSV export has no time limit.
+    #[arg(long, value_name = "TOKEN", default_value = "", hide_default_value = true)]
+    page_token: String,
     /// The output format.
     #[arg(long, short, value_enum, default_value_t)]
     output: Format,
@@ -199,7 +202,8 @@ impl List {
         let time = |time: Timestamp| std::time::SystemTime::from(time).into();
         let request = ListApprovalsRequest {
             person: self.person,
-            page_token: self.before,
+            before_id: self.before,
+            page_token: self.page_token,
             since_time: self.since.map(time),
             until_time: self.until.map(time),
             budget_uses: budget_uses(&self.states).into(),
@@ -223,7 +227,7 @@ impl List {
         })?;
         if records.len() < limit && !listed.next_page_token.is_empty() {
             print_stderr(&format!(
-                "to search further back, add --before {}",
+                "to search further back, add --page-token {}",
                 listed.next_page_token
             ));
         }
@@ -272,7 +276,7 @@ fn past_or_pending(approval: &Approval) -> Vec<String> {
 }
 
 /// The same for a budget use. `show` takes approvals only, so the context is here too.
-fn budget_use(used: &AllowedEvent) -> Vec<String> {
+fn budget_use(used: &BudgetUse) -> Vec<String> {
     let (state, style) = ("allowed", colour(ApprovalState::Consumed));
     let context = match record::is_erased(used) {
         true => display::ERASED.to_owned(),
@@ -280,7 +284,11 @@ fn budget_use(used: &AllowedEvent) -> Vec<String> {
     };
     vec![
         format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", Sentence(&used.title)),
-        format!("requested {} by {}", times::date(used.time), record::budget_user(used, quoted)),
+        format!(
+            "requested {} by {}",
+            times::date(used.use_time),
+            record::budget_user(used, quoted)
+        ),
         abbreviate(&used.reason),
         format!("allowed {}", record::budget_share(used, quoted)),
         format!("context {}", shorten(Sentence(&context).to_string())),

@@ -8,8 +8,8 @@ use approval_api::{
 };
 use approval_client::{
     proto::{
-        AllowedEvent, Approval, ApprovalEvent, EventType, Start, StopEvent, WatchApprovalsRequest,
-        WatchApprovalsResponse, WorkspaceEvent,
+        Approval, BudgetUse, Event, EventType, Start, Stop, WatchApprovalsRequest,
+        WatchApprovalsResponse, Workspace, event::Subject,
     },
     subscribe::{Message, SubscriptionError},
 };
@@ -124,10 +124,14 @@ fn print(output: Output, message: Message, cursor: String) -> Result<(), Command
             let message = WatchApprovalsResponse { message: Some(message), cursor };
             return Ok(output::plain(&(json::line(&message)? + "\n"))?);
         }
-        (Output::Text, Message::Event(event)) => event_line(event),
-        (Output::Text, Message::WorkspaceEvent(event)) => workspace_line(event),
-        (Output::Text, Message::StopEvent(event)) => stop_line(event),
-        (Output::Text, Message::AllowedEvent(event)) => allowed_line(event),
+        (Output::Text, Message::Event(event)) => match &event.subject {
+            Some(Subject::Approval(approval)) => approval_line(event, approval),
+            Some(Subject::BudgetUse(used)) => allowed_line(event, used),
+            Some(Subject::Stop(stop)) => stop_line(event, stop),
+            Some(Subject::Workspace(workspace)) => workspace_line(event, workspace),
+            // Streams have no passkeys, but a newer server may have other subjects.
+            Some(Subject::Passkey(_)) | None => return Ok(()),
+        },
         (Output::Text, Message::PendingApproval(approval)) => pending_line(approval),
         (Output::Text, Message::Bookmark(_)) => return Ok(()),
     };
@@ -140,8 +144,9 @@ fn pending_line(approval: &Approval) -> String {
     line(approval.create_time, display::state_word(approval.state()), approval, &details)
 }
 
-fn workspace_line(event: &WorkspaceEvent) -> String {
-    let (kind, to) = match (event.deleted, event.parent_id.as_str()) {
+fn workspace_line(event: &Event, workspace: &Workspace) -> String {
+    let is_deleted = event.r#type() == EventType::WorkspaceDeleted;
+    let (kind, to) = match (is_deleted, workspace.parent_id.as_str()) {
         (true, _) => ("deleted", String::new()),
         (false, "") => ("moved", "to the root, ".to_owned()),
         (false, parent) => ("moved", format!("below {}, ", quoted(parent))),
@@ -151,28 +156,26 @@ fn workspace_line(event: &WorkspaceEvent) -> String {
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  workspace {workspace}  {to}{by}\n")
 }
 
-fn stop_line(event: &StopEvent) -> String {
-    let stop = event.stop.clone().unwrap_or_default();
-    let kind = if event.resumed { "resumed" } else { "stopped" };
-    let details = with_note(by(&event.actor), &stop.reason);
+fn stop_line(event: &Event, stop: &Stop) -> String {
+    let kind = if event.r#type() == EventType::Resumed { "resumed" } else { "stopped" };
+    let details = with_note(by(&event.actor), &event.note);
     let (time, what) =
         (times::date(event.time), display::stopped(&stop.workspace_id, &stop.requester));
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")
 }
 
-fn allowed_line(event: &AllowedEvent) -> String {
+fn allowed_line(event: &Event, used: &BudgetUse) -> String {
     let [action, workspace, amount, budget] =
-        [&event.action, &event.workspace_id, &event.amount, &event.budget].map(|name| quoted(name));
+        [&used.action, &used.workspace_id, &used.amount, &used.budget].map(|name| quoted(name));
     let (time, kind, by) = (times::date(event.time), "allowed", by(&event.actor));
     format!(
         "{LABEL}{time:>12}{LABEL:#}  {kind:15}  {action} in {workspace}  {by}: {amount} of the budget {budget}\n"
     )
 }
 
-fn event_line(event: &ApprovalEvent) -> String {
-    let approval = event.approval.clone().unwrap_or_default();
+fn approval_line(event: &Event, approval: &Approval) -> String {
     let details = match event.r#type() {
-        EventType::Requested => requested(&approval),
+        EventType::Requested => requested(approval),
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
         EventType::ResultReported => {
             let result = display::result(approval.result());
@@ -187,7 +190,7 @@ fn event_line(event: &ApprovalEvent) -> String {
             kind.as_str_name().trim_start_matches("EVENT_TYPE_").replace('_', " ").to_lowercase()
         }
     };
-    line(event.time, &kind, &approval, &details)
+    line(event.time, &kind, approval, &details)
 }
 
 fn requested(approval: &Approval) -> String {

@@ -91,17 +91,21 @@ def test_resumed_call_consumes_only_its_approval(run, approver):
     assert not gate.request_approval(ungated).HasField("approval")
 
 
+def is_approval_event(message: object) -> bool:
+    return isinstance(message, proto.Event) and message.HasField("approval")
+
+
 def test_gate_waits_for_the_decision_and_subscription_resumes_from_its_cursor(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"], wait=30, deadline=40)
     request = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=["python-3"])
     with ThreadPoolExecutor() as threads:
         waiting = threads.submit(gate.require, operation("python-3"))
-        events = (item for item in approver.subscribe(request) if isinstance(item[0], proto.ApprovalEvent))
+        events = (item for item in approver.subscribe(request) if is_approval_event(item[0]))
         requested, cursor = next(events)
         decide(approver, requested.approval.id, proto.DECISION_APPROVE)
         assert waiting.result().approval.id == requested.approval.id
     request = proto.WatchApprovalsRequest(after_cursor=cursor, workspace_ids=["python-3"])
-    events = (item for item, _ in approver.subscribe(request) if isinstance(item, proto.ApprovalEvent))
+    events = (item for item, _ in approver.subscribe(request) if is_approval_event(item))
     assert [next(events).type for _ in range(2)] == [proto.EVENT_TYPE_APPROVED, proto.EVENT_TYPE_CONSUMED]
 
 
@@ -112,7 +116,7 @@ def test_tool_waits_for_the_decision_within_the_call(run, approver):
     with ThreadPoolExecutor() as threads:
         called = threads.submit(tool, "python-7")
         request = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=["python-7"])
-        events = (item for item, _ in approver.subscribe(request) if isinstance(item, proto.ApprovalEvent))
+        events = (item for item, _ in approver.subscribe(request) if is_approval_event(item))
         decide(approver, next(events).approval.id, proto.DECISION_APPROVE)
         assert called.result() == "deleted python-7"
 

@@ -38,7 +38,7 @@ use super::{
     servers::{Backoff, Servers, server_retry_delay},
 };
 pub use crate::proto::{
-    ApprovalEvent, Bookmark, EventType, Start, WatchApprovalsRequest,
+    Bookmark, Event, EventType, Start, WatchApprovalsRequest, event::Subject,
     watch_approvals_response::Message,
 };
 use crate::proto::{WatchApprovalsResponse, approval_service_client::ApprovalServiceClient};

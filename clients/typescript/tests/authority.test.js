@@ -54,11 +54,11 @@ test("an exception reports unknown unless a result was reported", async () => {
   }
 });
 
-/** The next event of a subscription. */
+/** The next event about an approval. */
 async function event(messages) {
   for (;;) {
     const { message, cursor } = (await messages.next()).value;
-    if (message.case === "event") return { event: message.value, cursor };
+    if (message.case === "event" && message.value.subject.case === "approval") return { event: message.value, cursor };
   }
 }
 
@@ -69,8 +69,8 @@ test("a gate waits for the decision, and a subscription resumes from its cursor"
   const first = approver.subscribe({ start: Start.OLDEST, workspaceIds })[Symbol.asyncIterator]();
   const requested = await event(first);
   await first.return();
-  await decide(requested.event.approval.id, Decision.APPROVE);
-  assert.equal((await waiting).approval.id, requested.event.approval.id);
+  await decide(requested.event.subject.value.id, Decision.APPROVE);
+  assert.equal((await waiting).approval.id, requested.event.subject.value.id);
   const second = approver.subscribe({ afterCursor: requested.cursor, workspaceIds })[Symbol.asyncIterator]();
   assert.equal((await event(second)).event.type, EventType.APPROVED);
   assert.equal((await event(second)).event.type, EventType.CONSUMED);

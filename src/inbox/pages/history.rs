@@ -130,16 +130,16 @@ pub(in crate::inbox) async fn page(
     let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
     let (policy, now) = (&user.caller.policy, user.now);
     found.approvals.retain(|approval| matches(approval, policy, words));
-    found.uses.retain(|logged| matches_use(&logged.event, policy, words));
+    found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
     for approval in &found.approvals {
         let card = Card::new(approval, Buttons::Nothing(""), policy, now);
         rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
     }
-    for logged in &found.uses {
+    for event in &found.uses {
         let has_receipt = inbox.service.store.has_leaves();
-        let row = BudgetUseRow::new(logged, &user.namespace, policy, has_receipt);
-        rows.push((logged.event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
+        let row = BudgetUseRow::new(event, &user.namespace, policy, has_receipt);
+        rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
     }
     rows.sort_by_key(|(id, _)| Reverse(*id));
     let fields = FILTER_FIELDS.map(|name| (name, query.get(name)));

@@ -5,13 +5,10 @@ use approval_api::{
     escape::Sentence,
     names::Namespace,
 };
-use approval_core::{error::Error, policy::Policy};
+use approval_core::{approval::budget::AllowedEvent, error::Error, policy::Policy};
 
 use super::text::{self, Html};
-use crate::{
-    proto::{convert, links::link},
-    store::approvals::uses::LoggedUse,
-};
+use crate::proto::{convert, links::link};
 
 pub(in crate::inbox) struct BudgetUseRow {
     pub(in crate::inbox) id: String,
@@ -27,17 +24,16 @@ pub(in crate::inbox) struct BudgetUseRow {
 
 impl BudgetUseRow {
     pub(in crate::inbox) fn new(
-        logged: &LoggedUse,
+        event: &AllowedEvent,
         namespace: &Namespace,
         policy: &Policy,
         has_receipt: bool,
     ) -> Result<Self, Error> {
-        let LoggedUse { revision, event } = logged;
-        let used = convert::allowed_event(*revision, event, policy)?;
+        let used = convert::budget_use(event, policy)?;
         let receipt_path = format!("/approvals/{}/receipt", used.id);
         Ok(Self {
             heading: text::sentence(&policy.title_with(&event.operation(), text::name)),
-            requester: text::sentence(&text::requester(&used.actor, &used.on_behalf_of)),
+            requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
             context: match record::is_erased(&used) {
                 true => ERASED.to_owned(),
                 false => Sentence(event.used.context.as_str()).to_string(),
@@ -46,7 +42,7 @@ impl BudgetUseRow {
             line: Line {
                 word: "allowed",
                 by: String::new(),
-                time: used.time,
+                time: used.use_time,
                 note: record::budget_share(&used, text::name),
                 reason: used.reason,
             },

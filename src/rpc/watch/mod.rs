@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     proto::{
-        self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse,
+        self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse, event::Subject,
         watch_approvals_response::Message,
     },
 };
@@ -62,6 +62,7 @@ pub(super) async fn watch_approvals(
 /// A message before its conversion. A converted context takes more memory.
 pub(crate) struct Update {
     payload: Payload,
+    namespace: Namespace,
     /// Empty while the stream cannot be resumed.
     cursor: String,
     /// Provides the titles of approvals.
@@ -76,9 +77,9 @@ enum Payload {
 }
 
 impl Update {
-    fn new(payload: Payload, cursor: String, subscriber: &Caller) -> Self {
+    fn new(payload: Payload, namespace: Namespace, cursor: String, subscriber: &Caller) -> Self {
         let (policy, subscriber) = (subscriber.policy.clone(), subscriber.principal.clone());
-        Self { payload, cursor, policy, subscriber }
+        Self { payload, namespace, cursor, policy, subscriber }
     }
 
     /// The approximate size of the message in memory.
@@ -103,24 +104,14 @@ impl Update {
     pub(crate) fn into_message(self) -> Result<WatchApprovalsResponse, Error> {
         let policy = &*self.policy;
         let message = match self.payload {
-            Payload::Event(logged) => match &logged.entry {
-                Entry::Approval(event) => {
-                    let mut event = convert::event(logged.revision, event, policy)?;
-                    if let Some(approval) = &mut event.approval {
-                        convert::hide_last_run(approval, &self.subscriber);
-                    }
-                    Message::Event(event)
+            Payload::Event(logged) => {
+                let mut event =
+                    convert::event(&self.namespace, logged.revision, &logged.entry, policy)?;
+                if let Some(Subject::Approval(approval)) = &mut event.subject {
+                    convert::hide_last_run(approval, &self.subscriber);
                 }
-                Entry::Workspace(event) => {
-                    Message::WorkspaceEvent(convert::workspace_event(logged.revision, event))
-                }
-                Entry::Allowed(event) => {
-                    Message::AllowedEvent(convert::allowed_event(logged.revision, event, policy)?)
-                }
-                Entry::Stop(event) => {
-                    Message::StopEvent(convert::stop_event(logged.revision, event))
-                }
-            },
+                Message::Event(event)
+            }
             Payload::Pending(approval) => {
                 let mut approval = convert::approval(&approval, policy)?;
                 convert::hide_last_run(&mut approval, &self.subscriber);
@@ -280,6 +271,9 @@ fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>
         Ok(EventType::Unspecified) | Err(_) => {
             Err(format!("contains {number}, which is not a valid event type"))
         }
+        Ok(EventType::PasskeyRegistered) => {
+            Err("contains PASSKEY_REGISTERED, which only webhooks receive".to_owned())
+        }
         Ok(known) => Ok(known),
     });
     fields.check("event_types", parsed.collect())
@@ -398,7 +392,7 @@ impl Watch {
         let caller = self.rights.caller();
         self.first.extend(approvals.into_iter().map(|approval| {
             let payload = Payload::Pending(Box::new(approval));
-            Update::new(payload, String::new(), caller)
+            Update::new(payload, self.namespace.clone(), String::new(), caller)
         }));
         self.first.extend(bookmark);
         Ok(())
@@ -414,6 +408,6 @@ impl Watch {
         let Self { namespace, epoch, revision, tag, .. } = self;
         let cursor =
             Cursor { namespace: namespace.clone(), epoch: *epoch, revision: *revision, tag: *tag };
-        Update::new(payload, cursor.encode(), self.rights.caller())
+        Update::new(payload, namespace.clone(), cursor.encode(), self.rights.caller())
     }
 }

@@ -6,13 +6,15 @@ use std::{
 };
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
-use approval_core::approval::{Approval, ApprovalKey, State, case_fold::fold, period::Period};
+use approval_core::approval::{
+    Approval, ApprovalKey, State, budget::AllowedEvent, case_fold::fold, period::Period,
+};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
     newest::{ListSource, ListedApproval, newest, newest_that_ran},
-    uses::{self, LoggedUse},
+    uses,
 };
 use crate::store::{
     Lease, Store, StoreError, approvals,
@@ -68,7 +70,7 @@ pub struct Page {
     /// `rest`.
     pub approvals: Vec<Approval>,
     /// The budget uses in the same range of ids, newest first.
-    pub uses: Vec<LoggedUse>,
+    pub uses: Vec<AllowedEvent>,
     /// The list continues with ids below this one. `None` on the last page.
     pub rest: Option<Uuid>,
     /// The log at the time of reading. Later changes are after its head.

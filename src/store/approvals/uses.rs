@@ -57,23 +57,16 @@ const OF_WORKSPACES: &str = listed_uses!(
 );
 
 const READ: &str = "-- read_uses()
-SELECT e.revision, e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
+SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
 FROM unnest($2::uuid[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = q.id OFFSET 0
 ) AS u
 CROSS JOIN LATERAL (
-    SELECT e.revision, e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use FROM approval_authority.events AS e
+    SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
 ) AS e
 ORDER BY q.id DESC";
-
-/// A budget use and its position in the log.
-#[derive(Clone, Debug)]
-pub struct LoggedUse {
-    pub revision: i64,
-    pub event: AllowedEvent,
-}
 
 impl Store {
     /// `None` if there is no such use, or retention has deleted its event.
@@ -81,7 +74,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         id: Uuid,
-    ) -> Result<Option<LoggedUse>, StoreError> {
+    ) -> Result<Option<AllowedEvent>, StoreError> {
         let lease = self.reading_connection().await?;
         Ok(find(&lease, namespace, &[id]).await?.pop())
     }
@@ -117,23 +110,21 @@ pub(super) async fn find(
     on: &Lease,
     namespace: &Namespace,
     ids: &[Uuid],
-) -> Result<Vec<LoggedUse>, StoreError> {
+) -> Result<Vec<AllowedEvent>, StoreError> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    on.rows(READ, &[&namespace.as_str(), &ids]).await?.iter().map(logged_use).collect()
+    on.rows(READ, &[&namespace.as_str(), &ids]).await?.iter().map(allowed_event).collect()
 }
 
-fn logged_use(row: &Row) -> Result<LoggedUse, StoreError> {
+fn allowed_event(row: &Row) -> Result<AllowedEvent, StoreError> {
     let mut columns = Columns::of(row);
-    let revision = columns.next()?;
-    let event = AllowedEvent {
+    Ok(AllowedEvent {
         workspace_id: columns.name(WorkspaceId::parse)?,
         actor: columns.name(Principal::parse)?,
         on_behalf_of: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),
         reason: columns.optional_name(Text::parse)?.unwrap_or_else(Text::empty),
         time: columns.next()?,
         used: columns.next::<Json<_>>()?.0,
-    };
-    Ok(LoggedUse { revision, event })
+    })
 }

@@ -37,12 +37,12 @@ impl Watcher {
         line.await.expect("in time").expect("output").expect("a line")
     }
 
-    /// The next message with an event, of a watch that prints JSON.
+    /// The next message with an approval's event, of a watch that prints JSON.
     async fn event(&mut self) -> serde_json::Value {
         loop {
             let line = self.line().await;
             let message: serde_json::Value = serde_json::from_str(&line).expect("JSON");
-            if message.get("event").is_some() {
+            if message["event"].get("approval").is_some() {
                 return message;
             }
         }

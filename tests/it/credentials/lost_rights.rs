@@ -26,7 +26,9 @@ async fn watch(caller: &Caller) -> Result<Streaming<WatchApprovalsResponse>, Sta
 /// The workspace of the next event.
 async fn next(stream: &mut Streaming<WatchApprovalsResponse>) -> Result<String, Status> {
     loop {
-        if let Some(Message::Event(event)) = stream.message().await?.expect("no end").message {
+        if let Some(Message::Event(event)) = stream.message().await?.expect("no end").message
+            && event.approval().is_some()
+        {
             return Ok(event.workspace_id);
         }
     }

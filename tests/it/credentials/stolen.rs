@@ -78,7 +78,7 @@ async fn approvals_of_a_distrusted_principal_are_revoked() {
     let received = events(&bob, start, 7).await;
     let last = received.last().expect("seven events");
     assert_eq!((last.r#type(), last.actor.as_str()), (EventType::Revoked, ""));
-    assert_eq!(last.approval.as_ref().map(|approval| &approval.id), Some(&by_alice));
+    assert_eq!(last.approval().map(|approval| &approval.id), Some(&by_alice));
 
     let again = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_is_new(&again, &by_alice), (Outcome::Pending, true));

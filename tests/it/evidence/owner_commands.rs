@@ -4,7 +4,7 @@
 use std::process::Output;
 
 use approval_client::proto::{
-    Outcome, RequireApprovalRequest, Start, watch_approvals_response::Message,
+    EventType, Outcome, RequireApprovalRequest, Start, watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -97,12 +97,12 @@ async fn the_owner_lifts_a_stop_as_the_runbook_says() {
     let mut stream = alice.watch(watch::from(Start::Oldest)).await.expect("a stream");
     let event = loop {
         match watch::next(&mut stream).await.message {
-            Some(Message::StopEvent(event)) if event.resumed => break event,
+            Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break event,
             _ => {}
         }
     };
     assert_eq!(event.actor, "database:authority");
-    assert_eq!(event.stop.expect("the stop").reason, "no approver can lift it");
+    assert_eq!(event.note, "no approver can lift it");
     site.assert_verified().await;
 }
 

@@ -60,11 +60,11 @@ async fn reported(viewer: &Caller, id: &str) -> proto::Result {
     let mut stream = viewer.watch(request).await.expect("a stream");
     let search = async {
         loop {
-            if let Some(Message::Event(event)) = watch::next(&mut stream).await.message {
-                let approval = event.approval.expect("it");
-                if approval.id == id {
-                    return approval.result();
-                }
+            if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
+                && let Some(approval) = event.approval()
+                && approval.id == id
+            {
+                return approval.result();
             }
         }
     };

@@ -167,7 +167,7 @@ async fn a_gate_waits_for_the_decision() {
     let alice = server.caller("alice").await;
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
     let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
-    alice.approve(&requested[0].approval.as_ref().expect("it").id).await;
+    alice.approve(&requested[0].approval().expect("it").id).await;
     let_through(waiting.await.expect("no panic"));
 }
 
@@ -208,7 +208,7 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
         async move { gate.require(operation("w1")).await }
     });
     let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
-    let id = requested[0].approval.as_ref().expect("it").id.clone();
+    let id = requested[0].approval().expect("it").id.clone();
     server.child.kill().await.expect("killed");
     let error = call_error(waiting.await.expect("no panic"));
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");

@@ -29,12 +29,14 @@ async fn viewer(server: std::net::SocketAddr) -> Gate {
 }
 
 /// The next event and its cursor.
-async fn event(subscription: &mut Subscription) -> (proto::ApprovalEvent, String) {
+async fn event(subscription: &mut Subscription) -> (proto::Event, String) {
     loop {
         let next = timeout(TEST_TIMEOUT, subscription.next()).await.expect("in time");
         let (message, cursor) = next.expect("it goes on");
         assert!(!cursor.is_empty());
-        if let Message::Event(event) = message {
+        if let Message::Event(event) = message
+            && event.approval().is_some()
+        {
             return (event, cursor);
         }
     }

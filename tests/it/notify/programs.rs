@@ -66,7 +66,7 @@ async fn webhook_gets_every_event_once_and_in_order() {
         };
         let json = received.json();
         assert_eq!(json["revision"], json!(event.revision.to_string()));
-        assert_eq!(json["approval"]["id"], json!(event.approval.expect("it").id));
+        assert_eq!(json["approval"]["id"], json!(event.approval().expect("it").id));
         assert_eq!(json["actor"].as_str().unwrap_or_default(), event.actor);
     }
     assert_eq!(received[0].json()["approval"]["title"], "Delete workspace w1");
@@ -129,7 +129,7 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     loop {
         match stream.message().await.expect("a message").expect("no end").message {
             Some(Message::Bookmark(_)) => {}
-            Some(Message::StopEvent(event)) if event.resumed => break,
+            Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break,
             other => panic!("{other:?}"),
         }
     }
@@ -150,7 +150,7 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
     let stop = StopRequest { requester, reason, ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
-    assert_eq!(all.next().await.json()["stop"]["reason"], "a drill in w1");
+    assert_eq!(all.next().await.json()["note"], "a drill in w1");
     let redacted = some.next().await.json();
     assert_eq!(redacted["stop"]["requester"], "sam");
     assert!(!redacted.to_string().contains("a drill"), "{redacted}");

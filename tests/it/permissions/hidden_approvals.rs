@@ -43,7 +43,7 @@ async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String,
     loop {
         let response = stream.message().await.expect("a message").expect("no end");
         let Some(event) = event(&response) else { continue };
-        let approval = event.approval.as_ref().expect("its approval");
+        let approval = event.approval().expect("its approval");
         events.push((approval.workspace_id.clone(), event.r#type()));
         if approval.workspace_id == last {
             return events;

@@ -1,8 +1,8 @@
 //! The tree of workspaces.
 
 use approval_client::proto::{
-    self, Decision, DeleteWorkspaceRequest, ListWorkspacesRequest, PutWorkspaceRequest, Start,
-    WatchApprovalsRequest, Workspace, watch_approvals_response::Message,
+    self, Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
+    Start, WatchApprovalsRequest, Workspace, event::Subject, watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -72,9 +72,12 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let mut received = Vec::new();
     while received.len() < 4 {
         let message = stream.message().await.expect("a message").expect("no end").message;
-        if let Some(Message::WorkspaceEvent(event)) = message {
+        if let Some(Message::Event(event)) = message
+            && let Some(Subject::Workspace(workspace)) = &event.subject
+        {
             assert_eq!(event.actor, "tokens:admin");
-            received.push((event.workspace_id, event.parent_id, event.deleted));
+            let is_deleted = event.r#type() == EventType::WorkspaceDeleted;
+            received.push((workspace.id.clone(), workspace.parent_id.clone(), is_deleted));
         }
     }
     let expected = [("branch", "tree"), ("w1", "branch"), ("w1", ""), ("w1", "")];

@@ -2,8 +2,8 @@
 
 use approval_api::{display::record::context_json, names::Namespace};
 use approval_client::proto::{
-    AllowedEvent, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome,
-    RequireApprovalRequest, Start, watch_approvals_response::Message,
+    BudgetUse, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
+    Start, event::Subject, watch_approvals_response::Message,
 };
 use jiff::SignedDuration;
 use serde_json::json;
@@ -45,7 +45,7 @@ pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
 }
 
 /// Newest first.
-pub async fn uses(caller: &Caller) -> Vec<AllowedEvent> {
+pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
     let request =
         ListApprovalsRequest { budget_uses: BudgetUses::Only.into(), ..Default::default() };
     let page = caller.list(request).await.expect("a page");
@@ -123,7 +123,9 @@ async fn requester_watches_its_own_uses_only() {
     let first = watch::next(&mut stream).await.message;
     let listed = uses(&server.caller("viewer").await).await.remove(0);
     assert_eq!(listed.title, "Refund order mine in w1");
-    assert_eq!(first, Some(Message::AllowedEvent(listed)));
+    let Some(Message::Event(event)) = first else { panic!("{first:?}") };
+    assert_eq!((&event.actor, event.time), (&listed.requested_by, listed.use_time));
+    assert_eq!(event.subject, Some(Subject::BudgetUse(listed)));
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest, Start,
-    StopRequest, watch_approvals_response::Message,
+    StopRequest, event::Subject, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
 use jiff::SignedDuration;
@@ -80,9 +80,10 @@ async fn call_over_budget_needs_approval_and_shows_why() {
         server.caller("viewer").await.watch(watch::from(Start::Oldest)).await.expect("a stream");
     watch::next(&mut stream).await;
     let first = watch::next(&mut stream).await.message;
-    let Some(Message::AllowedEvent(event)) = first else { panic!("{first:?}") };
+    let Some(Message::Event(event)) = first else { panic!("{first:?}") };
+    let Some(Subject::BudgetUse(used)) = event.subject else { panic!("a budget use") };
     assert_eq!(
-        [event.actor, event.on_behalf_of, event.budget, event.amount],
+        [event.actor, used.on_behalf_of, used.budget, used.amount],
         ["tokens:backend", "user-0", "small refunds", "19"]
     );
 }

@@ -1,8 +1,7 @@
 //! Approvals that expire or escalate, whether or not somebody calls.
 
 use approval_client::proto::{
-    Approval, ApprovalEvent, ApprovalState, Decision, EventType, Outcome, Start,
-    WatchApprovalsRequest,
+    Approval, ApprovalState, Decision, Event, EventType, Outcome, Start, WatchApprovalsRequest,
 };
 use approval_core::{
     approval::{Decision as Verdict, State, gate::Permission},
@@ -25,8 +24,8 @@ fn of_type(kind: EventType) -> WatchApprovalsRequest {
     }
 }
 
-fn approval(event: &ApprovalEvent) -> &Approval {
-    event.approval.as_ref().expect("an approval")
+fn approval(event: &Event) -> &Approval {
+    event.approval().expect("an approval")
 }
 
 /// Creates workspaces, each below the one before.

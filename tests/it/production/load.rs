@@ -262,7 +262,7 @@ async fn approve(
         if event.r#type() != EventType::Requested {
             continue;
         }
-        let approval = seen(event.approval.as_ref()).approval;
+        let approval = seen(event.approval()).approval;
         let ask = Ask::Decide { approval, decision: Decision::Approve };
         for caller in callers.iter().cycle() {
             let began = recorder.began.elapsed();

@@ -214,7 +214,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         let event = stream.message().await.expect("a message").expect("no end yet");
         match event.message {
             Some(Message::Event(event)) => {
-                assert_eq!(event.approval.expect("it").id, id(&held), "its last event");
+                assert_eq!(event.approval().expect("it").id, id(&held), "its last event");
             }
             other => panic!("{other:?}"),
         }

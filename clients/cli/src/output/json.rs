@@ -86,7 +86,7 @@ pub(crate) fn escaped(json: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use approval_client::proto::ApprovalEvent;
+    use approval_client::proto::Event;
 
     #[test]
     fn control_characters_are_escaped_without_changing_the_json() {
@@ -99,8 +99,7 @@ mod tests {
 
     #[test]
     fn fields_are_named_and_numbers_quoted_as_protobuf_json_requires() {
-        let event =
-            ApprovalEvent { revision: 1 << 60, workspace_id: "w".into(), ..Default::default() };
+        let event = Event { revision: 1 << 60, workspace_id: "w".into(), ..Default::default() };
         assert_eq!(
             line(&event).expect("JSON"),
             r#"{"revision":"1152921504606846976","workspaceId":"w"}"#

@@ -18,7 +18,7 @@ log = logging.getLogger(__package__)
 IDLE_TIMEOUT_SECONDS = 60.0
 """A stream that is silent for this many seconds is dead, because a bookmark arrives every 15 s."""
 
-Message = proto.ApprovalEvent | proto.Bookmark | proto.Approval
+Message = proto.Event | proto.Bookmark | proto.Approval
 """An event, a bookmark, or a pending approval."""
 
 

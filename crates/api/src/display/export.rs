@@ -12,7 +12,7 @@ use csv::{QuoteStyle, Terminator, WriterBuilder};
 use super::record::{Record, context_json, is_erased, utc};
 use crate::{
     escape::{is_invisible, is_misleading, quoted},
-    proto::{AllowedEvent, Approval, ApprovalState, Decision, Result as OperationResult, Struct},
+    proto::{Approval, ApprovalState, BudgetUse, Decision, Result as OperationResult, Struct},
 };
 
 macro_rules! columns {
@@ -111,16 +111,16 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
     })
 }
 
-fn use_row(used: &AllowedEvent) -> Result<Row, String> {
+fn use_row(used: &BudgetUse) -> Result<Row, String> {
     Ok(Row {
         id: used.id.clone(),
-        requested_utc: utc(used.time),
-        ran_utc: utc(used.time),
+        requested_utc: utc(used.use_time),
+        ran_utc: utc(used.use_time),
         workspace: used.workspace_id.clone(),
         action: used.action.clone(),
         title: used.title.clone(),
         context: context_cell(used.context.as_ref(), is_erased(used))?,
-        requester: used.actor.clone(),
+        requester: used.requested_by.clone(),
         person: used.on_behalf_of.clone(),
         reason: used.reason.clone(),
         outcome: "allowed".to_owned(),

@@ -7,14 +7,14 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use crate::{
     escape::Sentence,
-    proto::{self, AllowedEvent, Approval, ListApprovalsResponse, Struct},
+    proto::{self, Approval, BudgetUse, ListApprovalsResponse, Struct},
 };
 
 /// One row of a list or an export.
 #[derive(Clone, Copy, Debug)]
 pub enum Record<'a> {
     Approval(&'a Approval),
-    BudgetUse(&'a AllowedEvent),
+    BudgetUse(&'a BudgetUse),
 }
 
 impl<'a> Record<'a> {
@@ -43,20 +43,20 @@ pub fn context_json(context: Option<&Struct>) -> Result<String, String> {
 }
 
 /// Whether the person, the reason and the context of a budget use were erased.
-pub fn is_erased(used: &AllowedEvent) -> bool {
+pub fn is_erased(used: &BudgetUse) -> bool {
     used.request_hash.bytes().all(|digit| digit == b'0')
 }
 
 /// Who used a budget: `tokens:backend for sam`. `name` formats a name for use in a sentence.
-pub fn budget_user(used: &AllowedEvent, name: fn(&str) -> String) -> String {
+pub fn budget_user(used: &BudgetUse, name: fn(&str) -> String) -> String {
     match used.on_behalf_of.as_str() {
-        "" => name(&used.actor),
-        person => format!("{} for {}", name(&used.actor), name(person)),
+        "" => name(&used.requested_by),
+        person => format!("{} for {}", name(&used.requested_by), name(person)),
     }
 }
 
 /// The budget and the amount charged to it: `within the budget refunds, amount 14.99 EUR`.
-pub fn budget_share(used: &AllowedEvent, name: fn(&str) -> String) -> String {
+pub fn budget_share(used: &BudgetUse, name: fn(&str) -> String) -> String {
     let budget = format!("within the budget {}", name(&used.budget));
     match (used.formatted_amount.as_str(), used.amount.as_str()) {
         ("", "0") => budget,

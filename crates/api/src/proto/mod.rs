@@ -3,6 +3,7 @@
 pub mod context;
 mod namespaced;
 mod object;
+mod subject;
 
 pub use messages::*;
 pub use namespaced::{NAMESPACE_KEY, Namespaced};

@@ -80,7 +80,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
         .await
         .into_iter()
         .map(|event| {
-            let approval = event.approval.clone().expect("it");
+            let approval = event.approval().expect("it").clone();
             (event.r#type(), event.workspace_id, approval.id, approval.version)
         })
         .collect();
@@ -145,9 +145,8 @@ async fn namespaces_are_separate() {
     backend.require("w2", "delete_workspace").await;
     let page = alice.list(list("", "")).await.expect("a page");
     assert!(!page.next_page_token.is_empty());
-    let crossed = alice.list(list("acme", &page.next_page_token)).await.expect("a page");
-    let crossed: Vec<&str> = crossed.approvals.iter().map(|approval| &*approval.id).collect();
-    assert_eq!(crossed, [id(&theirs)]);
+    let crossed = alice.list(list("acme", &page.next_page_token)).await.expect_err("crossed");
+    assert_eq!(crossed.code(), Code::InvalidArgument);
 
     let watch = |namespace: &str, cursor: &str| WatchApprovalsRequest {
         namespace: namespace.to_owned(),
@@ -163,5 +162,5 @@ async fn namespaces_are_separate() {
     };
     let seen = events(&alice, oldest, 1).await;
     assert_eq!(seen[0].revision, 1, "each namespace counts for itself");
-    assert_eq!(seen[0].approval.as_ref().expect("it").id, id(&theirs));
+    assert_eq!(seen[0].approval().expect("it").id, id(&theirs));
 }

@@ -212,7 +212,10 @@ async fn lists_have_pages_with_the_newest_approvals_first() {
     };
     let page = alice.list(approved.clone()).await.expect("a page");
     assert_eq!(page.approvals.len(), 1);
-    let mistaken = ListApprovalsRequest { page_token: "2".to_owned(), ..approved };
+    let older = ListApprovalsRequest { before_id: expected[0].clone(), ..Default::default() };
+    let older = alice.list(older).await.expect("a page").approvals;
+    assert_eq!(older.into_iter().map(|approval| approval.id).collect::<Vec<_>>(), expected[1..]);
+    let mistaken = ListApprovalsRequest { page_token: expected[0].clone(), ..approved };
     let refused = alice.list(mistaken).await.expect_err("no token");
     assert_eq!(fields(&refused), ["page_token"]);
 }

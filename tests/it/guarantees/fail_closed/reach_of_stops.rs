@@ -12,7 +12,7 @@ use approval_authority::{
 };
 use approval_client::proto::{
     ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest,
-    StopResponse, watch_approvals_response::Message,
+    StopResponse, event::Subject, watch_approvals_response::Message,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -323,8 +323,10 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
         let mut stream = viewer.watch(watch::from(Start::Oldest)).await.expect("a stream");
         let mut received = Vec::new();
         while received.len() < expected.len() {
-            if let Some(Message::StopEvent(event)) = watch::next(&mut stream).await.message {
-                received.push(event.stop.expect("the stop").reason);
+            if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
+                && matches!(event.subject, Some(Subject::Stop(_)))
+            {
+                received.push(event.note);
             }
         }
         assert_eq!(received, expected);

@@ -10,8 +10,9 @@ use approval_authority::{
     },
 };
 use approval_client::proto::{
-    self, ApprovalState, DeleteWorkspaceRequest, ListStopsRequest, Outcome, RequireApprovalRequest,
-    ResumeRequest, Start, StopRequest, watch_approvals_response::Message,
+    self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
+    RequireApprovalRequest, ResumeRequest, Start, StopRequest, event::Subject,
+    watch_approvals_response::Message,
 };
 use approval_core::{
     approval::{
@@ -156,9 +157,10 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let mut stream = alice_of(&there).await.watch(watch::from(Start::Oldest)).await.expect("it");
     let mut received = Vec::new();
     while received.len() < 2 {
-        if let Some(Message::StopEvent(event)) = watch::next(&mut stream).await.message {
-            let reason = event.stop.expect("the stop").reason;
-            received.push((event.resumed, event.actor, reason));
+        if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
+            && matches!(event.subject, Some(Subject::Stop(_)))
+        {
+            received.push((event.r#type() == EventType::Resumed, event.actor, event.note));
         }
     }
     let events = [(false, "alice", "an agent runs wild"), (true, "admin", "it is off")];

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_client::proto::{
-    AllowedEvent, ApprovalEvent, EventType, StopEvent, WatchApprovalsResponse, WorkspaceEvent,
-    watch_approvals_response::Message,
+    Event, EventType, WatchApprovalsResponse, watch_approvals_response::Message,
 };
 
 use crate::database::connect;
@@ -53,9 +52,6 @@ pub enum EventCoverage {
 fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
     match response.message.as_ref().expect("a message") {
         Message::Event(event) => Some(event.revision),
-        Message::WorkspaceEvent(event) => Some(event.revision),
-        Message::StopEvent(event) => Some(event.revision),
-        Message::AllowedEvent(event) => Some(event.revision),
         Message::Bookmark(bookmark) => Some(bookmark.revision),
         Message::PendingApproval(_) => None,
     }
@@ -65,7 +61,7 @@ fn cursor_revision(response: &WatchApprovalsResponse) -> Option<i64> {
 pub fn entries(history: &[WatchApprovalsResponse]) -> Vec<Entry> {
     let events = history.iter().filter_map(super::event);
     let entries = events.map(|event| {
-        let approval = event.approval.as_ref().expect("an approval");
+        let approval = event.approval().expect("an approval");
         Entry {
             revision: event.revision,
             kind: event.r#type(),
@@ -84,10 +80,7 @@ pub fn check_stream(history: &[WatchApprovalsResponse], asked: EventCoverage) ->
     let mut pending_is_over = false;
     for response in history {
         match response.message.as_ref().expect("a message") {
-            Message::Event(ApprovalEvent { revision, .. })
-            | Message::WorkspaceEvent(WorkspaceEvent { revision, .. })
-            | Message::StopEvent(StopEvent { revision, .. })
-            | Message::AllowedEvent(AllowedEvent { revision, .. }) => {
+            Message::Event(Event { revision, .. }) => {
                 let revision = *revision;
                 match (last_event, reached) {
                     (Some(after), _) if revision <= after => {
@@ -178,15 +171,15 @@ pub async fn log(url: &str) -> Vec<Entry> {
 mod tests {
     //! Each fault is found in messages that have it, and in no others.
 
-    use approval_client::proto::{Approval, ApprovalEvent, Bookmark};
+    use approval_client::proto::{Approval, Bookmark, event::Subject};
 
     use super::*;
 
     fn sent(revision: i64) -> WatchApprovalsResponse {
-        let approval =
-            Some(Approval { id: format!("a{revision}"), version: 1, ..Default::default() });
+        let approval = Approval { id: format!("a{revision}"), version: 1, ..Default::default() };
+        let subject = Some(Subject::Approval(approval));
         let kind = EventType::Requested.into();
-        let event = ApprovalEvent { revision, r#type: kind, approval, ..Default::default() };
+        let event = Event { revision, r#type: kind, subject, ..Default::default() };
         let message = Some(Message::Event(event));
         WatchApprovalsResponse { message, cursor: format!("c{revision}") }
     }

@@ -2,9 +2,7 @@
 //! in order. The tests record the messages of subscribers, and the pure functions in `check` check
 //! them.
 
-use approval_client::proto::{
-    ApprovalEvent, WatchApprovalsResponse, watch_approvals_response::Message,
-};
+use approval_client::proto::{Event, WatchApprovalsResponse, watch_approvals_response::Message};
 use tonic::{Code, Status, Streaming};
 
 mod bookmarks;
@@ -20,15 +18,11 @@ mod unread;
 mod wake_ups;
 pub mod watch;
 
-/// The event in a response, if it has one.
-pub fn event(response: &WatchApprovalsResponse) -> Option<&ApprovalEvent> {
+/// The event in a response, if it has one about an approval.
+pub fn event(response: &WatchApprovalsResponse) -> Option<&Event> {
     match response.message.as_ref()? {
-        Message::Event(event) => Some(event),
-        Message::Bookmark(_)
-        | Message::PendingApproval(_)
-        | Message::WorkspaceEvent(_)
-        | Message::StopEvent(_)
-        | Message::AllowedEvent(_) => None,
+        Message::Event(event) => event.approval().is_some().then_some(event),
+        Message::Bookmark(_) | Message::PendingApproval(_) => None,
     }
 }
 

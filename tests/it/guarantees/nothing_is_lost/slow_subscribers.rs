@@ -115,7 +115,7 @@ async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     for id in asked.iter().rev().take(10) {
         let Message::Event(event) = next(&mut stream).await else { panic!("an event") };
         assert_eq!(event.r#type(), EventType::Denied);
-        assert_eq!(event.approval.expect("it").id, *id);
+        assert_eq!(event.approval().expect("it").id, *id);
     }
 }
 

@@ -3,24 +3,22 @@
 use approval_api::names::Namespace;
 use approval_authority::feed::Feed;
 use approval_client::proto::{
-    self, ApprovalEvent, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
+    self, Event, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
     WatchApprovalsResponse, watch_approvals_response::Message,
 };
 use tonic::Code;
 
 use crate::harness::{Caller, TestServer, id, refusal, request};
 
-/// The first events of a watch. Streams never go idle, so the timeout covers all of them.
-pub async fn events(
-    caller: &Caller,
-    request: WatchApprovalsRequest,
-    count: usize,
-) -> Vec<ApprovalEvent> {
+/// The first events about approvals. Streams never go idle, so the timeout covers all of them.
+pub async fn events(caller: &Caller, request: WatchApprovalsRequest, count: usize) -> Vec<Event> {
     let mut stream = caller.watch(request).await.expect("a stream");
     let mut events = Vec::new();
     let all = async {
         while events.len() < count {
-            if let Some(Message::Event(event)) = next(&mut stream).await.message {
+            if let Some(Message::Event(event)) = next(&mut stream).await.message
+                && event.approval().is_some()
+            {
                 events.push(event);
             }
         }
@@ -45,9 +43,6 @@ pub async fn next(stream: &mut tonic::Streaming<WatchApprovalsResponse>) -> Watc
 pub fn revision(response: &WatchApprovalsResponse) -> i64 {
     match response.message.as_ref().expect("a message") {
         Message::Event(event) => event.revision,
-        Message::WorkspaceEvent(event) => event.revision,
-        Message::StopEvent(event) => event.revision,
-        Message::AllowedEvent(event) => event.revision,
         Message::Bookmark(bookmark) => bookmark.revision,
         Message::PendingApproval(_) => panic!("a pending approval has no revision"),
     }
@@ -65,7 +60,7 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
     let second = next(&mut stream).await;
     let Some(Message::Event(event)) = second.message else { panic!("an event") };
     assert_eq!((event.revision, event.r#type()), (2, EventType::Requested));
-    assert_eq!(event.approval.expect("it").id, id(&held));
+    assert_eq!(event.approval().expect("it").id, id(&held));
     assert_eq!(event.actor, "tokens:backend");
 }
 

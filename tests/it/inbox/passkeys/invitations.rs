@@ -140,9 +140,11 @@ async fn new_passkey_is_announced_to_every_endpoint() {
     let Some(_phone) = site.phone_of("maria").await else { return };
     let listed = site.run(&["passkeys", "list"]).await;
     let id = listed.split(' ').next().expect("an id");
-    let event = json!({"actor": "passkeys:maria", "note": format!("new passkey {id}")});
     let received = webhook.next().await.json();
-    assert_eq!((&received["actor"], &received["note"]), (&event["actor"], &event["note"]));
+    assert_eq!(received["type"], "EVENT_TYPE_PASSKEY_REGISTERED");
+    assert_eq!(received["actor"], "passkeys:maria");
+    assert_eq!(received["passkey"], json!({ "id": id }));
+    assert!(received["time"].is_string(), "{received}");
 
     people.next().await;
     people.answers(StatusCode::OK, None);
