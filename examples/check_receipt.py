@@ -149,6 +149,8 @@ def check(receipt, keys):
         actor = private.pop("actor", "the authority")
         print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {event.get('actor', actor)!a}")
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
+        if event["type"] == "CANCELLED":
+            details["cause"] = f"the stop {event['stop_id']}" if "stop_id" in event else "a restore"
         if event["type"] == "ALLOWED":
             details = {name: {**event, **private}.get(name) for name in USE_FIELDS}
         verdicts = [f"{v['approver']}: {v['decision']} {v['reason']}" for v in private.get("verdicts", [])]

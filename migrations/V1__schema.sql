@@ -115,6 +115,7 @@ CREATE TABLE approval_authority.approvals (
     close_time         timestamptz,
     closed_by          text,
     close_reason       text,
+    close_stop_id      uuid,
     replace_time       timestamptz,
     erase_time         timestamptz,
     CONSTRAINT approvals_pkey PRIMARY KEY (namespace, id),
@@ -127,7 +128,7 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_hashes_are_sha256 CHECK (octet_length(request_hash) = 32 AND octet_length(denial_hash) = 32),
     CONSTRAINT approvals_somebody_is_asked CHECK (approvals_required >= 1),
     CONSTRAINT approvals_state_is_known CHECK (state IN
-        ('PENDING', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED')),
+        ('PENDING', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')),
     CONSTRAINT approvals_result_is_known CHECK (result IN ('SUCCEEDED', 'FAILED', 'UNKNOWN')),
     CONSTRAINT approvals_version_counts_events CHECK (version >= 1),
     CONSTRAINT approvals_pending_is_undecided CHECK (state <> 'PENDING' OR decide_time IS NULL),
@@ -143,7 +144,8 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_denied_has_a_cooldown CHECK ((state = 'DENIED') = (cooldown_end IS NOT NULL)),
     CONSTRAINT approvals_result_is_of_a_consumption CHECK (state = 'CONSUMED' OR result IS NULL),
     CONSTRAINT approvals_open_is_not_closed CHECK (
-        state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') OR close_time IS NULL),
+        state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
+    CONSTRAINT approvals_close_stop_id_check CHECK (state = 'CANCELLED' OR close_stop_id IS NULL),
     CONSTRAINT approvals_closing_has_a_time CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
 COMMENT ON TABLE approval_authority.approvals IS 'Each request for a human approval, in its current state';
@@ -202,10 +204,11 @@ COMMENT ON COLUMN approval_authority.approvals.consumed_key IS 'The idempotency 
 COMMENT ON COLUMN approval_authority.approvals.cooldown_end IS
     'Once denied: until then, the same is refused to everybody. An approver can end it earlier';
 COMMENT ON COLUMN approval_authority.approvals.result IS 'The operation''s result, as reported';
-COMMENT ON COLUMN approval_authority.approvals.close_time IS 'When it expired, or was withdrawn or revoked';
+COMMENT ON COLUMN approval_authority.approvals.close_time IS 'When it expired, or was withdrawn, revoked or cancelled';
 COMMENT ON COLUMN approval_authority.approvals.closed_by IS
-    'The principal that withdrew or revoked it; null: the service itself';
+    'The principal that withdrew, revoked or stopped it; null: the service itself';
 COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''s reason';
+COMMENT ON COLUMN approval_authority.approvals.close_stop_id IS 'Once CANCELLED: the stop that cancelled it; null: a restore did';
 COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
@@ -287,7 +290,7 @@ CREATE TABLE approval_authority.budget_blocks (
     CONSTRAINT budget_blocks_pkey PRIMARY KEY (namespace, denial_hash)
 );
 COMMENT ON TABLE approval_authority.budget_blocks IS
-    'The operations that were denied, revoked or ended by a stop, and have not consumed an approval since. No budget allows them';
+    'The operations that were denied, revoked or cancelled by a stop, and have not consumed an approval since. No budget allows them';
 COMMENT ON COLUMN approval_authority.budget_blocks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_blocks.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.budget_blocks.start_time IS
@@ -359,7 +362,7 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_revision_counts_from_1 CHECK (revision >= 1),
     CONSTRAINT events_type_is_known CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
-         'WITHDRAWN', 'REVOKED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'REPLACED',
+         'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'REPLACED',
          'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED')),
     CONSTRAINT events_approval_is_whole CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
         CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED') THEN 0 ELSE 5 END)
@@ -373,7 +376,7 @@ COMMENT ON COLUMN approval_authority.events.workspace_id IS
     'The approval''s workspace, or the ancestor to which it was escalated; or the workspace that was moved or deleted';
 COMMENT ON COLUMN approval_authority.events.parent_id IS 'The new parent of a workspace that was moved; null: it is a root';
 COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
-COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends; null: none does';
+COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins, ends or cancels the approval; null in a CANCELLED event: a restore';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
@@ -961,7 +964,7 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
         OR NEW.verdicts = OLD.verdicts AND NEW.further_reasons = OLD.further_reasons AND (
-            OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED')
+            OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
                 OR NEW.state = 'CONSUMED' AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time)
             OR OLD.state = 'CONSUMED' AND NEW.state = 'CONSUMED'
                 AND (OLD.result IS NULL OR OLD.result = 'UNKNOWN' AND NEW.result IN ('SUCCEEDED', 'FAILED'))
@@ -1015,7 +1018,7 @@ DECLARE
 BEGIN
     SELECT n.id INTO id_ FROM new_approvals AS n WHERE (
         SELECT e.verdicts = n.verdicts AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
-            AND e.replace_time IS NOT DISTINCT FROM n.replace_time
+            AND e.replace_time IS NOT DISTINCT FROM n.replace_time AND e.stop_id IS NOT DISTINCT FROM n.close_stop_id
             AND (n.state <> 'APPROVED' OR e.type = 'APPROVED' AND n.approvals_required <=
                 jsonb_array_length(jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")')))
         FROM approval_authority.events AS e

@@ -26,7 +26,7 @@ GRANT SELECT,
         policy_digest, recent_denials, create_time, approvers_from, condition, state, version, expire_time, escalated_to, escalate_time, denial_hash,
         series_hash, first_request_time, budget_excess, replace_time),
     UPDATE (state, version, verdicts, further_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
-        cooldown_end, result, close_time, closed_by, close_reason, escalated_to, escalate_time, replace_time)
+        cooldown_end, result, close_time, closed_by, close_reason, close_stop_id, escalated_to, escalate_time, replace_time)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;

@@ -233,7 +233,7 @@ impl Stops {
 async fn sweep_all(store: Store, executor: Executor, stops: Vec<Stop>, people: Arc<People>) {
     for stop in stops {
         if let Err(error) = sweep(&store, &executor, &stop, &people).await {
-            log_retry(&error, "cannot expire the approvals of a stop yet");
+            log_retry(&error, "cannot cancel the approvals of a stop yet");
         }
     }
 }
@@ -245,13 +245,13 @@ async fn sweep(
     stop: &Stop,
     people: &People,
 ) -> Result<(), Error> {
-    let end = Command::End { by: Some(stop.stopped_by.clone()) };
+    let cancel = Command::Cancel(stop.cancel_cause());
     let mut before = None;
     loop {
         let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;
         for approval in open.iter().filter(|approval| stop.ends(approval)) {
             let (id, rights) = (approval.id(), CommitRights::default());
-            executor.command(&stop.namespace, id, end.clone(), rights).await?;
+            executor.command(&stop.namespace, id, cancel.clone(), rights).await?;
         }
         match rest {
             Some(last) => before = Some(last),

@@ -123,7 +123,7 @@ pub(super) async fn begin_histories(config: &Config, store: &Store, stopped: boo
     let executor = Executor::new(begun.store.clone());
     for namespace in store.namespaces().await? {
         let ended = executor.begin_history(&namespace).await?;
-        print_line!("{namespace}: started a new history; open approvals expired: {ended}");
+        print_line!("{namespace}: started a new history; open approvals cancelled: {ended}");
     }
     // Do this while servers still refuse to start, so that no call runs before the stops are
     // active.

@@ -39,16 +39,16 @@ enum WakeReason {
     Nothing,
     /// The operation was denied, possibly for another requester: ask the gate again.
     Denied,
-    /// The approval was approved or has expired: ask the gate again.
+    /// The request was approved or cancelled, or has expired: ask the gate again.
     AskAgain,
-    /// The request was withdrawn, or its approval revoked.
+    /// The request was withdrawn, or its approval was revoked or cancelled.
     Withdrawn,
 }
 
 impl Waiters {
     /// Wakes the calls that an event affects.
     pub(super) fn notify(&self, event: &Event) {
-        let change = change(event.approval.state());
+        let change = change(&event.approval);
         if change == WakeReason::Nothing {
             return;
         }
@@ -87,10 +87,11 @@ impl Waiters {
 }
 
 /// The effect of a new state on waiting calls.
-fn change(state: State) -> WakeReason {
-    match state {
+fn change(approval: &Approval) -> WakeReason {
+    match approval.state() {
         State::Denied => WakeReason::Denied,
-        State::Approved | State::Expired => WakeReason::AskAgain,
+        State::Cancelled if approval.has_lost_approval() => WakeReason::Withdrawn,
+        State::Approved | State::Expired | State::Cancelled => WakeReason::AskAgain,
         State::Withdrawn | State::Revoked => WakeReason::Withdrawn,
         State::Pending | State::Consumed => WakeReason::Nothing,
     }

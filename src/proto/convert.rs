@@ -82,6 +82,7 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         close_time: closing.as_ref().map(|closing| timestamp(closing.time)),
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
         close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
+        cancellation: cancellation(approval),
         further_reasons: status.further_reasons.iter().map(ToString::to_string).collect(),
         cooldown_end_time: status.cooldown_end.map(timestamp),
         approvers_from: names(&request.approvers_from),
@@ -327,6 +328,7 @@ pub fn event_type(kind: EventKind) -> proto::EventType {
         EventKind::Expired => proto::EventType::Expired,
         EventKind::Withdrawn => proto::EventType::Withdrawn,
         EventKind::Revoked => proto::EventType::Revoked,
+        EventKind::Cancelled => proto::EventType::Cancelled,
         EventKind::ResultReported => proto::EventType::ResultReported,
         EventKind::ReasonAdded => proto::EventType::ReasonAdded,
         EventKind::DenialLifted => proto::EventType::DenialLifted,
@@ -343,7 +345,18 @@ fn state(state: State) -> proto::ApprovalState {
         State::Expired => proto::ApprovalState::Expired,
         State::Withdrawn => proto::ApprovalState::Withdrawn,
         State::Revoked => proto::ApprovalState::Revoked,
+        State::Cancelled => proto::ApprovalState::Cancelled,
     }
+}
+
+fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
+    (approval.state() == State::Cancelled).then(|| {
+        let (cause, stop_id) = match approval.stop_id() {
+            Some(id) => (proto::CancellationCause::Stop, id.to_string()),
+            None => (proto::CancellationCause::Restore, String::new()),
+        };
+        proto::Cancellation { cause: cause.into(), stop_id }
+    })
 }
 
 fn result(result: OperationResult) -> proto::Result {

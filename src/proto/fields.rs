@@ -137,6 +137,7 @@ impl FieldParser {
                 Ok(proto::ApprovalState::Expired) => Ok(State::Expired),
                 Ok(proto::ApprovalState::Withdrawn) => Ok(State::Withdrawn),
                 Ok(proto::ApprovalState::Revoked) => Ok(State::Revoked),
+                Ok(proto::ApprovalState::Cancelled) => Ok(State::Cancelled),
                 Ok(proto::ApprovalState::Unspecified) | Err(_) => {
                     Err(format!("contains {state}, which is not a valid state"))
                 }

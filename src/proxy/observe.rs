@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn waiter_counts_as_repeated_only_if_its_approval_was_used() {
         let outcome = |state| gate_outcome(&Err(Error::NotApproved(state)), Consumes::Any, false);
-        for state in [State::Expired, State::Withdrawn, State::Revoked] {
+        for state in [State::Expired, State::Withdrawn, State::Revoked, State::Cancelled] {
             assert_eq!(outcome(state), Some((Outcome::Held, None)));
         }
         assert_eq!(outcome(State::Consumed), Some((Outcome::Refused, Some(RefusalRule::Repeated))));

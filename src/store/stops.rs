@@ -97,11 +97,11 @@ INSERT INTO approval_authority.stops (namespace, workspace_id, requester, reason
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 
 /// Searches the newest events, because servers start closing approvals as soon as a stop is active.
-const ENDED: &str = "-- ended_since(): the approvals that a stop has ended
+const ENDED: &str = "-- ended_since(): the approvals that a stop has cancelled
 SELECT e.approval_id FROM (
-    SELECT e.approval_id, e.type, e.actor, e.note, e.event_time FROM approval_authority.events AS e
+    SELECT e.approval_id, e.type, e.stop_id FROM approval_authority.events AS e
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
-WHERE e.type IN ('EXPIRED', 'REVOKED') AND e.actor = $2 AND e.note IS NULL AND e.event_time >= $3";
+WHERE e.type = 'CANCELLED' AND e.stop_id = $2";
 
 const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
 SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
@@ -188,13 +188,11 @@ impl Store {
         Ok(())
     }
 
-    /// The approvals that stops of the same approver have closed since a stop. All other closings
-    /// by a person have a reason.
+    /// The approvals that a stop has cancelled.
     pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, StoreError> {
-        let Stop { namespace, stopped_by, stop_time, .. } = stop;
+        let Stop { namespace, id, .. } = stop;
         let lease = self.reading_connection().await?;
-        let rows =
-            lease.rows(ENDED, &[&namespace.as_str(), &stopped_by.as_str(), stop_time]).await?;
+        let rows = lease.rows(ENDED, &[&namespace.as_str(), id]).await?;
         let keys = rows.iter().map(|row| Ok((namespace.clone(), Columns::of(row).next()?)));
         let keys = keys.collect::<Result<Vec<ApprovalKey>, StoreError>>()?;
         Ok(approvals::find(&lease, &keys).await?.into_values().collect())

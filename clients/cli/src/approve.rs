@@ -253,7 +253,8 @@ fn is_void(decision: Decision, state: ApprovalState) -> bool {
         ApprovalState::Unspecified
         | ApprovalState::Expired
         | ApprovalState::Withdrawn
-        | ApprovalState::Revoked => true,
+        | ApprovalState::Revoked
+        | ApprovalState::Cancelled => true,
     }
 }
 

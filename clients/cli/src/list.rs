@@ -127,6 +127,7 @@ enum State {
     Expired,
     Withdrawn,
     Revoked,
+    Cancelled,
     Allowed,
 }
 
@@ -141,6 +142,7 @@ impl State {
             Self::Expired => Some(ApprovalState::Expired),
             Self::Withdrawn => Some(ApprovalState::Withdrawn),
             Self::Revoked => Some(ApprovalState::Revoked),
+            Self::Cancelled => Some(ApprovalState::Cancelled),
             Self::Allowed => None,
         }
     }

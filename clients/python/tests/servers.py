@@ -30,12 +30,12 @@ class Approver(Gate):
         assert newest.state == proto.APPROVAL_STATE_PENDING
         self.call(proto.DecideRequest(approval_id=newest.id, decision=decision, reason="as discussed"))
 
-    def until_expired(self, workspace):
+    def until_event(self, workspace, event_type):
         follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[workspace])
-        next(None for event, _ in self.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_EXPIRED)
+        next(None for event, _ in self.subscribe(follow) if getattr(event, "type", 0) == event_type)
 
-    def expire(self, workspace):
-        """Expires the pending approval of a workspace with a short stop."""
+    def cancel(self, workspace):
+        """Cancels the pending approval of a workspace with a short stop."""
         stop = self.call(proto.StopRequest(workspace_id=workspace, reason="a test")).stop
-        self.until_expired(workspace)
+        self.until_event(workspace, proto.EVENT_TYPE_CANCELLED)
         self.call(proto.ResumeRequest(stop_id=stop.id, reason="a test"))

@@ -37,7 +37,7 @@ def test_each_call_resumes_once_in_another_process(framework, approver, forks, t
         assert set(agent("go_on")[both]) == set(begun[both]), "too early, it waits again"
     approver.decide(first)
     approver.decide(denied, proto.DECISION_DENY)
-    approver.until_expired(expired)
+    approver.until_event(expired, proto.EVENT_TYPE_EXPIRED)
 
     waits = agent("go_on")
     assert executed() == sorted([*beside, first])

@@ -112,6 +112,9 @@ export function messageForModel(held: Held): string {
   if (state === "EXPIRED") {
     return "Not executed: its approval has expired. Call this again to request a new one.";
   }
+  if (state === "CANCELLED") {
+    return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to.";
+  }
   const advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

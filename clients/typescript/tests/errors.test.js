@@ -39,3 +39,9 @@ for (const [error, fields] of examples) {
     assert.equal(structuredClone(error).message, error.message);
   });
 }
+
+test("a model is told to ask again after an expiry, but not after a cancellation", () => {
+  const message = (state) => client.messageForModel(new Closed("closed", "NOT_APPROVED", state, options));
+  assert.match(message("EXPIRED"), /Call this again/);
+  assert.match(message("CANCELLED"), /Do not repeat/);
+});

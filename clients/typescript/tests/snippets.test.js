@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Result } from "approval-client";
 import { run } from "./run.js";
-import { approver, decide, expire, results, step } from "./steps.js";
+import { approver, cancel, decide, results, step } from "./steps.js";
 
 /** The results of the tools in messages of the AI SDK. */
 const outputs = (messages) =>
@@ -40,14 +40,14 @@ test("the AI SDK: parallel calls are decided separately and survive restarts", a
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
 });
 
-test("the AI SDK: an expired call does not block the approved one beside it", async () => {
-  const [expired, approved] = [randomUUID(), randomUUID()];
-  const [paused] = step("ai", "start", `${expired} ${approved}`);
+test("the AI SDK: a cancelled call does not block the approved one beside it", async () => {
+  const [cancelled, approved] = [randomUUID(), randomUUID()];
+  const [paused] = step("ai", "start", `${cancelled} ${approved}`);
   await decide(approved);
-  await expire(expired);
+  await cancel(cancelled);
   const [ended] = step("ai", "resume", paused);
-  assert.match(outputs(ended)[0], /its approval has expired/);
-  assert.deepEqual(await results(expired, approved), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
+  assert.match(outputs(ended)[0], /its approval was cancelled/);
+  assert.deepEqual(await results(cancelled, approved), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
 });
 
 test("following approvals", async () => {

@@ -16,10 +16,10 @@ export async function decide(workspaceId, decision = Decision.APPROVE) {
   await approver.call((calls, options) => calls.decide({ approvalId, decision, reason: "as discussed" }, options));
 }
 
-/** Expires the pending approval of a workspace with a short stop. */
-export async function expire(workspaceId) {
+/** Cancels the pending approval of a workspace with a short stop. */
+export async function cancel(workspaceId) {
   const { stop } = await approver.call((calls, options) => calls.stop({ workspaceId, reason: "a test" }, options));
-  while ((await approvals(workspaceId))[0].state !== ApprovalState.EXPIRED) await pause(20);
+  while ((await approvals(workspaceId))[0].state !== ApprovalState.CANCELLED) await pause(20);
   await approver.call((calls, options) => calls.resume({ stopId: stop.id, reason: "a test" }, options));
 }
 

@@ -31,8 +31,6 @@ pub struct Record<'a> {
 pub struct Status {
     pub state: State,
     pub decide_time: Option<Timestamp>,
-    /// Whether a principal closed it. For an expired request, this means that a stop cancelled it.
-    pub is_closed_by_principal: bool,
     pub result: Option<OperationResult>,
 }
 
@@ -98,8 +96,7 @@ impl Tally {
     }
 
     fn add(&mut self, record: &Record<'_>) {
-        let Some(Status { state, decide_time, is_closed_by_principal, result }) = record.status
-        else {
+        let Some(Status { state, decide_time, result }) = record.status else {
             self.budget_uses += 1;
             return;
         };
@@ -112,12 +109,13 @@ impl Tally {
                 self.used += 1;
                 self.failed += u32::from(result == Some(OperationResult::Failed));
             }
-            (State::Revoked, _) | (State::Expired | State::Withdrawn, Some(_)) => {
+            (State::Revoked, _)
+            | (State::Expired | State::Withdrawn | State::Cancelled, Some(_)) => {
                 self.approved += 1;
                 self.unused += 1;
             }
-            (State::Expired, None) if !is_closed_by_principal => self.expired += 1,
-            (State::Expired | State::Withdrawn, None) => self.cancelled += 1,
+            (State::Expired, None) => self.expired += 1,
+            (State::Withdrawn | State::Cancelled, None) => self.cancelled += 1,
         }
         // After a failover, the clock can go back.
         let seconds = decide_time.map(|time| time.duration_since(record.time).as_secs().max(0));
@@ -167,32 +165,33 @@ mod tests {
         Stats::new(at("2026-12-01T00:00Z")..at("2026-12-08T00:00Z"))
     }
 
-    fn request(state: State, decided_after: Option<i64>, by: bool) -> Record<'static> {
+    fn request(state: State, decided_after: Option<i64>) -> Record<'static> {
         let time = at("2026-12-02T23:59:59Z");
         let decide_time = decided_after.map(|seconds| time + SignedDuration::from_secs(seconds));
-        let status = Status { state, decide_time, is_closed_by_principal: by, result: None };
+        let status = Status { state, decide_time, result: None };
         Record { action: "deploy", time, status: Some(status) }
     }
 
     #[test]
     fn each_request_has_one_outcome() {
-        for (state, decided, by, expected) in [
-            (State::Pending, None, false, [0, 0, 0, 0, 1, 0, 0]),
-            (State::Approved, Some(1), false, [1, 0, 0, 0, 0, 0, 0]),
-            (State::Consumed, Some(1), false, [1, 0, 0, 0, 0, 1, 0]),
-            (State::Denied, Some(1), false, [0, 1, 0, 0, 0, 0, 0]),
-            (State::Revoked, Some(1), true, [1, 0, 0, 0, 0, 0, 1]),
-            (State::Expired, Some(1), false, [1, 0, 0, 0, 0, 0, 1]),
-            (State::Withdrawn, Some(1), true, [1, 0, 0, 0, 0, 0, 1]),
-            (State::Expired, None, false, [0, 0, 1, 0, 0, 0, 0]),
-            (State::Expired, None, true, [0, 0, 0, 1, 0, 0, 0]),
-            (State::Withdrawn, None, true, [0, 0, 0, 1, 0, 0, 0]),
+        for (state, decided, expected) in [
+            (State::Pending, None, [0, 0, 0, 0, 1, 0, 0]),
+            (State::Approved, Some(1), [1, 0, 0, 0, 0, 0, 0]),
+            (State::Consumed, Some(1), [1, 0, 0, 0, 0, 1, 0]),
+            (State::Denied, Some(1), [0, 1, 0, 0, 0, 0, 0]),
+            (State::Revoked, Some(1), [1, 0, 0, 0, 0, 0, 1]),
+            (State::Expired, Some(1), [1, 0, 0, 0, 0, 0, 1]),
+            (State::Withdrawn, Some(1), [1, 0, 0, 0, 0, 0, 1]),
+            (State::Expired, None, [0, 0, 1, 0, 0, 0, 0]),
+            (State::Cancelled, Some(1), [1, 0, 0, 0, 0, 0, 1]),
+            (State::Cancelled, None, [0, 0, 0, 1, 0, 0, 0]),
+            (State::Withdrawn, None, [0, 0, 0, 1, 0, 0, 0]),
         ] {
             let mut t = Tally::default();
-            t.add(&request(state, decided, by));
+            t.add(&request(state, decided));
             let counts =
                 [t.approved, t.denied, t.expired, t.cancelled, t.pending, t.used, t.unused];
-            assert_eq!((counts, t.requests()), (expected, 1), "{state:?} {decided:?} {by}");
+            assert_eq!((counts, t.requests()), (expected, 1), "{state:?} {decided:?}");
         }
     }
 
@@ -201,7 +200,7 @@ mod tests {
         let mut tally = Tally::default();
         assert_eq!(tally.decision_percentile(50), None);
         for seconds in [9, -5, 3, 1000, 5, 7, 2, 8, 4, 6] {
-            tally.add(&request(State::Denied, Some(seconds), false));
+            tally.add(&request(State::Denied, Some(seconds)));
         }
         let percentiles = [1, 50, 90, 91].map(|percent| tally.decision_percentile(percent));
         assert_eq!(percentiles, [0, 5, 9, 1000].map(Some));
@@ -237,7 +236,7 @@ mod tests {
         let mut stats = week();
         for number in (0..300).chain([0]) {
             let action = &format!("a{number}");
-            stats.add(&Record { action, ..request(State::Pending, None, false) });
+            stats.add(&Record { action, ..request(State::Pending, None) });
         }
         let counts = (stats.actions.len(), stats.actions[""].pending, stats.actions["a0"].pending);
         assert_eq!(counts, (MAX_ACTIONS + 1, 100, 2));

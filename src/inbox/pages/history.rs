@@ -42,13 +42,14 @@ const PAGE_SIZE: usize = 50;
 const SEARCH_SIZE: usize = 500;
 
 /// The states to choose from. Pending requests are on the list.
-const STATES: [ApprovalState; 6] = [
+const STATES: [ApprovalState; 7] = [
     ApprovalState::Approved,
     ApprovalState::Consumed,
     ApprovalState::Denied,
     ApprovalState::Expired,
     ApprovalState::Withdrawn,
     ApprovalState::Revoked,
+    ApprovalState::Cancelled,
 ];
 
 /// The query fields that the links to older rows and to the export keep.

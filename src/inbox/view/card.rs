@@ -159,6 +159,7 @@ impl Card {
                 ApprovalState::Pending
                 | ApprovalState::Expired
                 | ApprovalState::Withdrawn
+                | ApprovalState::Cancelled
                 | ApprovalState::Unspecified => "",
             },
             id: summary.id.clone(),

@@ -65,7 +65,11 @@ impl ApprovalChange {
             State::Approved => Some(Self::Revoke),
             State::Denied => can_lift(caller, approval, now).then_some(Self::LiftDenial),
             State::Consumed => is_unknown.then_some(Self::Report),
-            State::Pending | State::Expired | State::Withdrawn | State::Revoked => None,
+            State::Pending
+            | State::Expired
+            | State::Withdrawn
+            | State::Revoked
+            | State::Cancelled => None,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_api::{display::MAX_COUNTED_APPROVALS, names::WorkspaceId};
+use approval_api::display::MAX_COUNTED_APPROVALS;
 use approval_core::approval::{
     Approval,
     people::People,
@@ -16,7 +16,6 @@ use crate::{
     store::{
         StoreError,
         approvals::listing::{Filter, Selection},
-        workspaces::is_below,
     },
 };
 
@@ -68,14 +67,7 @@ impl ApprovalService {
             before = rest;
         }
         // Read the closed approvals last, because servers keep closing them while we count.
-        let mut swept = store.ended_since(&stop).await?;
-        swept.retain(|approval| stop.concerns_request(approval, people));
-        let workspace = |approval: &Approval| approval.request.operation.workspace_id.clone();
-        let workspaces: Vec<WorkspaceId> = swept.iter().map(workspace).collect();
-        let paths = store.paths(&stop.namespace, &workspaces).await?;
-        let roots = std::slice::from_ref(&stop.workspace_id);
-        swept.retain(|one| stop.is_everywhere() || is_below(&paths, &workspace(one), roots));
-        ended.extend(swept.iter().map(Approval::id));
+        ended.extend(store.ended_since(&stop).await?.iter().map(Approval::id));
         let is_known = !ended.is_empty() || self.is_known(&stop, people).await?;
         let ended = u32::try_from(ended.len())
             .map_or(MAX_COUNTED_APPROVALS, |ended| ended.min(MAX_COUNTED_APPROVALS));

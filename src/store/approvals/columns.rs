@@ -17,6 +17,7 @@ use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
 };
+use uuid::Uuid;
 
 use crate::store::{
     Connection, StoreError,
@@ -46,8 +47,8 @@ macro_rules! status {
     ($table:literal) => {
         $crate::store::approvals::columns::list!($table:
             state version verdicts further_reasons expire_time decide_time consume_time consumed_by
-            consumed_key cooldown_end result close_time closed_by close_reason escalated_to
-            escalate_time replace_time)
+            consumed_key cooldown_end result close_time closed_by close_reason close_stop_id
+            escalated_to escalate_time replace_time)
     };
 }
 
@@ -62,9 +63,10 @@ macro_rules! status_after_event {
     () => {
         concat!("e.state, e.version, e.verdicts, a.further_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
     NULL::text AS consumed_key, e.cooldown_end, e.result,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.event_time END AS close_time,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.actor END AS closed_by,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED') THEN e.note END AS close_reason,
+    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.event_time END AS close_time,
+    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.actor END AS closed_by,
+    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.note END AS close_reason,
+    e.stop_id AS close_stop_id,
     NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.replace_time, ",
             $crate::store::approvals::columns::last_run_column!(
                 "e.state",
@@ -162,7 +164,7 @@ WITH updated AS (
     ")
     FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::text[], $5::integer[], $6::jsonb[], $7::jsonb[], $8::timestamptz[],
         $9::timestamptz[], $10::timestamptz[], $11::text[], $12::text[], $13::timestamptz[], $14::text[], $15::timestamptz[],
-        $16::text[], $17::text[], $18::text[], $19::timestamptz[], $20::timestamptz[]
+        $16::text[], $17::text[], $18::uuid[], $19::text[], $20::timestamptz[], $21::timestamptz[]
     ) AS n (namespace, id, version_read, ",
     status!(""),
     ")
@@ -252,8 +254,11 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
     let close_time: Option<Timestamp> = columns.next()?;
     let by = columns.optional_name(Principal::parse)?;
     let reason = columns.optional_name(Text::parse)?;
-    if close_time.is_none() && (by.is_some() || reason.is_some()) {
-        return Err(StoreError::corrupt("closed_by or close_reason without close_time"));
+    let stop_id: Option<Uuid> = columns.next()?;
+    if close_time.is_none() && (by.is_some() || reason.is_some() || stop_id.is_some()) {
+        return Err(StoreError::corrupt(
+            "closed_by, close_reason or close_stop_id without close_time",
+        ));
     }
     Ok(ApprovalStatus {
         state,
@@ -265,7 +270,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
         consumption,
         cooldown_end,
         result,
-        closing: close_time.map(|time| Box::new(Closing { time, by, reason })),
+        closing: close_time.map(|time| Box::new(Closing { time, by, reason, stop_id })),
         escalated_to: columns.optional_name(WorkspaceId::parse)?,
         escalate_time: columns.next()?,
         replace_time: columns.next()?,
@@ -371,7 +376,7 @@ pub(in crate::store) async fn update(
         changed.iter().map(|(_, approval)| &approval.status).collect();
     let consumptions = column(&statuses, |s| s.consumption.as_ref());
     let closings = column(&statuses, |s| s.closing.as_deref());
-    let parameters: [&(dyn ToSql + Sync); 20] = [
+    let parameters: [&(dyn ToSql + Sync); 21] = [
         &column(changed, |(_, approval)| approval.request.namespace.as_str()),
         &column(changed, |(_, approval)| approval.id()),
         &column(changed, |(version_read, _)| version_read.cast_signed()),
@@ -389,6 +394,7 @@ pub(in crate::store) async fn update(
         &column(&closings, |c| c.map(|c| c.time)),
         &column(&closings, |c| c.and_then(|c| c.by.as_ref()).map(Principal::as_str)),
         &column(&closings, |c| c.and_then(|c| c.reason.as_ref()).map(Text::as_str)),
+        &column(&closings, |c| c.and_then(|c| c.stop_id)),
         &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
         &column(&statuses, |s| s.escalate_time),
         &column(&statuses, |s| s.replace_time),
@@ -403,7 +409,8 @@ mod tests {
     #[test]
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
-            recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to";
+            recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
+            close_stop_id";
         for column in concat!(request!(""), ", ", status!("")).split(", ") {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);
@@ -416,7 +423,7 @@ mod tests {
     #[test]
     fn each_column_is_copied_into_events_or_left_out_on_purpose() {
         let not_copied = "further_reasons consumed_key close_time closed_by close_reason \
-            escalated_to escalate_time";
+            close_stop_id escalated_to escalate_time";
         for column in status!("").split(", ") {
             assert!(
                 status_after_event!().contains(&format!("e.{column}"))

@@ -35,14 +35,13 @@ const MAX_ROWS: usize = 1_000_000;
 const CHUNK: &str = "-- records_to_count(): approvals and budget uses, newest first
 SELECT r.id, r.workspace_id, r.time, coalesce(r.action, (
         SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = r.revision
-    )), r.state, r.decide_time, r.is_closed_by_principal, r.result
+    )), r.state, r.decide_time, r.result
 FROM ((
-        SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision, a.state, a.decide_time,
-            a.closed_by IS NOT NULL AS is_closed_by_principal, a.result
+        SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision, a.state, a.decide_time, a.result
         FROM approval_authority.approvals AS a
         WHERE a.namespace = $1 AND a.id >= $2 AND a.id < $3 ORDER BY a.namespace DESC, a.id DESC LIMIT $4
     ) UNION ALL (
-        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL, NULL FROM approval_authority.budget_uses AS u
+        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL FROM approval_authority.budget_uses AS u
         WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3 ORDER BY u.namespace DESC, u.id DESC LIMIT $4
     ) ORDER BY id DESC LIMIT $4
 ) AS r
@@ -119,7 +118,6 @@ impl<'a> CountedRow<'a> {
             Some(state) => Some(Status {
                 state,
                 decide_time: columns.next()?,
-                is_closed_by_principal: columns.next()?,
                 result: columns.optional_name(OperationResult::parse)?,
             }),
             None => None,

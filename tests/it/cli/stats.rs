@@ -108,16 +108,16 @@ const FROM_THE_LOG: &str = "
         SELECT to_char(min(e.event_time) AT TIME ZONE 'UTC', 'YYYY-MM-DD') AS day,
             coalesce(min(a.action), min(e.budget_use ->> 'action')) AS action,
             array_agg(e.type) AS types, bool_or(e.result = 'FAILED') AS failed,
-            bool_or(e.type = 'EXPIRED' AND e.actor IS NULL) AS lapsed,
+            bool_or(e.type = 'EXPIRED') AS lapsed,
             floor(extract(epoch FROM min(e.event_time) FILTER (WHERE e.type IN ('APPROVED', 'DENIED')) - min(e.event_time)))::bigint AS seconds
         FROM approval_authority.events AS e LEFT JOIN approval_authority.approvals AS a ON a.id = e.approval_id
-        WHERE e.stop_id IS NULL GROUP BY coalesce(e.approval_id::text, e.revision::text))
+        WHERE e.type NOT IN ('STOPPED', 'RESUMED') GROUP BY coalesce(e.approval_id::text, e.revision::text))
     SELECT coalesce(day, action, 'total'), ARRAY[
         count(*) FILTER (WHERE types @> '{REQUESTED}'), count(*) FILTER (WHERE types @> '{APPROVED}'),
         count(*) FILTER (WHERE types @> '{DENIED}'), count(*) FILTER (WHERE seconds IS NULL AND lapsed),
-        count(*) FILTER (WHERE seconds IS NULL AND NOT lapsed AND types && '{EXPIRED,WITHDRAWN}'),
+        count(*) FILTER (WHERE seconds IS NULL AND types && '{WITHDRAWN,CANCELLED}'),
         count(*) FILTER (WHERE types <@ '{REQUESTED,ESCALATED}'), count(*) FILTER (WHERE types @> '{CONSUMED}'),
-        count(*) FILTER (WHERE types @> '{APPROVED}' AND types && '{EXPIRED,WITHDRAWN,REVOKED}'),
+        count(*) FILTER (WHERE types @> '{APPROVED}' AND types && '{EXPIRED,WITHDRAWN,REVOKED,CANCELLED}'),
         count(*) FILTER (WHERE failed), count(*) FILTER (WHERE types @> '{ALLOWED}')],
         percentile_disc(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY seconds)
     FROM story GROUP BY GROUPING SETS (day, action, ())";
@@ -183,8 +183,8 @@ fn from_the_export(csv: &str) -> Counts {
     for row in csv::Reader::from_reader(csv.as_bytes()).deserialize() {
         let row: BTreeMap<String, String> = row.expect("a row");
         let (outcome, is_decided) = (&*row["outcome"], !row["decided_utc"].is_empty());
-        let is_closed = ["expired", "withdrawn", "revoked"].contains(&outcome);
-        let is_lapsed = outcome == "expired" && row["closed_by"].is_empty();
+        let is_closed = ["expired", "withdrawn", "revoked", "cancelled"].contains(&outcome);
+        let is_lapsed = outcome == "expired";
         let facts = [
             row["budget"].is_empty(),
             is_decided && outcome != "denied",

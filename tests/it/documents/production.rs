@@ -80,7 +80,7 @@ async fn two_server_deployment_guide_works() {
         "held: ",
         "allowed: ",
         "approval_authority_ready 1",
-        "open approvals expired: 1",
+        "open approvals cancelled: 1",
         "before the restore: 0",
         "after the restore: 3",
         "the end",

@@ -110,7 +110,7 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
     let (_, text) = code_and_output(&check);
     for words in [
         "not covered by the budget \"small refunds\": 15 requested, 190 of 200 used since",
-        "tokens:alice ended the request with a stop\n",
+        "tokens:alice cancelled the request with the stop ",
     ] {
         assert!(text.contains(words), "{words}: {text}");
     }

@@ -127,7 +127,21 @@ async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
     resume(&scene.alice, &stop_id).await.expect("resumed");
     // The first call ends the request itself, unless the server has done so already.
     scene.assert_blocked().await;
-    assert_eq!(scene.alice.get(&scene.pending).await.expect("it").state(), ApprovalState::Expired);
+    assert_eq!(
+        scene.alice.get(&scene.pending).await.expect("it").state(),
+        ApprovalState::Cancelled
+    );
+}
+
+#[tokio::test]
+async fn stop_blocks_budgets_for_the_unused_approvals_that_it_cancelled() {
+    let scene = Scene::new().await;
+    scene.alice.approve(&scene.pending).await;
+    let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
+    resume(&scene.alice, &stop_id).await.expect("resumed");
+    scene.assert_blocked().await;
+    let cancelled = scene.alice.get(&scene.pending).await.expect("it");
+    assert_eq!(cancelled.cancellation.expect("a cause").stop_id, stop_id);
 }
 
 #[tokio::test]
@@ -138,7 +152,7 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
     let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
     scene.backend.approvals.withdraw_approval(withdraw).await.expect_err("the stop ends it");
     let ended = scene.alice.get(&scene.pending).await.expect("it");
-    assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Expired, "tokens:alice"));
+    assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Cancelled, "tokens:alice"));
     resume(&scene.alice, &stop_id).await.expect("resumed");
     scene.assert_blocked().await;
 }

@@ -76,7 +76,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     let new = Installation::empty();
     fs::write(new.dir.join(ARCHIVE), old.archive()).expect("copied");
     let printed = new.succeeds(&["restore", ARCHIVE, "--stopped"]).await;
-    assert!(printed.contains("open approvals expired: 1"), "{printed}");
+    assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
     assert!(printed.contains("Each budget counts as used up"), "{printed}");
     assert_eq!(new.files(), old.files());
     for file in old.files().iter().filter(|file| *file != "postgres") {
@@ -86,7 +86,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
 
     let (_server, address) = new.serve().await;
     let backend = new.caller(address, "backend").await;
-    assert_eq!(backend.get(&held).await.expect("restored").state(), ApprovalState::Expired);
+    assert_eq!(backend.get(&held).await.expect("restored").state(), ApprovalState::Cancelled);
     let stops = "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL";
     let stops = new.connect_as_owner().await.query_one(stops, &[]).await.expect("a count");
     assert_eq!(stops.get::<_, i64>(0), 1);
@@ -193,7 +193,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
     site.succeeds(&["migrate", "--new-history"]).await;
     let (_server, address) = site.serve().await;
     let restored = site.caller(address, "backend").await.get(&held).await;
-    assert_eq!(restored.expect("restored").state(), ApprovalState::Expired);
+    assert_eq!(restored.expect("restored").state(), ApprovalState::Cancelled);
 }
 
 #[tokio::test]

@@ -202,7 +202,7 @@ async fn small_team_guide_works() {
     let lose_the_server = "cd; mv approvals lost";
     for before in [set_aside.clone(), format!("{lose_the_server}\n{new_server}")] {
         let restored = server.run(&format!("{stop}\n{before}\n{restore}\n{serve}")).await;
-        assert!(restored.contains("open approvals expired: 1"), "{restored}");
+        assert!(restored.contains("open approvals cancelled: 1"), "{restored}");
         phone.sign_in_with_passkey(&link).await;
         phone.see(COMMAND).await;
     }

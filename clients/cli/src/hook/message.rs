@@ -50,7 +50,7 @@ pub(super) fn approved(approval: &Approval) -> String {
     format!("Approved. {advice}\n{}{call}", operation(approval))
 }
 
-/// For a request that has expired, or was withdrawn or revoked.
+/// For a request that has expired, or was withdrawn, revoked or cancelled.
 pub(super) fn closed(approval: &Approval, state: &str) -> String {
     let advice = "Do not repeat it unless the user asks you to.";
     format!("Not approved: the request {state}. {advice}\n{}", operation(approval))

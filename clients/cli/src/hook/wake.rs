@@ -122,6 +122,7 @@ fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
         ApprovalState::Expired => Some(message::closed(approval, "has expired")),
         ApprovalState::Withdrawn => Some(message::closed(approval, "was withdrawn")),
         ApprovalState::Revoked => Some(message::closed(approval, "was revoked")),
+        ApprovalState::Cancelled => Some(message::closed(approval, "was cancelled")),
         ApprovalState::Consumed | ApprovalState::Pending | ApprovalState::Unspecified => None,
     }
 }

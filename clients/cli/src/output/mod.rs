@@ -73,7 +73,10 @@ pub(super) fn colour(state: ApprovalState) -> Style {
         ApprovalState::Approved => AnsiColor::Green,
         ApprovalState::Denied | ApprovalState::Revoked => AnsiColor::Red,
         ApprovalState::Consumed => AnsiColor::Cyan,
-        ApprovalState::Unspecified | ApprovalState::Expired | ApprovalState::Withdrawn => {
+        ApprovalState::Unspecified
+        | ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Cancelled => {
             return Style::new().dimmed();
         }
     };

@@ -22,6 +22,8 @@ def message_for_model(held: Held) -> str:
         return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
+    if isinstance(held, Closed) and held.state == "CANCELLED":
+        return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to."
     # A model that reads "call again later" calls again at once.
     advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"

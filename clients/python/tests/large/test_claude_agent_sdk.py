@@ -33,7 +33,7 @@ def test_parallel_calls_are_decided_separately_and_survive_restarts(approver, tm
     session = agent()
     assert len(results) == 2 and all("is pending" in result for result in results)
     approver.decide(second)
-    approver.expire(first)
+    approver.cancel(first)
     agent(session)
     assert len(results) == 2 and "is pending" in results[0] and f"deleted {second}" in results[1]
     assert approver.approvals(first)[0].id in results[0], "people are asked again"

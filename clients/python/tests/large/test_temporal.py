@@ -42,24 +42,24 @@ async def waits(approver, client, workspace):
 def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
     (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
     (tmp_path / "deleting.py").write_text(module)
-    first, second, denied, withdrawn, expired = (str(uuid4()) for _ in range(5))
+    first, second, denied, withdrawn, cancelled = (str(uuid4()) for _ in range(5))
 
     async def steps(client):
         with worker(client, tmp_path):
             both = await client.start_workflow("DeleteAll", [first, second], id="both", task_queue="q")
-            for workspace in (denied, withdrawn, expired):
+            for workspace in (denied, withdrawn, cancelled):
                 await client.start_workflow("DeleteWorkspace", workspace, id=workspace, task_queue="q")
-            for workspace in (first, second, denied, withdrawn, expired):
+            for workspace in (first, second, denied, withdrawn, cancelled):
                 await waits(approver, client, workspace)
 
         approver.decide(second)
         approver.decide(denied, proto.DECISION_DENY)
-        approver.expire(expired)
+        approver.cancel(cancelled)
         backend = Gate(run["authority"], run["tokens"]["backend"])
         backend.call(proto.WithdrawApprovalRequest(approval_id=approver.approvals(withdrawn)[0].id))
         with worker(client, tmp_path):
             assert await client.get_workflow_handle(second).result() == f"deleted {second}"
-            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed"), (expired, "Closed")):
+            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed"), (cancelled, "Closed")):
                 with pytest.raises(WorkflowFailureError) as failure:
                     await client.get_workflow_handle(workspace).result()
                 assert failure.value.cause.cause.type == error
@@ -75,4 +75,4 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
 
     asyncio.run(main())
     assert approver.results(first) == approver.results(second) == [proto.RESULT_SUCCEEDED]
-    assert len(approver.approvals(expired)) == 1, "nobody was asked again"
+    assert len(approver.approvals(cancelled)) == 1, "nobody was asked again"

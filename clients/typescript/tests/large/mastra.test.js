@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { Decision, Result } from "approval-client";
-import { approver, decide, expire, results, step } from "../steps.js";
+import { approver, cancel, decide, results, step } from "../steps.js";
 
 test("parallel calls are decided separately and survive restarts", async () => {
   const [first, second, denied] = [randomUUID(), randomUUID(), randomUUID()];
@@ -22,16 +22,16 @@ test("parallel calls are decided separately and survive restarts", async () => {
   assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
 });
 
-test("an expired call does not block the next one", async () => {
-  const [expired, next] = [randomUUID(), randomUUID()];
-  const [{ runId }] = step("mastra", "start", `${expired} ${next}`);
-  await expire(expired);
+test("a cancelled call does not block the next one", async () => {
+  const [cancelled, next] = [randomUUID(), randomUUID()];
+  const [{ runId }] = step("mastra", "start", `${cancelled} ${next}`);
+  await cancel(cancelled);
   assert.equal(step("mastra", "resume", runId)[0].finishReason, "suspended");
   await decide(next);
   const [messageForModel, done] = JSON.parse(step("mastra", "resume", runId)[0].text);
-  assert.match(messageForModel, /its approval has expired. Call this again/);
+  assert.match(messageForModel, /its approval was cancelled/);
   assert.equal(done, `deleted ${next}`);
-  assert.deepEqual(await results(expired, next), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
+  assert.deepEqual(await results(cancelled, next), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
 });
 
 test.after(() => approver.close());

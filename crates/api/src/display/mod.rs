@@ -8,7 +8,9 @@ use prost_types::Timestamp as ProtoTimestamp;
 use crate::{
     escape::{Visible, quoted},
     names::Namespace,
-    proto::{Approval, ApprovalState, Decision, FollowUp, Result as OperationResult},
+    proto::{
+        Approval, ApprovalState, CancellationCause, Decision, FollowUp, Result as OperationResult,
+    },
 };
 
 pub mod block;
@@ -59,6 +61,7 @@ pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
         | ApprovalState::Expired
         | ApprovalState::Withdrawn
         | ApprovalState::Revoked
+        | ApprovalState::Cancelled
         | ApprovalState::Unspecified => word.to_owned(),
     }
 }
@@ -87,6 +90,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         ApprovalState::Denied if allows_retry(approval) => "it can be requested again".to_owned(),
         ApprovalState::Consumed => format!("result: {}", result(approval.result())),
         ApprovalState::Expired => why_expired(approval).to_owned(),
+        ApprovalState::Cancelled => why_cancelled(approval).to_owned(),
         ApprovalState::Denied
         | ApprovalState::Withdrawn
         | ApprovalState::Revoked
@@ -111,6 +115,7 @@ pub fn state_word(state: ApprovalState) -> &'static str {
         ApprovalState::Expired => "expired",
         ApprovalState::Withdrawn => "withdrawn",
         ApprovalState::Revoked => "revoked",
+        ApprovalState::Cancelled => "cancelled",
         ApprovalState::Unspecified => "unspecified",
     }
 }
@@ -162,16 +167,17 @@ pub fn result(result: OperationResult) -> &'static str {
 }
 
 fn why_expired(approval: &Approval) -> &'static str {
-    if !approval.closed_by.is_empty() {
-        return "it was stopped";
-    }
-    let order = |time: Option<ProtoTimestamp>| time.map(|time| (time.seconds, time.nanos));
-    if order(approval.close_time) < order(approval.expire_time) {
-        return "the database was restored from a backup";
-    }
     match approval.decide_time {
         Some(_) => "it was approved, but not used in time",
         None => "nobody decided in time",
+    }
+}
+
+fn why_cancelled(approval: &Approval) -> &'static str {
+    match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
+        Some(CancellationCause::Stop) => "it was stopped",
+        Some(CancellationCause::Restore) => "the database was restored from a backup",
+        Some(CancellationCause::Unspecified) | None => "",
     }
 }
 
@@ -349,8 +355,19 @@ mod tests {
         assert_eq!(why_expired(&approval), "nobody decided in time");
         approval.decide_time = at(30);
         assert_eq!(why_expired(&approval), "it was approved, but not used in time");
-        approval.close_time = at(59);
-        assert_eq!(why_expired(&approval), "the database was restored from a backup");
+    }
+
+    #[test]
+    fn cancelled_approval_shows_the_cause() {
+        for (cause, expected) in [
+            (CancellationCause::Stop, "it was stopped"),
+            (CancellationCause::Restore, "the database was restored from a backup"),
+        ] {
+            let cancellation =
+                crate::proto::Cancellation { cause: cause.into(), ..Default::default() };
+            let approval = Approval { cancellation: Some(cancellation), ..Default::default() };
+            assert_eq!(why_cancelled(&approval), expected);
+        }
     }
 
     #[test]

@@ -137,9 +137,8 @@ impl Batch {
         if read_counts && inputs.lacks_counts {
             return Answer::NeedsCounts;
         }
-        // A revoked approval may be from before a reload, and so unknown to the series.
-        let is_continued =
-            |event: &Event| matches!(event.kind, EventKind::Requested | EventKind::Revoked);
+        // A lost approval may be from before a reload, and so unknown to the series.
+        let is_continued = |event: &Event| event.is_request() || event.approval.has_lost_approval();
         if let Some(membership) = &call.terms.series
             && events.iter().any(is_continued)
         {
@@ -340,8 +339,8 @@ fn end_if_stopped(
 ) -> Vec<Event> {
     let ends_it = |stop: &&Stop| stop.ends(approval) && stop.concerns_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
-    let end = Command::End { by: Some(stop.stopped_by.clone()) };
-    transition::apply(approval, &end, people, now).events
+    let cancel = Command::Cancel(stop.cancel_cause());
+    transition::apply(approval, &cancel, people, now).events
 }
 
 fn open_approvals<'a>(

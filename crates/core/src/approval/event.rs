@@ -61,6 +61,8 @@ event_kinds! {
         "Withdrawn", "withdrew the request";
     Revoked = "REVOKED", [Approved] -> Revoked,
         "Revoked", "revoked the approval";
+    Cancelled = "CANCELLED", [Pending | Approved] -> Cancelled,
+        "Cancelled", "cancelled the request";
     ResultReported = "RESULT_REPORTED", [Consumed] -> Consumed,
         "Result reported", "reported the operation's result";
     ReasonAdded = "REASON_ADDED", [Pending] -> Pending,
@@ -85,6 +87,7 @@ impl EventKind {
             | Self::Expired
             | Self::Withdrawn
             | Self::Revoked
+            | Self::Cancelled
             | Self::ResultReported
             | Self::DenialLifted
             | Self::Replaced => true,
@@ -125,6 +128,7 @@ impl Event {
             | EventKind::Expired
             | EventKind::Withdrawn
             | EventKind::Revoked
+            | EventKind::Cancelled
             | EventKind::ResultReported
             | EventKind::ReasonAdded
             | EventKind::DenialLifted

@@ -16,6 +16,7 @@ use uuid::Uuid;
 pub mod batch;
 pub mod budget;
 pub mod case_fold;
+mod closing;
 pub mod deadlines;
 mod event;
 pub mod gate;
@@ -30,6 +31,7 @@ pub mod workspace;
 #[cfg(test)]
 mod model_tests;
 
+pub use closing::Closing;
 pub use event::{Entry, EntryKind, Event, EventKind};
 
 macro_rules! string_enum {
@@ -75,12 +77,14 @@ string_enum!(
         Denied = "DENIED",
         /// Consumed, once, by its operation.
         Consumed = "CONSUMED",
-        /// Expired, undecided or unused.
+        /// Its time ran out, undecided or unused.
         Expired = "EXPIRED",
         /// Withdrawn by its requester, undecided or unused.
         Withdrawn = "WITHDRAWN",
         /// Revoked before it was consumed.
         Revoked = "REVOKED",
+        /// Cancelled by a stop or a restore, undecided or unused.
+        Cancelled = "CANCELLED",
     }
 );
 
@@ -117,6 +121,7 @@ impl State {
             Self::Expired => "expired",
             Self::Withdrawn => "withdrawn",
             Self::Revoked => "revoked",
+            Self::Cancelled => "cancelled",
         }
     }
 
@@ -124,9 +129,12 @@ impl State {
     pub fn is_open(self) -> bool {
         match self {
             Self::Pending | Self::Approved => true,
-            Self::Denied | Self::Consumed | Self::Expired | Self::Withdrawn | Self::Revoked => {
-                false
-            }
+            Self::Denied
+            | Self::Consumed
+            | Self::Expired
+            | Self::Withdrawn
+            | Self::Revoked
+            | Self::Cancelled => false,
         }
     }
 }
@@ -327,8 +335,8 @@ pub struct ApprovalStatus {
     pub cooldown_end: Option<Timestamp>,
     /// The operation's result, if it was reported.
     pub result: Option<OperationResult>,
-    /// How it expired, or was withdrawn or revoked. [`Approval::closing`] has this for all closed
-    /// approvals.
+    /// How it expired, or was withdrawn, revoked or cancelled. [`Approval::closing`] has this for
+    /// all closed approvals.
     pub closing: Option<Box<Closing>>,
     /// The last workspace it was escalated to: an ancestor, or its own if that has none.
     pub escalated_to: Option<WorkspaceId>,
@@ -365,16 +373,6 @@ pub struct Consumption {
     pub by: Principal,
     /// The idempotency key, if the caller sent one.
     pub key: Option<IdempotencyKey>,
-}
-
-/// How an approval was closed.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Closing {
-    pub time: Timestamp,
-    /// The principal that closed it, or `None` for the authority itself.
-    pub by: Option<Principal>,
-    /// That principal's reason.
-    pub reason: Option<Text>,
 }
 
 /// One approver's verdict.
@@ -447,26 +445,6 @@ impl Approval {
     /// Whether it was denied without a cooldown.
     pub fn allows_retry(&self) -> bool {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
-    }
-
-    /// Who closed it, when and why. None while it is open.
-    pub fn closing(&self) -> Option<Closing> {
-        match self.state() {
-            State::Pending | State::Approved => None,
-            State::Denied => self.status.verdicts.last().map(|denial| Closing {
-                time: denial.time,
-                by: Some(denial.approver.clone()),
-                reason: Some(denial.reason.clone()),
-            }),
-            State::Consumed => self.status.consumption.as_ref().map(|consumption| Closing {
-                time: consumption.time,
-                by: Some(consumption.by.clone()),
-                reason: None,
-            }),
-            State::Expired | State::Withdrawn | State::Revoked => {
-                self.status.closing.as_deref().cloned()
-            }
-        }
     }
 
     /// The total length of its free-text fields, in bytes.

@@ -148,7 +148,11 @@ impl Series {
         let Approval { request, status, .. } = &event.approval;
         let operation = request.operation.denial_hash;
         match event.kind {
-            EventKind::Denied | EventKind::Expired | EventKind::Withdrawn | EventKind::Revoked => {
+            EventKind::Denied
+            | EventKind::Expired
+            | EventKind::Withdrawn
+            | EventKind::Revoked
+            | EventKind::Cancelled => {
                 if let Some(first) = self.first_requests.get_mut(&operation) {
                     first.update_time = first.update_time.max(event.time.min(status.expire_time));
                 }
@@ -234,7 +238,12 @@ fn make_stale(approval: &Approval, run: &Run, now: Timestamp) -> Option<Event> {
         State::Pending => change(approval, EventKind::Replaced, None, now, |status| {
             status.verdicts.clear();
         }),
-        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
+        State::Denied
+        | State::Consumed
+        | State::Expired
+        | State::Withdrawn
+        | State::Revoked
+        | State::Cancelled => {
             return None;
         }
     };

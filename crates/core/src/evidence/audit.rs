@@ -406,7 +406,8 @@ fn difference(
     } = status;
     let StoredEvent { leaf, private, .. } = events.last()?;
     let (consumption, closing) = (consumption.as_ref(), closing.as_deref());
-    let closes = matches!(leaf.state, State::Expired | State::Withdrawn | State::Revoked);
+    let closes =
+        matches!(leaf.state, State::Expired | State::Withdrawn | State::Revoked | State::Cancelled);
     let of_kind = |kind| events.iter().filter(move |event| event.leaf.r#type == kind);
     let escalated =
         of_kind(EventKind::Escalated).next_back().map(|event| &*event.leaf.workspace_id);
@@ -430,6 +431,7 @@ fn difference(
             private.actor.as_deref().filter(|_| closes);
         close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
             private.note.as_deref().filter(|_| closes);
+        close_stop_id: closing.and_then(|end| end.stop_id), leaf.stop_id;
         escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_complete));
     }
     None

@@ -53,6 +53,9 @@ pub struct Leaf<'a> {
     /// When the request became stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace_time: Option<i64>,
+    /// The stop that cancelled the approval. A cancellation without one is from a restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_id: Option<Uuid>,
     /// The transaction that wrote it.
     pub batch_id: Uuid,
     /// The request, in the first event of an approval.
@@ -241,6 +244,7 @@ impl<'a> PlainLeaf<'a> {
         };
         match entry {
             Entry::Approval(event) => Self {
+                stop_id: event.approval.stop_id(),
                 note: event.note.as_ref().map(Text::as_str),
                 ..plain(event.kind.as_str(), event.actor.as_ref(), event.time)
             },
@@ -318,6 +322,7 @@ fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
         cooldown_end: status.cooldown_end.map(Timestamp::as_microsecond),
         result: status.result,
         replace_time: status.replace_time.map(Timestamp::as_microsecond),
+        stop_id: event.approval.stop_id(),
         batch_id,
         request: event.is_request().then(|| LeafTerms::from(&*event.approval.request)),
         private: Hex::default(),

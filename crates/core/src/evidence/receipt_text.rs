@@ -76,12 +76,10 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
         (EventKind::Escalated, _) => {
             format!("{who} asked the approvers of {}", quoted(&leaf.workspace_id))
         }
-        // Only a stop gives an expiry an actor. Only a restore expires a request early without one.
-        (EventKind::Expired, _) => match private.map(|private| private.actor.is_some()) {
-            Some(true) => format!("{who} ended the request with a stop"),
-            _ if leaf.event_time >= leaf.expire_time => "the approval expired".to_owned(),
-            Some(false) => format!("{who} ended the request, because a backup was restored"),
-            None => format!("{who} ended the request before it expired"),
+        (EventKind::Expired, _) => "the approval expired".to_owned(),
+        (EventKind::Cancelled, _) => match leaf.stop_id {
+            Some(stop) => format!("{who} cancelled the request with the stop {stop}"),
+            None => "the request was cancelled, because a backup was restored".to_owned(),
         },
         (EventKind::ResultReported, _) => match leaf.result {
             Some(OperationResult::Succeeded) => {
@@ -127,6 +125,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         decide_time: _,
         consume_time: _,
         result: _,
+        stop_id: _,
         // These only tie the event to the log.
         batch_id: _,
         private: _,
@@ -345,16 +344,14 @@ cooldown until 1970-01-01 01:00:00 UTC";
     }
 
     #[test]
-    fn only_a_request_that_ran_out_of_time_is_called_expired() {
-        let stopped = json!({"salt": null, "actor": "corp:alice"});
-        for (event_time, private, expected) in [
-            (0, stopped, "corp:alice ended the request with a stop"),
-            (0, json!({"salt": null}), "because a backup was restored"),
-            (0, Value::Null, "(the name is not in this file) ended the request before it expired"),
-            (HOUR, json!({"salt": null}), "the approval expired"),
-            (HOUR, Value::Null, "the approval expired"),
+    fn cancellation_names_its_cause_even_without_the_private_part() {
+        let stop = "00000000-0000-0000-0000-000000000007";
+        for (leaf, expected) in [
+            (json!({"type": "CANCELLED", "stop_id": stop}), stop),
+            (json!({"type": "CANCELLED"}), "because a backup was restored"),
+            (json!({"type": "EXPIRED"}), "the approval expired"),
         ] {
-            let text = printed(&json!({"type": "EXPIRED", "event_time": event_time}), private);
+            let text = printed(&leaf, Value::Null);
             assert!(text.ends_with(expected), "{text}");
         }
     }

@@ -90,7 +90,7 @@ impl Approval {
         status.state = state;
         let decision = match state {
             State::Pending => None,
-            State::Withdrawn | State::Expired => {
+            State::Withdrawn | State::Expired | State::Cancelled => {
                 status.version = 2;
                 None
             }

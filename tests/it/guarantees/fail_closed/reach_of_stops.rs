@@ -341,8 +341,8 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
     stop(&alice, "", "tokens:backend").await.expect("stopped");
-    until_state(&alice, &pending, ApprovalState::Expired).await;
-    until_state(&alice, &approved, ApprovalState::Revoked).await;
+    until_state(&alice, &pending, ApprovalState::Cancelled).await;
+    until_state(&alice, &approved, ApprovalState::Cancelled).await;
     // The CSV, streams, webhooks and receipts all come from these rows.
     let copies =
         "SELECT count(*) FROM (SELECT a::text AS row FROM approval_authority.approvals AS a

@@ -123,11 +123,12 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     is_stopped_after_use(backend.ask(attempt.clone()).await);
     is_stopped(waiting.await.expect("no panic"));
     until_stopped(&backend).await;
-    let revoked = until_state(&alice, &approved, ApprovalState::Revoked).await;
-    let ended = until_state(&alice, &pending, ApprovalState::Expired).await;
-    for approval in [revoked, ended] {
+    let unused = until_state(&alice, &approved, ApprovalState::Cancelled).await;
+    let ended = until_state(&alice, &pending, ApprovalState::Cancelled).await;
+    for approval in [unused, ended] {
         let closed = (approval.closed_by.as_str(), approval.close_reason.as_str());
         assert_eq!(closed, ("tokens:alice", ""));
+        assert_eq!(approval.cancellation.expect("a cause").stop_id, stopped);
     }
 
     here.child.kill().await.expect("SIGKILL");

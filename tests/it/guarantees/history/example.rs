@@ -63,6 +63,7 @@ impl HistoryBuilder {
             EventKind::Expired => State::Expired,
             EventKind::Withdrawn => State::Withdrawn,
             EventKind::Revoked => State::Revoked,
+            EventKind::Cancelled => State::Cancelled,
         };
         let before = self.history.events.iter().rfind(|event| event.approval == approval);
         let expire_time = match kind {
@@ -228,7 +229,7 @@ pub fn valid_history() -> History {
     builder.wait(1);
     let (workspace, by) = ("deployed".to_owned(), BOB.to_owned());
     builder.history.stops.push(Stop { workspace, by, time: builder.now, resume_time: None });
-    builder.event(old, EventKind::Expired, Some(BOB));
+    builder.event(old, EventKind::Cancelled, Some(BOB));
 
     // The budget allows a call, its repetition, and another call in the next window.
     for (key, replayed, seconds) in [("r1", false, 0), ("r1", true, 5), ("r2", false, 0)] {

@@ -59,6 +59,7 @@ fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, V
                 event.kind,
                 EventType::Consumed
                     | EventType::Revoked
+                    | EventType::Cancelled
                     | EventType::Withdrawn
                     | EventType::ResultReported
             );

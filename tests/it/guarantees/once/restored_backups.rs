@@ -57,7 +57,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
 
     let printed = new_history(&restored).await;
     assert!(
-        printed.contains("default: started a new history; open approvals expired: 2\n"),
+        printed.contains("default: started a new history; open approvals cancelled: 2\n"),
         "{printed}"
     );
     let server = TestServer::on(&restored.url).await;
@@ -66,8 +66,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert_eq!(asked.outcome(), Outcome::Pending, "people are asked anew");
     assert_ne!(id(&asked), approved);
     let state = async |id: &str| alice.get(id).await.expect("it").state();
-    assert_eq!(state(&approved).await, ApprovalState::Revoked);
-    assert_eq!(state(&pending).await, ApprovalState::Expired);
+    assert_eq!(state(&approved).await, ApprovalState::Cancelled);
+    assert_eq!(state(&pending).await, ApprovalState::Cancelled);
     let shown = Person::of("alice", server.address).runs(&["show", &pending]).await;
     assert!(shown.out.contains("the database was restored from a backup"), "{shown:?}");
 
@@ -83,7 +83,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let why = String::from_utf8(too_early.stderr).expect("text");
     assert!(why.contains("stop the servers first") && why.contains("as service, pid"), "{why}");
     server.drain().await;
-    assert!(new_history(&restored).await.contains("expired: 1\n"), "and again");
+    assert!(new_history(&restored).await.contains("cancelled: 1\n"), "and again");
 }
 
 /// Regression: if it was killed after the first namespace, the others kept their open approvals,
@@ -126,7 +126,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     assert!(
         new_history(&database)
             .await
-            .contains("default: started a new history; open approvals expired: 1\n")
+            .contains("default: started a new history; open approvals cancelled: 1\n")
     );
     assert_eq!(database.count(alive).await, 0);
     TestServer::on(&database.url)

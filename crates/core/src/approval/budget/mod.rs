@@ -207,14 +207,17 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
     match event.kind {
         EventKind::Denied => event.approval.status.cooldown_end,
         EventKind::Revoked => Some(event.time),
-        // When a stop cancels a pending request, the expiry's actor is the person who issued the
-        // stop.
-        EventKind::Expired => event.actor.as_ref().map(|_| event.time),
+        // A restore refuses nothing, but an approval that it cancels may have been used already.
+        EventKind::Cancelled => {
+            let approval = &event.approval;
+            (approval.stop_id().is_some() || approval.has_lost_approval()).then_some(event.time)
+        }
         EventKind::Requested
         | EventKind::Escalated
         | EventKind::Reviewed
         | EventKind::Approved
         | EventKind::Consumed
+        | EventKind::Expired
         | EventKind::Withdrawn
         | EventKind::ResultReported
         | EventKind::ReasonAdded

@@ -17,7 +17,7 @@ use super::{
     people::{Actor, People},
     series::revoke_stale,
     stop::Stop,
-    transition::{Outcome, after, change, end, expire, revoke_uncounted},
+    transition::{Outcome, after, cancel, change, expire, revoke_uncounted},
 };
 use crate::{
     approval::deadlines::{escalate, first_step},
@@ -72,7 +72,7 @@ pub fn require(
         if open.has_expired(now) {
             events.push(expire(open, now));
         } else if let Some(stop) = inputs.stops.iter().find(|stop| ends(stop, open, call, people)) {
-            events.extend(end(open, Some(&stop.stopped_by), now));
+            events.extend(cancel(open, &stop.cancel_cause(), now));
         } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
         } else {
@@ -92,7 +92,8 @@ pub fn require(
                 | State::Consumed
                 | State::Expired
                 | State::Withdrawn
-                | State::Revoked => {}
+                | State::Revoked
+                | State::Cancelled => {}
             }
         }
     }

@@ -195,7 +195,7 @@ impl System {
             Sweep(on) => {
                 let approval = self.world.approvals.get(on)?;
                 let stop = self.world.stop.as_ref().filter(|stop| stop.ends(approval))?;
-                (on, Command::End { by: Some(stop.stopped_by.clone()) })
+                (on, Command::Cancel(stop.cancel_cause()))
             }
         };
         (on < self.world.approvals.len()).then_some((on, command))
@@ -267,7 +267,11 @@ impl System {
                 }
                 State::Approved => calls.extend([Revoke(on), Withdraw(on)]),
                 State::Denied => calls.push(Lift(on)),
-                State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {}
+                State::Consumed
+                | State::Expired
+                | State::Withdrawn
+                | State::Revoked
+                | State::Cancelled => {}
             }
             calls.extend(self.command(Sweep(on)).map(|_| Sweep(on)));
             calls.extend(approval.has_expired(self.world.now).then_some(Deadlines(on)));

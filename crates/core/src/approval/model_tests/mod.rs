@@ -283,7 +283,7 @@ impl Model for Approvals {
             ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
                 if stop.ends(&before.world.approvals[on]) {
-                    after.world.apply(on, &Command::End { by: None });
+                    after.world.apply(on, &Command::Cancel(stop.cancel_cause()));
                 }
             }
         }
@@ -429,6 +429,7 @@ impl Model for Approvals {
                 withdrawn.any(|approval| approval.status.decide_time.is_some())
             }),
             sometimes("revoked", |_, current| current.any(State::Revoked)),
+            sometimes("cancelled", |model, current| !model.stops || current.any(State::Cancelled)),
             sometimes("expired undecided", |_, current| {
                 let approvals = current.world.approvals.iter();
                 let mut expired = approvals.filter(|a| a.state() == State::Expired);

@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::interactions::{BUDGET_WINDOW, COOLDOWN, version_of};
-use crate::approval::{Entry, Event, EventKind, State, budget::AllowedEvent, stop::Stop};
+use crate::approval::{Entry, Event, EventKind, budget::AllowedEvent, stop::Stop};
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
@@ -224,23 +224,24 @@ impl Observer {
             "what a stop ends cannot be withdrawn",
             !(is_stopped && event.kind == EventKind::Withdrawn),
         );
+        let has_expired_early = event.kind == EventKind::Expired && now < before.end_time;
+        self.check("an approval expires only when its time runs out", !has_expired_early);
         let block_end = &mut self.block_end[before.version];
-        match (event.kind, approval.state()) {
-            (EventKind::Denied, _) => {
+        match event.kind {
+            EventKind::Denied => {
                 let end = if (batch.allows_retry)(event) { now } else { now + COOLDOWN };
                 let cooldown_end = &mut self.cooldown_end[before.version];
                 *cooldown_end = Some(end).max(*cooldown_end);
                 *block_end = Some(end + DAY).max(*block_end);
             }
-            (EventKind::DenialLifted, _) => {
+            EventKind::DenialLifted => {
                 // Another denial of the same operation may still apply.
                 self.cooldown_end[before.version] = None;
             }
-            (EventKind::Revoked, _) => *block_end = Some(now + DAY).max(*block_end),
-            (_, State::Expired) if now < before.end_time => {
+            EventKind::Revoked | EventKind::Cancelled => {
                 *block_end = Some(now + DAY).max(*block_end)
             }
-            (EventKind::Consumed, _) => {
+            EventKind::Consumed => {
                 *block_end = None;
                 self.observe_consumption(event, &before, batch);
             }

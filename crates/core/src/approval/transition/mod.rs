@@ -11,6 +11,7 @@ use super::{
     Approval, ApprovalStatus, Closing, Decision, Event, EventKind, OperationResult, State, Verdict,
     people::{Actor, People},
     quorum,
+    stop::CancelCause,
 };
 use crate::error::Error;
 
@@ -49,10 +50,7 @@ pub enum Command {
         detail: Text,
     },
     /// Cancels an open approval.
-    End {
-        /// The approver who stopped it. `None`: the database was restored.
-        by: Option<Principal>,
-    },
+    Cancel(CancelCause),
     /// Counts the verdicts again, because the policy has changed.
     Recount,
 }
@@ -65,7 +63,7 @@ impl Command {
             Self::Withdraw { .. }
             | Self::Revoke { .. }
             | Self::Report { .. }
-            | Self::End { .. }
+            | Self::Cancel(_)
             | Self::Recount => false,
         }
     }
@@ -79,7 +77,7 @@ impl Command {
             Self::Withdraw { .. }
             | Self::Revoke { .. }
             | Self::Report { .. }
-            | Self::End { .. }
+            | Self::Cancel(_)
             | Self::Recount => false,
         }
     }
@@ -154,7 +152,7 @@ pub fn apply(
         Command::Report { reporter, result, detail } => {
             report(approval, reporter, *result, detail, now)
         }
-        Command::End { by } => Ok(end(approval, by.as_ref(), now)),
+        Command::Cancel(cause) => Ok(cancel(approval, cause, now)),
         Command::Recount => Ok(recount(approval, people, now)),
     };
     match changed {
@@ -344,14 +342,18 @@ fn report(
 /// were consumed since the backup. Callers must request them again.
 ///
 /// A stop's reason is not copied, because not everybody who sees the approval may read it.
-pub(super) fn end(approval: &Approval, by: Option<&Principal>, now: Timestamp) -> Option<Event> {
-    match approval.state() {
-        State::Pending => Some(close(approval, EventKind::Expired, State::Expired, by, None, now)),
-        State::Approved => Some(revoke_by(approval, by, None, now)),
-        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
-            None
-        }
-    }
+pub(super) fn cancel(approval: &Approval, cause: &CancelCause, now: Timestamp) -> Option<Event> {
+    let (stop_id, by) = match cause {
+        CancelCause::Stop { id, by } => (Some(*id), Some(by)),
+        CancelCause::Restore => (None, None),
+    };
+    approval.state().is_open().then(|| {
+        change(approval, EventKind::Cancelled, by, now, |status| {
+            status.state = State::Cancelled;
+            status.closing =
+                Some(Box::new(Closing { time: now, by: by.cloned(), reason: None, stop_id }));
+        })
+    })
 }
 
 /// Revokes an unused approval because the same operation was denied. `None` if the denial does not
@@ -393,7 +395,7 @@ pub(super) fn revoke_by(
     close(approval, EventKind::Revoked, State::Revoked, by, reason, now)
 }
 
-/// Closes an approval that was neither denied nor consumed.
+/// Closes an approval that has expired, or was withdrawn or revoked.
 fn close(
     approval: &Approval,
     kind: EventKind,
@@ -404,8 +406,12 @@ fn close(
 ) -> Event {
     let event = change(approval, kind, by, now, |status| {
         status.state = state;
-        status.closing =
-            Some(Box::new(Closing { time: now, by: by.cloned(), reason: reason.cloned() }));
+        status.closing = Some(Box::new(Closing {
+            time: now,
+            by: by.cloned(),
+            reason: reason.cloned(),
+            stop_id: None,
+        }));
     });
     Event { note: reason.cloned(), ..event }
 }

@@ -49,6 +49,7 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
         (Some(State::Pending), EventKind::Denied) => Some(State::Denied),
         (Some(State::Pending | State::Approved), EventKind::Withdrawn) => Some(State::Withdrawn),
         (Some(State::Pending | State::Approved), EventKind::Expired) => Some(State::Expired),
+        (Some(State::Pending | State::Approved), EventKind::Cancelled) => Some(State::Cancelled),
         (Some(State::Approved), EventKind::Consumed) => Some(State::Consumed),
         (Some(State::Approved), EventKind::Revoked) => Some(State::Revoked),
         (Some(State::Consumed), EventKind::ResultReported) => Some(State::Consumed),
@@ -196,7 +197,7 @@ pub fn deadlines_hold(facts: &Facts) -> Vec<String> {
     for events in facts.events.values() {
         for pair in events.windows(2).filter(|pair| pair[0].state.is_open()) {
             let late = pair[1].time >= pair[0].expire_time;
-            if late != (pair[1].kind == EventKind::Expired && !facts.is_caused_by_stop(pair[1])) {
+            if late != (pair[1].kind == EventKind::Expired) {
                 broken.push(format!(
                     "{:?} at the wrong side of the deadline of {:?}",
                     pair[1], pair[0]

@@ -89,7 +89,7 @@ impl<'a> Facts<'a> {
     /// Whether a stop has ended an approval with this event.
     fn is_caused_by_stop(&self, event: &Event) -> bool {
         let requested = self.events_of(event.approval)[0].time;
-        matches!(event.kind, EventKind::Expired | EventKind::Revoked)
+        event.kind == EventKind::Cancelled
             && self.history.stops.iter().any(|stop| {
                 event.actor.as_ref() == Some(&stop.by)
                     && stop.workspace == self.row(event).operation.workspace

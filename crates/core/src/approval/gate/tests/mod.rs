@@ -5,7 +5,7 @@ use approval_api::{
 use jiff::ToSpan;
 
 use super::{
-    State::{Approved, Consumed, Denied, Expired, Pending, Revoked, Withdrawn},
+    State::{Approved, Cancelled, Consumed, Denied, Expired, Pending, Revoked, Withdrawn},
     *,
 };
 use crate::{
@@ -126,14 +126,14 @@ fn in_time(state: State) -> GateEffect {
     match state {
         Pending => GateEffect::Joins,
         Approved => GateEffect::Consumes,
-        Denied | Consumed | Expired | Withdrawn | Revoked => GateEffect::Asks,
+        Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled => GateEffect::Asks,
     }
 }
 
 fn at_the_deadline(state: State) -> GateEffect {
     match state {
         Pending | Approved => GateEffect::ExpiresItAndAsks,
-        Denied | Consumed | Expired | Withdrawn | Revoked => GateEffect::Asks,
+        Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled => GateEffect::Asks,
     }
 }
 

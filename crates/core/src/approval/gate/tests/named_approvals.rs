@@ -21,7 +21,9 @@ fn a_call_that_names_its_approval_makes_no_request() {
     let another = only(Uuid::from_u128(7));
     assert_eq!(answer(&another, &inputs, now), Err(Error::ApprovalNotFound));
     assert_eq!(join(&another, &no_inputs().open(Approval::example()), now), None);
-    for state in [State::Consumed, State::Expired, State::Withdrawn, State::Revoked] {
+    for state in
+        [State::Consumed, State::Expired, State::Withdrawn, State::Revoked, State::Cancelled]
+    {
         let named = Some(Approval::example_in(state));
         let ended = RequireInputs { named, ..no_inputs() };
         assert_eq!(answer(&call, &ended, now), Err(Error::NotApproved(state)));
@@ -53,7 +55,9 @@ fn a_call_that_follows_an_approval_neither_consumes_nor_requests() {
     let outcome = |inputs| require(&call, &inputs, &People::default(), NEW_ID, now);
     let unused = Outcome::unchanged(Ok(Permission::Unused(approved.clone())));
     assert_eq!(outcome(no_inputs().open(approved.clone())), unused);
-    for state in [State::Consumed, State::Expired, State::Withdrawn, State::Revoked] {
+    for state in
+        [State::Consumed, State::Expired, State::Withdrawn, State::Revoked, State::Cancelled]
+    {
         let ended = RequireInputs { named: Some(Approval::example_in(state)), ..no_inputs() };
         assert_eq!(outcome(ended), Outcome::unchanged(Err(Error::NotApproved(state))));
     }

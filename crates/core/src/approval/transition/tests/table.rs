@@ -10,7 +10,7 @@ fn commands() -> [Command; 8] {
         revoke("alice"),
         lift("alice"),
         report("backend", OperationResult::Succeeded),
-        Command::End { by: None },
+        Command::Cancel(CancelCause::Restore),
         Command::Recount,
     ]
 }
@@ -21,7 +21,7 @@ type Row = (State, Vec<EventKind>, Result<(), Error>);
 /// The transition table for an unexpired approval that needs one approver.
 fn in_time(state: State, command: &Command) -> Row {
     use Decision::{Approve, Deny};
-    use State::{Approved, Consumed, Denied, Expired, Pending, Revoked, Withdrawn};
+    use State::{Approved, Cancelled, Consumed, Denied, Expired, Pending, Revoked, Withdrawn};
     let moves = |state, kind| (state, vec![kind], Ok(()));
     let refused = |error| (state, vec![], Err(error));
     match (command, state) {
@@ -29,30 +29,33 @@ fn in_time(state: State, command: &Command) -> Row {
             Approve => moves(Approved, EventKind::Approved),
             Deny => moves(Denied, EventKind::Denied),
         },
-        (Command::Decide { .. }, Approved | Denied | Consumed | Expired | Withdrawn | Revoked) => {
-            refused(Error::NotPending(state))
-        }
+        (
+            Command::Decide { .. },
+            Approved | Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
+        ) => refused(Error::NotPending(state)),
         (Command::Withdraw { .. }, Pending | Approved) => moves(Withdrawn, EventKind::Withdrawn),
-        (Command::Withdraw { .. }, Denied | Consumed | Expired | Withdrawn | Revoked) => {
-            refused(Error::NotPending(state))
-        }
+        (
+            Command::Withdraw { .. },
+            Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
+        ) => refused(Error::NotPending(state)),
         (Command::Revoke { .. }, Approved) => moves(Revoked, EventKind::Revoked),
-        (Command::Revoke { .. }, Pending | Denied | Consumed | Expired | Withdrawn | Revoked) => {
-            refused(Error::NotApproved(state))
-        }
+        (
+            Command::Revoke { .. },
+            Pending | Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled,
+        ) => refused(Error::NotApproved(state)),
         // Its cooldown is over.
         (Command::LiftDenial { .. }, Denied) => (state, vec![], Ok(())),
         (
             Command::LiftDenial { .. },
-            Pending | Approved | Consumed | Expired | Withdrawn | Revoked,
+            Pending | Approved | Consumed | Expired | Withdrawn | Revoked | Cancelled,
         ) => refused(Error::NotDenied(state)),
         (Command::Report { .. }, Consumed) => moves(Consumed, EventKind::ResultReported),
-        (Command::Report { .. }, Pending | Approved | Denied | Expired | Withdrawn | Revoked) => {
-            refused(Error::NotConsumed(state))
-        }
-        (Command::End { .. }, Pending) => moves(Expired, EventKind::Expired),
-        (Command::End { .. }, Approved) => moves(Revoked, EventKind::Revoked),
-        (Command::End { .. }, Denied | Consumed | Expired | Withdrawn | Revoked)
+        (
+            Command::Report { .. },
+            Pending | Approved | Denied | Expired | Withdrawn | Revoked | Cancelled,
+        ) => refused(Error::NotConsumed(state)),
+        (Command::Cancel(_), Pending | Approved) => moves(Cancelled, EventKind::Cancelled),
+        (Command::Cancel(_), Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled)
         | (Command::Recount, _) => (state, vec![], Ok(())),
     }
 }
@@ -64,9 +67,12 @@ fn at_the_deadline(state: State, command: &Command) -> Row {
             let (after, events, answer) = in_time(State::Expired, command);
             (after, [vec![EventKind::Expired], events].concat(), answer)
         }
-        State::Denied | State::Consumed | State::Expired | State::Withdrawn | State::Revoked => {
-            in_time(state, command)
-        }
+        State::Denied
+        | State::Consumed
+        | State::Expired
+        | State::Withdrawn
+        | State::Revoked
+        | State::Cancelled => in_time(state, command),
     }
 }
 
@@ -90,6 +96,23 @@ fn commands_follow_the_state_table() {
             assert_eq!(row(&approval, &early), in_time(state, &command), "{case}");
             assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{case}, expired");
         }
+    }
+}
+
+#[test]
+fn cancellation_records_its_cause_and_blocks_budgets_unless_a_restore_found_it_pending() {
+    let id = Uuid::from_u128(7);
+    let stop = CancelCause::Stop { id, by: example_principal("alice") };
+    for (state, cause, stop_id, blocks) in [
+        (State::Pending, stop.clone(), Some(id), true),
+        (State::Approved, stop, Some(id), true),
+        (State::Pending, CancelCause::Restore, None, false),
+        (State::Approved, CancelCause::Restore, None, true),
+    ] {
+        let outcome = apply_in_time(&Approval::example_in(state), &Command::Cancel(cause));
+        let event = outcome.only_event();
+        assert_eq!((event.approval.stop_id(), event.reason()), (stop_id, None));
+        assert_eq!(crate::approval::budget::block_start(event).is_some(), blocks, "{event:?}");
     }
 }
 
