@@ -29,6 +29,12 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
         }
         assert_eq!(proxy.send("POST /unlisted", &[], "").await.outcome(), "403 refused");
     }
+    // Connections that were used are closed last, and the stream's is the oldest of them.
+    for _ in 0..32 {
+        let mut used = proxy.open(&request("POST /unlisted")).await;
+        read_until(&mut used, "}").await;
+        stalled.push(used);
+    }
     assert_eq!(read_to_close(&mut stalled[0]).await, "");
     stream.write_all(b"second").await.expect("sent");
     read_until(&mut client, "second").await;
