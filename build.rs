@@ -6,7 +6,7 @@ use std::{env, fs, path::PathBuf};
 use prost::Message;
 use tonic_prost_build::{Config, configure};
 
-const CONTRACT: &str = "approvals/v1/approvals.proto";
+const CONTRACT: [&str; 2] = ["approvals/v1/approvals.proto", "approvals/v1/tool_calls.proto"];
 
 /// The part of Envoy's API that the server implements.
 const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";
@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::Compiler::new(["proto"])?
         .include_source_info(true)
         .include_imports(true)
-        .open_files([CONTRACT, ENVOY])?
+        .open_files(CONTRACT.into_iter().chain([ENVOY]))?
         .encode_file_descriptor_set();
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), &descriptors)?;
@@ -26,7 +26,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.extern_path(".google.protobuf.Struct", "::approval_api::proto::Struct");
     // Bodies and headers of requests are read without a copy.
     config.bytes([".envoy.service.auth.v3"]);
-    // Only tests use the generated clients.
     configure().compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())
 }

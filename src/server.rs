@@ -22,6 +22,7 @@ use crate::{
     proto::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         envoy::authorization_server::AuthorizationServer,
+        tool_call_service_server::ToolCallServiceServer,
         workspace_service_server::WorkspaceServiceServer,
     },
     rpc::{ApprovalService, workspaces::WorkspaceService},
@@ -203,11 +204,14 @@ fn services(
         ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES);
     let workspaces =
         WorkspaceServiceServer::new(workspaces).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let tool_calls = ToolCallServiceServer::from_arc(authorization.clone())
+        .max_decoding_message_size(MAX_REQUEST_BYTES);
     let authorization =
         AuthorizationServer::from_arc(authorization).max_decoding_message_size(MAX_REQUEST_BYTES);
     let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
     let mut routes = Routes::new(auth_layer.protect(approvals))
         .add_service(auth_layer.protect(workspaces))
+        .add_service(auth_layer.protect(tool_calls))
         .add_service(auth_layer.protect(authorization))
         .add_service(UnauthenticatedService::new(
             MAX_UNAUTHENTICATED_CALLS,

@@ -17,8 +17,6 @@ use crate::{ROUNDS, Work, bench::Deployment};
 const CONFIG: &str = r#"
 [proxy]
 on_behalf_of = "header:x-user"
-[mcp]
-path = "/mcp"
 [auth.jwt.corp]
 issuer = "https://login.example.com"
 audience = "approvals"
@@ -144,7 +142,7 @@ fn tools(count: usize) -> String {
             "[[tools]]\ntool = \"delete_{n}\"\naction = \"delete_workspace\"\nworkspace_id = \"arguments:/id\"\n"
         )
     });
-    gated + "[[tools]]\ntool = \"read_file\"\nallow = true\n"
+    gated + "[mcp]\npath = \"/mcp\"\n[[tools]]\ntool = \"read_file\"\nallow = true\n"
 }
 
 /// Each round has a budget of its own, so that all begin with the same number of uses.

@@ -11,10 +11,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     use prost::Message;
 
-    const PROTO_FILE: &str = "approvals/v1/approvals.proto";
+    const PROTO_FILES: [&str; 2] =
+        ["approvals/v1/approvals.proto", "approvals/v1/tool_calls.proto"];
 
-    println!("cargo:rerun-if-changed=proto/{PROTO_FILE}");
-    let descriptors = protox::compile([PROTO_FILE], ["proto"])?;
+    println!("cargo:rerun-if-changed=proto/approvals");
+    let descriptors = protox::compile(PROTO_FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), descriptors.encode_to_vec())?;
     let requests = descriptors.file.iter().flat_map(|file| &file.message_type).filter(|message| {

@@ -80,6 +80,9 @@ rpcs! {
         ListWorkspaces: READERS,
         DeleteWorkspace: &[(Admin, Workspaces)],
     }
+    "approvals.v1.ToolCallService" {
+        CheckToolCall: &[(Requester, Workspaces)],
+    }
     "envoy.service.auth.v3.Authorization" {
         Check: &[(Requester, Workspaces)],
     }

@@ -1,4 +1,4 @@
-//! Code shared by the clients of `Check`: `mcp` and `proxy`.
+//! The call to `Check`, and the parts of it that `mcp` shares with `proxy`.
 
 use approval_api::proto::{self, NAMESPACE_KEY, ReportResultRequest};
 use approval_cli::authority::Authority;
@@ -26,7 +26,7 @@ pub(super) enum Decision {
 }
 
 pub(super) struct ConsumedApproval {
-    namespace: String,
+    pub(super) namespace: String,
     pub(super) id: Uuid,
 }
 
@@ -34,15 +34,23 @@ pub(super) struct ConsumedApproval {
 pub(super) async fn send(
     authority: &Authority,
     channel: Channel,
-    mut request: Request<CheckRequest>,
+    request: Request<CheckRequest>,
 ) -> Result<tonic::Response<CheckResponse>, Status> {
-    // The policy chooses the namespace. A proxy in front of several authorities routes by this.
+    let request = with_namespace(authority, request)?;
+    AuthorizationClient::new(channel).check(request).await
+}
+
+/// The policy chooses the namespace. A proxy in front of several authorities routes by this header.
+pub(super) fn with_namespace<T>(
+    authority: &Authority,
+    mut request: Request<T>,
+) -> Result<Request<T>, Status> {
     if !authority.namespace.is_empty() {
         let namespace = authority.namespace.parse();
         let namespace = namespace.map_err(|_| Status::invalid_argument("invalid --namespace"))?;
         request.metadata_mut().insert(NAMESPACE_KEY, namespace);
     }
-    AuthorizationClient::new(channel).check(request).await
+    Ok(request)
 }
 
 impl From<CheckResponse> for Decision {

@@ -29,7 +29,7 @@ use crate::{
         mtls,
         tokens::Tokens,
     },
-    config::{self, Config, JwksSource, JwtConfig, McpConfig, ProxyConfig},
+    config::{self, Config, JwksSource, JwtConfig, ProxyConfig},
     telemetry::{metrics::METRICS, outage::failing},
 };
 
@@ -98,7 +98,6 @@ struct AccessFiles {
     mtls: Option<mtls::SubjectKind>,
     issuers: Vec<ConfiguredIssuer>,
     proxy: ProxyConfig,
-    mcp: McpConfig,
 }
 
 #[derive(Clone)]
@@ -171,7 +170,6 @@ impl AccessFiles {
             mtls: config.auth.mtls.as_ref().map(|mtls| mtls.subject),
             issuers: issuers.collect::<Result<_>>()?,
             proxy: config.proxy.clone(),
-            mcp: config.mcp.clone(),
         })
     }
 
@@ -196,8 +194,7 @@ impl AccessFiles {
         let mut errors = Vec::new();
         let policy = collect_errors(policy, &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
-        errors
-            .extend(backends.flat_map(|all| config::missing_settings(&self.proxy, &self.mcp, all)));
+        errors.extend(backends.flat_map(|all| config::missing_settings(&self.proxy, all)));
         let tokens = self.tokens.as_ref().map_or_else(
             || Some(Tokens::default()),
             |file| collect_errors(read(file, Tokens::parse), &mut errors),

@@ -30,8 +30,8 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let configured = config.as_ref().and_then(|config| config.policy.file.as_deref());
     let file = file.or(configured).context("the configuration does not set policy.file")?;
     let (text, policy) = files::read(file, |text| Ok((text.to_owned(), file::parse(text)?)))?;
-    if let Some(RequestsConfig { proxy, mcp, .. }) = &config {
-        let missing = config::missing_settings(proxy, mcp, policy.backends());
+    if let Some(RequestsConfig { proxy, .. }) = &config {
+        let missing = config::missing_settings(proxy, policy.backends());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
@@ -177,6 +177,12 @@ fn requests(routes: &Routes) -> String {
     }
     for tool in &routes.tools {
         table.row(request_row(format!("tool {}", name(&tool.tool)), tool.gate.as_ref()));
+    }
+    for path in &routes.mcp_paths {
+        let empty = EMPTY_CELL;
+        table.row(
+            [&path.to_string(), "(MCP server)", empty, empty, empty, empty].map(str::to_owned),
+        );
     }
     format!("\n{table}{}", closed_paths(routes))
 }

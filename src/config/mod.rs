@@ -30,9 +30,7 @@ pub use database::{
 pub use evidence::EvidenceConfig;
 pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
 pub use notify::{EndpointKind, NotifyConfig};
-pub use proxy::{
-    McpConfig, McpPaths, PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing_settings,
-};
+pub use proxy::{PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing_settings};
 pub use tls::{MtlsConfig, TlsConfig};
 
 /// The prefix of our environment variables.
@@ -67,9 +65,6 @@ pub struct Config {
     /// Proxies that call `Check`.
     #[serde(default)]
     pub proxy: ProxyConfig,
-    /// The MCP server behind a proxy.
-    #[serde(default)]
-    pub mcp: McpConfig,
     /// The page on which people decide. `None` if there is no page.
     pub inbox: Option<InboxConfig>,
     /// Notification endpoints.

@@ -4,10 +4,7 @@ use std::path::{Path, PathBuf};
 
 use approval_core::{
     parse::document,
-    policy::{
-        backend::{Backend, Backends},
-        routes::{Settings, Template},
-    },
+    policy::{backend::Backends, routes::Settings},
 };
 use aws_lc_rs::hmac;
 use serde::Deserialize;
@@ -57,7 +54,7 @@ impl ProxyConfig {
     }
 
     /// The settings for matching requests against the policy.
-    pub fn settings(&self, mcp: &McpConfig) -> Result<Settings, String> {
+    pub fn settings(&self) -> Result<Settings, String> {
         let read = |file: &PathBuf| {
             let with_path =
                 |why: String| format!("proxy.hiding_key_file: {}: {why}", file.display());
@@ -71,11 +68,11 @@ impl ProxyConfig {
             }
         };
         let hiding_key = self.hiding_key_file.as_ref().map(read).transpose()?;
-        Ok(self.settings_with_key(mcp, hiding_key))
+        Ok(self.settings_with_key(hiding_key))
     }
 
     /// Like `settings`, but with another hiding key, for commands that cannot read the server's.
-    pub fn settings_with_key(&self, mcp: &McpConfig, hiding_key: Option<hmac::Key>) -> Settings {
+    pub fn settings_with_key(&self, hiding_key: Option<hmac::Key>) -> Settings {
         let user_header = match &self.on_behalf_of {
             UserSource::Header(name) => Some(name.clone()),
             UserSource::Unset
@@ -83,12 +80,7 @@ impl ProxyConfig {
             | UserSource::Certificate
             | UserSource::Jwt(_) => None,
         };
-        Settings {
-            mcp: mcp.path.0.clone(),
-            longest_body: self.longest_body,
-            hiding_key,
-            user_header,
-        }
+        Settings { longest_body: self.longest_body, hiding_key, user_header }
     }
 }
 
@@ -161,62 +153,12 @@ impl TryFrom<String> for UserSource {
     }
 }
 
-/// `[mcp]`
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct McpConfig {
-    /// The paths of the MCP server behind a proxy: one string, or a list. A policy with both tools
-    /// and routes needs it.
-    pub path: McpPaths,
-}
-
-/// The paths of an MCP server, as templates of its requests.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "OneOrMore")]
-pub struct McpPaths(pub Vec<Template>);
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum OneOrMore {
-    One(String),
-    More(Vec<String>),
-}
-
-impl TryFrom<OneOrMore> for McpPaths {
-    type Error = String;
-
-    fn try_from(paths: OneOrMore) -> Result<Self, String> {
-        match paths {
-            OneOrMore::One(path) => vec![path].try_into(),
-            OneOrMore::More(paths) => paths.try_into(),
-        }
-    }
-}
-
-impl TryFrom<Vec<String>> for McpPaths {
-    type Error = String;
-
-    fn try_from(paths: Vec<String>) -> Result<Self, String> {
-        let paths = paths.into_iter().map(|path| Template::try_from(format!("POST {path}")));
-        paths.collect::<Result<_, _>>().map(Self)
-    }
-}
-
 /// The settings that a policy with these backends needs and the configuration lacks, as
 /// errors.
-pub fn missing_settings(proxy: &ProxyConfig, mcp: &McpConfig, backends: &Backends) -> Vec<String> {
+pub fn missing_settings(proxy: &ProxyConfig, backends: &Backends) -> Vec<String> {
     let mut missing = Vec::new();
-    let has_routes = |backend: &Backend| !backend.routes.routes.is_empty();
-    let has_tools = |backend: &Backend| !backend.routes.tools.is_empty();
     if proxy.hiding_key_file.is_none() && backends.gate_rules().any(|gate| !gate.hide.is_empty()) {
         missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
-    }
-    if mcp.path.0.is_empty() && backends.iter().any(|one| has_tools(one) && has_routes(one)) {
-        missing.push(
-            "the policy has both tools and routes, so set mcp.path to the MCP server's path; if \
-             the tools are for the `mcp` command, give them their own backend instead"
-                .to_owned(),
-        );
     }
     missing
 }
@@ -228,8 +170,6 @@ pub struct RequestsConfig {
     pub policy: PolicyConfig,
     #[serde(default)]
     pub proxy: ProxyConfig,
-    #[serde(default)]
-    pub mcp: McpConfig,
     #[serde(default)]
     auth: TokensPart,
 }

@@ -13,7 +13,7 @@ use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 use uuid::Uuid;
 
 /// The longest wait for a decision.
-pub(crate) const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
+const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The maximum number of violations that an error names in one list. The error must fit into HTTP
 /// headers and leave room for violations in other fields.

@@ -3,40 +3,26 @@
 //! Clients cannot set them through headers, so they are trusted as far as the proxy's credential
 //! is. `docs/proxy-reference.md` describes the keys.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
-use approval_api::names::{OnBehalfOf, Text};
+use approval_api::names::OnBehalfOf;
 use approval_core::{
     approval::gate::Consumes,
     error::Error,
-    parse::duration,
-    policy::{
-        backend::Backend,
-        routes::{Refusal, Transport},
-    },
+    policy::{backend::Backend, routes::Refusal},
 };
 use uuid::Uuid;
 
 use super::user::NO_USER_SOURCE;
-use crate::{auth::Caller, config::UserSource, proto::fields::MAX_WAIT};
+use crate::{auth::Caller, config::UserSource};
 
 const BACKEND: &str = "backend";
 const USER: &str = "user";
 const USER_HEADER: &str = "user_header";
-const TRANSPORT: &str = "transport";
-const MAX_BODY_BYTES: &str = "max_body_bytes";
-const WARNING: &str = "warning";
 const REQUEST_ID: &str = "request_id";
 const APPROVAL_ID: &str = "approval_id";
 const CONSUME: &str = "consume";
-const WAIT: &str = "wait";
 const SEPARATE_WAIT: &str = "separate_wait";
-
-/// The transport of a single MCP message, without HTTP around it.
-const MCP_STDIO: &str = "mcp-stdio";
-
-/// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
-pub(crate) const MAX_WARNING_CHARS: usize = 600;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Extensions {
@@ -47,17 +33,10 @@ pub(crate) struct Extensions {
     /// The header in which the backend gets `user`, in lower case. Like the one in
     /// `proxy.on_behalf_of`, it is never hidden, and a case need not name it.
     pub(crate) user_header: Option<String>,
-    pub(crate) transport: Transport,
-    /// The longest body that this proxy sends. It replaces `proxy.longest_body`.
-    pub(crate) max_body_bytes: Option<usize>,
-    /// Approvers read it before the reason. The approval does not cover it.
-    pub(crate) warning: Option<Text>,
     /// The same in all checks of one request, so that a check can be retried after a lost response.
     pub(crate) request_id: Option<String>,
     /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
     pub(crate) consumes: Consumes,
-    /// How long a pending check waits for a decision.
-    pub(crate) wait: Duration,
     /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
     pub(crate) separate_wait: bool,
 }
@@ -71,9 +50,6 @@ impl Extensions {
             parsed.set(key, value).err().map(|why| format!("{key:?} {why}"))
         });
         let mut problems: Vec<String> = problems.collect();
-        if parsed.transport == Transport::McpStdio && !map.contains_key(USER) {
-            problems.push(format!("{USER:?} is required with the transport {MCP_STDIO}"));
-        }
         if map.contains_key(USER_HEADER) && !map.contains_key(USER) {
             problems.push(format!("{USER:?} is required with {USER_HEADER:?}"));
         }
@@ -90,16 +66,6 @@ impl Extensions {
             (_, "") => return Err("must not be empty".to_owned()),
             (USER, name) => self.user = Some(OnBehalfOf::parse(name)?),
             (USER_HEADER, name) => self.user_header = Some(name.to_ascii_lowercase()),
-            (TRANSPORT, "http") => self.transport = Transport::Http,
-            (TRANSPORT, MCP_STDIO) => self.transport = Transport::McpStdio,
-            (TRANSPORT, _) => return Err(format!("must be http or {MCP_STDIO}")),
-            (MAX_BODY_BYTES, bytes) => {
-                self.max_body_bytes = Some(bytes.parse().map_err(|_| "must be a number of bytes")?);
-            }
-            (WARNING, text) if text.chars().count() > MAX_WARNING_CHARS => {
-                return Err(format!("must have at most {MAX_WARNING_CHARS} characters"));
-            }
-            (WARNING, text) => self.warning = Some(Text::parse(text)?),
             (REQUEST_ID, id) => self.request_id = Some(id.to_owned()),
             (APPROVAL_ID, id) => {
                 let id = Uuid::try_parse(id).map_err(|_| "must be a UUID")?;
@@ -112,11 +78,6 @@ impl Extensions {
             (SEPARATE_WAIT, flag) => {
                 self.separate_wait = flag.parse().map_err(|_| "must be true or false")?;
             }
-            (WAIT, text) => {
-                let wait = Duration::try_from(duration::parse(text)?).ok();
-                self.wait =
-                    wait.filter(|wait| *wait <= MAX_WAIT).ok_or("must be between 0s and 60s")?;
-            }
             _ => return Err("is not a known key".to_owned()),
         }
         Ok(())
@@ -124,29 +85,14 @@ impl Extensions {
 
     /// The map that [`Self::parse`] reads, without the keys that have their default.
     pub(crate) fn to_map(&self) -> HashMap<String, String> {
-        let Self {
-            backend,
-            user,
-            user_header,
-            transport,
-            max_body_bytes,
-            warning,
-            request_id,
-            consumes,
-            wait,
-            separate_wait,
-        } = self;
+        let Self { backend, user, user_header, request_id, consumes, separate_wait } = self;
         let entries = [
             (BACKEND, backend.clone()),
             (USER, user.as_ref().map(ToString::to_string)),
             (USER_HEADER, user_header.clone()),
-            (TRANSPORT, (*transport == Transport::McpStdio).then(|| MCP_STDIO.to_owned())),
-            (MAX_BODY_BYTES, max_body_bytes.map(|bytes| bytes.to_string())),
-            (WARNING, warning.as_ref().map(ToString::to_string)),
             (REQUEST_ID, request_id.clone()),
             (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
             (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
-            (WAIT, (!wait.is_zero()).then(|| format!("{}ms", wait.as_millis()))),
             (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
         ];
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
@@ -179,14 +125,6 @@ impl Extensions {
         };
         Err(Refusal::Unlisted(why))
     }
-
-    /// The reason that approvers read. The warning comes first, so that no long reason displaces
-    /// it.
-    pub(super) fn reason(&self, reason: Text) -> Result<Text, Error> {
-        let Some(warning) = &self.warning else { return Ok(reason) };
-        let text = format!("Warning: {warning}\n{reason}");
-        Text::parse(text.chars().take(Text::MAX_CHARS).collect::<String>()).map_err(Error::internal)
-    }
 }
 
 #[cfg(test)]
@@ -206,12 +144,8 @@ mod tests {
                 backend: Some("files".to_owned()),
                 user: OnBehalfOf::parse("sam").ok(),
                 user_header: Some("x-user".to_owned()),
-                transport: Transport::McpStdio,
-                max_body_bytes: Some(1024),
-                warning: Text::parse("look twice").ok(),
                 request_id: Some("r1".to_owned()),
                 consumes,
-                wait: Duration::from_millis(44_500),
                 separate_wait: true,
             };
             assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
@@ -221,30 +155,16 @@ mod tests {
 
     #[test]
     fn error_names_every_invalid_or_unknown_key() {
-        let long = "x".repeat(MAX_WARNING_CHARS + 1);
         let invalid = [
             ("request_id", ""),
             ("user", "a\nb"),
-            ("transport", "smtp"),
-            ("max_body_bytes", "-1"),
-            ("warning", &long),
             ("approval_id", "7"),
             ("consume", "no"),
-            ("wait", "61s"),
-            ("consumes", "false"),
+            ("transport", "mcp-stdio"),
         ];
         let error = parse(&invalid).expect_err("invalid").to_string();
         for (key, _) in invalid {
             assert!(error.contains(&format!("{key:?} ")), "{key}: {error}");
         }
-        assert!(parse(&[("transport", "mcp-stdio")]).is_err(), "it names no user");
-    }
-
-    #[test]
-    fn longest_reason_does_not_displace_the_warning() {
-        let extensions = parse(&[("warning", "look twice")]).expect("valid");
-        let reason = Text::parse("x".repeat(Text::MAX_CHARS)).expect("valid");
-        let reason = extensions.reason(reason).expect("a reason");
-        assert!(reason.as_str().starts_with("Warning: look twice\nxxx"));
     }
 }

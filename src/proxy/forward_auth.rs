@@ -125,6 +125,7 @@ fn read(
     let metadata = MetadataMap::from_headers(headers);
     let extensions = Extensions { request_id, ..Extensions::default() };
     Ok(ProxyCheck {
+        stdio: None,
         attributes,
         metadata,
         deadline: None,

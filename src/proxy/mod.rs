@@ -1,5 +1,6 @@
 //! `envoy.service.auth.v3.Authorization`: checks the requests of a proxy, by the routes and tools
-//! of the policy. [`forward_auth`] offers the same over plain HTTP.
+//! of the policy. [`forward_auth`] offers the same over plain HTTP, and [`tool_calls`] for the lines
+//! of an MCP client. All three share [`AuthorizationService::decide`].
 //!
 //! A gated request takes the same path as `RequireApproval`. Every outcome other than an approval
 //! refuses the request.
@@ -20,8 +21,8 @@ use approval_core::{
     policy::{
         backend::Backend,
         routes::{
-            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Template,
-            Transport, Treatment, Wait,
+            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
+            Treatment, Wait,
             observe::{Decision, Outcome as Counted},
         },
     },
@@ -33,6 +34,7 @@ use self::{
     extensions::Extensions,
     observe::Observed,
     response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
+    tool_calls::StdioCheck,
     user::user,
     wait::{Waiters, Waiting},
 };
@@ -62,6 +64,7 @@ mod observe;
 mod other_headers;
 pub(crate) mod response;
 mod stops;
+pub(crate) mod tool_calls;
 mod user;
 mod wait;
 
@@ -80,13 +83,11 @@ pub struct Proxy {
     pub request_id: Option<String>,
 }
 
-/// One agent behind the proxy, and an MCP server at `/mcp`.
+/// One agent behind the proxy.
 impl Default for Proxy {
     fn default() -> Self {
-        let mcp = Template::try_from("POST /mcp".to_owned());
         let longest_body = ProxyConfig::default().longest_body;
-        let requests =
-            Settings { mcp: mcp.into_iter().collect(), longest_body, ..Settings::default() };
+        let requests = Settings { longest_body, ..Settings::default() };
         let pending_status = PendingStatus::default();
         Self { on_behalf_of: UserSource::Nobody, requests, pending_status, request_id: None }
     }
@@ -102,6 +103,8 @@ pub(crate) struct AuthorizationService {
 /// A proxy's description of a request.
 struct ProxyCheck {
     attributes: AttributeContext,
+    /// Replaces the HTTP request in `attributes`.
+    stdio: Option<StdioCheck>,
     metadata: MetadataMap,
     deadline: Option<Duration>,
     sent: BodySent,
@@ -166,8 +169,15 @@ impl authorization_server::Authorization for AuthorizationService {
         let attributes = request.attributes.unwrap_or_default();
         let extensions = Extensions::parse(&attributes.context_extensions).map_err(to_status)?;
         let (sent, removes_headers) = (BodySent::Body, true);
-        let check =
-            ProxyCheck { attributes, metadata, deadline, sent, removes_headers, extensions };
+        let check = ProxyCheck {
+            attributes,
+            stdio: None,
+            metadata,
+            deadline,
+            sent,
+            removes_headers,
+            extensions,
+        };
         let decided = self.decide(authenticated, check).await.map_err(to_status)?;
         Ok(Response::new(decided.into_check_response()))
     }
@@ -211,19 +221,19 @@ impl AuthorizationService {
         caller: &Caller,
         stops: Result<Arc<[Stop]>, Error>,
     ) -> Result<(Step, Reply, Option<CheckedRequest>), Error> {
-        let ProxyCheck { attributes, metadata, sent, extensions, .. } = check;
+        let ProxyCheck { attributes, stdio, metadata, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
-        let http = http.ok_or_else(|| Error::invalid("attributes.request.http", "is missing"))?;
-        let headers = headers(http);
+        let headers = http.map(headers).unwrap_or_default();
         let mut headers: Vec<(&str, &str)> =
             headers.iter().map(|(name, value)| (&**name, &**value)).collect();
         let removed = response::removed(&headers);
         // Some clients offer HTTP/2 with every request. If the backend never gets that offer, it
         // must not end a case.
         headers.retain(|header| !(check.removes_headers && *header == (UPGRADE_HEADER, "h2c")));
-        let request = match extensions.transport {
-            Transport::Http => self.request(http, &headers, *sent),
-            Transport::McpStdio => HttpRequest::stdio(&http.raw_body),
+        let request = match (stdio, http) {
+            (Some(stdio), _) => HttpRequest::stdio(stdio.line.as_bytes()),
+            (None, Some(http)) => self.request(http, &headers, *sent),
+            (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
         };
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
         let backend = match extensions.backend(caller, &self.proxy.on_behalf_of) {
@@ -234,8 +244,9 @@ impl AuthorizationService {
             }
         };
         let mut settings = Cow::Borrowed(&self.proxy.requests);
-        if let Some(bytes) = extensions.max_body_bytes {
-            settings.to_mut().longest_body = bytes;
+        // A line is always complete.
+        if stdio.is_some() {
+            settings.to_mut().longest_body = usize::MAX;
         }
         // The configured header is not set by this proxy, so it would come from the client.
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
@@ -370,8 +381,11 @@ impl AuthorizationService {
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
         let GatedRequest { namespace, reason, .. } = gated;
-        let (reason, consumes) = (extensions.reason(reason)?, Consumes::Any);
-        Ok(ParsedRequire { namespace, operation, reason, key, consumes, wait: extensions.wait })
+        let (reason, wait) = match &check.stdio {
+            Some(stdio) => (stdio.reason(reason)?, stdio.wait),
+            None => (reason, Duration::ZERO),
+        };
+        Ok(ParsedRequire { namespace, operation, reason, key, consumes: Consumes::Any, wait })
     }
 }
 

@@ -97,8 +97,8 @@ impl Waiters {
         {
             return approvals.run_gate(None, slot, caller, ParsedRequire { wait, ..call }).await;
         }
-        // A caller that uses `consume`, `approval_id` or `wait` does its own waiting.
-        if is_separate || wait.is_zero() || call.consumes != Consumes::Any || !call.wait.is_zero() {
+        // A caller that uses `consume` or `approval_id` does its own waiting.
+        if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
             return approvals.run_gate(deadline, slot, caller, call).await;
         }
         let until = Instant::now() + wait;

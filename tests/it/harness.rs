@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use approval_authority::proto::envoy::authorization_client::AuthorizationClient;
+use approval_authority::proto::tool_call_service_client::ToolCallServiceClient;
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
@@ -104,6 +105,7 @@ impl Interceptor for Credential {
 pub struct Caller {
     pub approvals: ApprovalServiceClient<InterceptedService<Channel, Credential>>,
     pub workspaces: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
+    pub tool_calls: ToolCallServiceClient<InterceptedService<Channel, Credential>>,
     pub authorization: AuthorizationClient<InterceptedService<Channel, Credential>>,
 }
 
@@ -150,6 +152,7 @@ impl Caller {
         Self {
             approvals: ApprovalServiceClient::with_interceptor(channel.clone(), with.clone()),
             workspaces: WorkspaceServiceClient::with_interceptor(channel.clone(), with.clone()),
+            tool_calls: ToolCallServiceClient::with_interceptor(channel.clone(), with.clone()),
             authorization: AuthorizationClient::with_interceptor(channel, with),
         }
     }

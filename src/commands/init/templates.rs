@@ -82,9 +82,6 @@ key_file = "{EVIDENCE_KEY_FILE}"
 [proxy]
 on_behalf_of = "nobody"
 hiding_key_file = "{HIDING_KEY_FILE}"
-
-[mcp]
-path = "/mcp"
 "#
     );
     if let Some((listen, public_url)) = inbox {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::codegen::Bytes;
 
-use super::check::MAX_BODY_BYTES;
+use super::check::MAX_MESSAGE_BYTES;
 
 /// The maximum length of a line from the client, including its line feed.
 pub(super) const MAX_LINE_BYTES: usize = 4 * 1024 * 1024;
@@ -41,8 +41,11 @@ impl Backlog {
 
     /// For a line that the authority must check. The error says why it is refused.
     pub(super) fn reserve_checked(&self, line: &[u8]) -> Result<Reservation, String> {
-        if line.len() >= MAX_BODY_BYTES {
-            return Err(format!("the message must be shorter than {} KiB", MAX_BODY_BYTES / 1024));
+        if line.len() >= MAX_MESSAGE_BYTES {
+            return Err(format!(
+                "the message must be shorter than {} KiB",
+                MAX_MESSAGE_BYTES / 1024
+            ));
         }
         reserve(&self.checked, line.len().max(MIN_CHECKED_BYTES)).ok_or_else(|| {
             "too many calls are waiting; try again when some have finished".to_owned()

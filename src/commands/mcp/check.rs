@@ -1,36 +1,31 @@
-//! The calls to the authority: `Check` for a line of the client, and `ReportResult`.
+//! The calls to the authority: `CheckToolCall` for a line of the client, and `ReportResult`.
 
 use std::time::Duration;
 
 use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
-    proto,
+    proto::{self, CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
 };
 use approval_cli::authority::Authority;
 use approval_client::Error;
-use approval_core::{approval::gate::Consumes, policy::routes::Transport};
-use serde_json::Value;
-use tonic::{Status, codegen::Bytes};
+use approval_core::approval::gate::Consumes;
+use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::log;
 use crate::{
-    commands::check_call::{self, ConsumedApproval, Decision, approval_id, header},
-    proto::envoy::{self, AttributeContext, CheckRequest},
-    proxy::{
-        extensions::Extensions,
-        response::{RejectionKind, STATUS_HEADER},
-    },
+    commands::check_call::{ConsumedApproval, with_namespace},
+    proto::tool_call_service_client::ToolCallServiceClient,
 };
 
 /// A line that needs a check must be shorter. The authority accepts requests of 512 KiB.
-pub(super) const MAX_BODY_BYTES: usize = 500 * 1024;
+pub(super) const MAX_MESSAGE_BYTES: usize = 500 * 1024;
 
 pub(super) struct Checker {
     authority: Authority,
-    /// The context extensions that every check sends.
-    extensions: Extensions,
+    user: OnBehalfOf,
+    backend: Option<String>,
 }
 
 /// The authority's decision about a line. Each `message` tells a model why its call did not run.
@@ -65,14 +60,7 @@ pub(super) fn not_executed(why: impl std::fmt::Display) -> String {
 
 impl Checker {
     pub(super) fn new(authority: Authority, user: OnBehalfOf, backend: Option<String>) -> Self {
-        let extensions = Extensions {
-            backend,
-            user: Some(user),
-            transport: Transport::McpStdio,
-            max_body_bytes: Some(MAX_BODY_BYTES),
-            ..Extensions::default()
-        };
-        Self { authority, extensions }
+        Self { authority, user, backend }
     }
 
     /// Checks a line. Transient failures are retried for `wait` and a few seconds more.
@@ -83,25 +71,27 @@ impl Checker {
         consumes: Consumes,
         wait: Duration,
     ) -> Checked {
+        let Ok(message) = str::from_utf8(line) else {
+            return Checked::refused("the line is not UTF-8");
+        };
         // Never the call's own id: a client that repeated it would replay the approval.
-        let request_id = consumes.may_consume().then(|| Uuid::new_v4().to_string());
-        let warning = warning.cloned();
-        let extensions = Extensions { warning, request_id, consumes, ..self.extensions.clone() };
-        let request = |wait| {
-            let http = envoy::HttpRequest { raw_body: line.clone(), ..Default::default() };
-            let attributes = AttributeContext {
-                request: Some(envoy::Request { http: Some(http) }),
-                context_extensions: Extensions { wait, ..extensions.clone() }.to_map(),
-                ..Default::default()
-            };
-            CheckRequest { attributes: Some(attributes) }
+        let request_id = Uuid::new_v4();
+        let request = |wait: Duration| CheckToolCallRequest {
+            message: message.to_owned(),
+            backend: self.backend.clone().unwrap_or_default(),
+            on_behalf_of: self.user.to_string(),
+            consume: consumes.may_consume(),
+            approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),
+            request_id: request_id.to_string(),
+            wait: wait.try_into().ok(),
+            warning: warning.map(ToString::to_string).unwrap_or_default(),
         };
         let send = |channel, request| async move {
-            let response = check_call::send(&self.authority, channel, request).await?;
-            read(response.into_inner().into()).map(tonic::Response::new)
+            let request = with_namespace(&self.authority, request)?;
+            ToolCallServiceClient::new(channel).check_tool_call(request).await
         };
         match self.authority.gate.call_service(wait, request, send).await {
-            Ok(checked) => checked,
+            Ok(response) => read(response),
             Err(error) => {
                 let server = &self.authority.server;
                 log(format_args!("{server}: {}", Sentence(&error.to_string())));
@@ -129,24 +119,36 @@ impl Checker {
     }
 }
 
-/// Reads a response. An unavailable database becomes an error, so that the check is retried.
-fn read(decision: Decision) -> Result<Checked, Status> {
-    let denied = match decision {
-        Decision::Pass(_, approval) => return Ok(Checked::Pass(approval)),
-        Decision::Reject(denied) => denied,
-        Decision::Invalid => return Ok(Checked::refused("the authority gave no valid answer")),
-    };
-    let body: Value = serde_json::from_str(&denied.body).unwrap_or_default();
-    let Some(message) = body.pointer("/result/content/0/text").and_then(Value::as_str) else {
-        // The line is not a valid tool call.
-        return Ok(Checked::refused(body["reason"].as_str().unwrap_or("the authority refused it")));
-    };
-    let message = message.to_owned();
-    let is = |kind: RejectionKind| header(&denied.headers, STATUS_HEADER) == Some(kind.label());
-    match approval_id(&denied.headers) {
-        _ if is(RejectionKind::Unavailable) => Err(Status::unavailable(message)),
-        Some(approval) if is(RejectionKind::Pending) => Ok(Checked::Pending { approval, message }),
-        approval if is(RejectionKind::Ready) => Ok(Checked::Ready { approval, message }),
-        _ => Ok(Checked::Refused { message }),
+/// An outcome that this version does not know refuses the line.
+fn read(response: CheckToolCallResponse) -> Checked {
+    let outcome = response.outcome();
+    let CheckToolCallResponse { approval_id, namespace, explanation: message, .. } = response;
+    let approval = (!approval_id.is_empty()).then(|| Uuid::try_parse(&approval_id)).transpose();
+    match (outcome, approval) {
+        (ToolCallOutcome::Allowed, Ok(id)) => {
+            Checked::Pass(id.map(|id| ConsumedApproval { namespace, id }))
+        }
+        (ToolCallOutcome::Pending, Ok(Some(approval))) => Checked::Pending { approval, message },
+        (ToolCallOutcome::Ready, Ok(approval)) => Checked::Ready { approval, message },
+        (ToolCallOutcome::Denied | ToolCallOutcome::Refused, _) => Checked::Refused { message },
+        (ToolCallOutcome::Unspecified | ToolCallOutcome::Pending, _) | (_, Err(_)) => {
+            Checked::refused("the authority gave no valid answer")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_outcome_or_invalid_approval_refuses() {
+        for (outcome, id, is_refused) in
+            [(1, "", false), (0, "", true), (99, "", true), (1, "7", true), (2, "", true)]
+        {
+            let approval_id = id.to_owned();
+            let response = CheckToolCallResponse { outcome, approval_id, ..Default::default() };
+            assert_eq!(matches!(read(response), Checked::Refused { .. }), is_refused, "{outcome}");
+        }
     }
 }

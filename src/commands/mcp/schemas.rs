@@ -126,7 +126,7 @@ mod tests {
     use serde_json::{json, value::to_raw_value};
 
     use super::*;
-    use crate::proxy::extensions::MAX_WARNING_CHARS;
+    use crate::proxy::tool_calls::MAX_WARNING_CHARS;
 
     fn warning(tool: &str, arguments: &Value) -> String {
         let edit = json!({ "properties": { "oldText": {}, "then": { "$ref": "#/$defs/Edit" } } });

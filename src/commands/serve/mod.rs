@@ -196,7 +196,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let reflection = config.server.reflection;
     let limits = limits(config)?;
     let on_behalf_of = config.proxy.on_behalf_of.clone();
-    let requests = config.proxy.settings(&config.mcp).map_err(|why| anyhow!(why))?;
+    let requests = config.proxy.settings().map_err(|why| anyhow!(why))?;
     let request_id = config.proxy.request_id.clone().map(|header| header.0);
     let proxy =
         Proxy { on_behalf_of, requests, pending_status: config.proxy.pending_status, request_id };

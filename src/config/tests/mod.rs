@@ -55,21 +55,6 @@ fn jwks_file_is_relative_to_the_config() {
 }
 
 #[test]
-fn tools_need_a_path_only_beside_routes() {
-    let missing = |policy: &str, config: &str| {
-        let policy = approval_core::policy::file::parse(policy).expect("a policy");
-        let config = read(&format!("{MINIMAL_CONFIG}{config}"), &[]).expect("a configuration");
-        missing_settings(&config.proxy, &config.mcp, policy.backends()).join("\n")
-    };
-    let tools = "[[tools]]\ntool = \"*\"\nallow = true\n";
-    assert_eq!(missing(tools, ""), "");
-    let both = format!("{tools}[[routes]]\nrequest = \"POST /a\"\nallow = true\n");
-    assert!(missing(&both, "[proxy]\non_behalf_of = \"nobody\"\n").contains("set mcp.path"));
-    let apart = both.replace("[[tools]]", "[[backends.files.tools]]");
-    assert_eq!(missing(&apart, ""), "");
-}
-
-#[test]
 fn a_policy_that_hides_values_needs_a_key() {
     let text = "[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
@@ -78,7 +63,7 @@ fn a_policy_that_hides_values_needs_a_key() {
         let config =
             read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
-        missing_settings(&config.proxy, &config.mcp, policy.backends())
+        missing_settings(&config.proxy, policy.backends())
     };
     let hide = "hide = [\"body:/value\"]\n";
     assert!(missing(hide, "")[0].contains("set proxy.hiding_key_file"));
@@ -90,7 +75,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     let proxy = ProxyConfig { hiding_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
         std::fs::write(&file, format!("{key}\n")).expect("written");
-        assert_eq!(proxy.settings(&McpConfig::default()).is_ok(), is_long, "{key}");
+        assert_eq!(proxy.settings().is_ok(), is_long, "{key}");
     }
 }
 

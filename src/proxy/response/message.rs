@@ -42,7 +42,7 @@ impl Rejection {
     }
 
     /// The message for a model.
-    pub(in crate::proxy) fn message(&self) -> String {
+    pub(super) fn message(&self) -> String {
         let Self { reason, .. } = self;
         let id = self.approval.as_ref().map_or("", |about| &about.id);
         let wait = match self.retry_after {

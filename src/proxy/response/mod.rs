@@ -30,6 +30,7 @@ use crate::{
 };
 
 mod message;
+pub(super) mod tool_call;
 
 /// The header that tells the backend which approval was used. Senders cannot set it.
 pub(crate) const APPROVAL_ID_HEADER: &str = "x-approval-id";
@@ -145,6 +146,8 @@ pub(super) struct Rejection {
     retry_after: Option<u64>,
     earlier: Earlier,
     flag: Option<Flag>,
+    /// Set if the gate could not decide.
+    failure: Option<Box<Error>>,
 }
 
 /// What is known about earlier attempts of a rejected request.
@@ -270,6 +273,7 @@ impl Rejection {
             retry_after: None,
             earlier: Earlier::Nothing,
             flag: None,
+            failure: None,
         }
     }
 
@@ -282,7 +286,8 @@ impl Rejection {
         let summary = approval.map(|approval| {
             let (id, request) = (approval.id().to_string(), &approval.request);
             let action = request.operation.action.to_string();
-            Box::new(ApprovalSummary { id, action, ..ApprovalSummary::default() })
+            let namespace = request.namespace.to_string();
+            Box::new(ApprovalSummary { id, namespace, action, ..ApprovalSummary::default() })
         });
         Self {
             approval: summary,
@@ -449,9 +454,12 @@ impl From<Error> for Rejection {
                 retry_after: Some(PENDING_RETRY_SECONDS),
                 ..Self::plain(RejectionKind::TooMany, why)
             },
-            Error::OutcomeUnknown => Self::unavailable(why).with(Flag::OutcomeUnknown),
             // Every error refuses the request. The arms above only choose a better message.
-            _ => Self::unavailable(why),
+            error => Self {
+                flag: (error == Error::OutcomeUnknown).then_some(Flag::OutcomeUnknown),
+                failure: Some(Box::new(error)),
+                ..Self::unavailable(why)
+            },
         }
     }
 }

@@ -83,10 +83,10 @@ pub(in crate::store) fn interval_milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }
 
-/// Converts a 1-based SQL ordinal to an index into `calls`.
-pub(in crate::store) fn ordinal_to_index(ordinal: i64, calls: usize) -> Result<usize, StoreError> {
+/// Converts a 1-based SQL ordinal to an index into a list of this length.
+pub(in crate::store) fn ordinal_to_index(ordinal: i64, length: usize) -> Result<usize, StoreError> {
     match usize::try_from(ordinal) {
-        Ok(ordinal) if (1..=calls).contains(&ordinal) => Ok(ordinal - 1),
+        Ok(ordinal) if (1..=length).contains(&ordinal) => Ok(ordinal - 1),
         _ => Err(StoreError::corrupt(format!("ordinal {ordinal}"))),
     }
 }

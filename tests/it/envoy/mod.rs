@@ -66,6 +66,9 @@ request = "POST /shop.v1.Orders/Delete"
 action = "delete_workspace"
 workspace_id = "shop"
 
+[mcp]
+path = "/mcp"
+
 [[tools]]
 tool = "delete_database"
 action = "delete_workspace"
@@ -73,7 +76,7 @@ workspace_id = "arguments:/project"
 "#;
 
 /// The part of a server's configuration that such a policy needs.
-pub const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n";
+pub const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n";
 
 /// The [outcome](Answer::outcome) of a request that waits for an approval.
 pub const HELD: &str = "403 pending_approval";
@@ -88,6 +91,7 @@ pub fn policy() -> String {
 pub fn observed(policy: &str) -> String {
     let moved = policy.replace("[[routes]]", "[[backends.api.routes]]");
     let moved = moved.replace("[[tools]]", "[[backends.api.tools]]");
+    let moved = moved.replace("[mcp]", "[backends.api.mcp]");
     moved.replace("\naction = ", "\nenforce = true\naction = ")
         + "\n[backends.api]\nmode = \"observe\"\n"
 }

@@ -9,8 +9,7 @@ use crate::{
     database::Database,
     documents::section,
     issuer::{Key, published},
-    processes::refuses,
-    server::{Process, write_deployment},
+    server::Process,
 };
 
 /// Where Envoy's configuration has the filter that asks.
@@ -20,7 +19,7 @@ const FILTER: &str = "          - name: envoy.filters.http.ext_authz\n";
 /// that asks.
 async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
     let database = Database::new().await;
-    let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n[mcp]\npath = \"/mcp\"\n");
+    let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n");
     let server = Process::with_config(&database.url, &policy(), &config).await;
     let backend = Backend::start().await;
     let filter: String = filter.lines().map(|line| format!("          {line}\n")).collect();
@@ -55,7 +54,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 #[tokio::test]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
-    let server = Process::with_config(&database.url, &policy(), "[mcp]\npath = \"/mcp\"\n").await;
+    let server = Process::with_policy(&database.url, &policy()).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     for line in ["GET /", "DELETE /workspaces/w1"] {
@@ -64,23 +63,6 @@ async fn a_server_must_know_who_sends_gated_requests() {
         assert!(refused.body.contains("set proxy.on_behalf_of"), "{refused:?}");
     }
     assert_eq!(backend.lines(), [] as [&str; 0]);
-}
-
-#[tokio::test]
-async fn a_server_must_know_the_path_of_its_tools() {
-    let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
-    write_deployment(dir.path(), &database.url, "");
-    std::fs::write(dir.path().join("policy.toml"), policy()).expect("written");
-    let why = refuses(dir.path()).await;
-    assert!(why.contains("set mcp.path"), "{why}");
-
-    // So does a reload.
-    let mut server = Process::serve(&database.url).await;
-    server.write("policy.toml", &policy());
-    server.signal(Signal::SIGHUP);
-    let log = server.logs("kept the old policy").await;
-    assert!(log.iter().any(|line| line.contains("set mcp.path")), "{log:?}");
 }
 
 #[tokio::test]

@@ -223,7 +223,7 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
 #[tokio::test]
 async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     let database = Database::new().await;
-    // The configuration has neither `proxy.on_behalf_of` nor `mcp.path`.
+    // The configuration has no `proxy.on_behalf_of`.
     let mut server = Process::with_policy(&database.url, &policy()).await;
     let (admin, token) = (server.admin().await, Token::of("backend"));
     let mut client = Peer::start(wrapper(&server.address.to_string(), &token, &[], &["cat"]));

@@ -20,6 +20,7 @@ use crate::{
     server::policy_text,
 };
 
+mod both_paths;
 mod holding;
 mod reference_servers;
 mod transport;
@@ -36,7 +37,7 @@ struct Scene {
     server: TestServer,
     alice: Caller,
     token: Token,
-    _database: Database,
+    database: Database,
 }
 
 impl Scene {
@@ -48,7 +49,7 @@ impl Scene {
         let database = Database::new().await;
         let server = TestServer::with_policy(&database.url, policy).await;
         let alice = server.caller("alice").await;
-        Self { server, alice, token: Token::of("backend"), _database: database }
+        Self { server, alice, token: Token::of("backend"), database }
     }
 
     /// The wrapper around `cat`, which returns every line that is forwarded. So a test can also

@@ -1,6 +1,9 @@
 //! The lines between client and server, and the server's process.
 
-use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest};
+use approval_client::proto::{
+    CheckToolCallRequest,
+    ToolCallOutcome::{Allowed, Pending, Ready, Refused},
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -152,29 +155,28 @@ async fn large_result_is_not_held_in_memory() {
 async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming() {
     let scene = Scene::new().await;
     let backend = scene.server.caller("backend").await;
-    let passes = async |more: &[(&str, &str)]| {
-        let raw_body = call(1, "write", json!({ "path": "a.txt" })).to_string().into();
-        let http = Some(envoy::HttpRequest { raw_body, ..Default::default() });
-        let extensions = [("transport", "mcp-stdio"), ("user", "sam")].iter().chain(more);
-        let attributes = Some(AttributeContext {
-            request: Some(envoy::Request { http }),
-            context_extensions: extensions
-                .map(|&(key, value)| (key.into(), value.into()))
-                .collect(),
+    let check = async |approval_id: &str, request_id: &str, consume| {
+        let request = CheckToolCallRequest {
+            message: call(1, "write", json!({ "path": "a.txt" })).to_string(),
+            on_behalf_of: "sam".to_owned(),
+            consume,
+            approval_id: approval_id.to_owned(),
+            request_id: request_id.to_owned(),
             ..Default::default()
-        });
-        let response = backend.authorization.clone().check(CheckRequest { attributes }).await;
-        response.ok().map(|response| response.into_inner().status.expect("a status").code == 0)
+        };
+        let response = backend.tool_calls.clone().check_tool_call(request).await;
+        response.expect("a decision").into_inner().outcome()
     };
-    assert_eq!(passes(&[]).await, Some(false));
+    assert_eq!(check("", "", true).await, Pending);
     let id = scene.alice.approve(&scene.pending("a.txt").await.id).await.id;
-    assert_eq!(passes(&[("consumes", "false")]).await, None, "an unknown key");
-    assert_eq!(passes(&[("consume", "false")]).await, Some(false));
-    for (request_id, consume, expected) in
-        [("r1", "true", true), ("r1", "true", true), ("r1", "false", false), ("r2", "true", false)]
-    {
-        let more = [("approval_id", &*id), ("request_id", request_id), ("consume", consume)];
-        assert_eq!(passes(&more).await, Some(expected), "{more:?}");
+    assert_eq!(check("", "", false).await, Ready);
+    for (request_id, consume, expected) in [
+        ("r1", true, Allowed),
+        ("r1", true, Allowed),
+        ("r1", false, Refused),
+        ("r2", true, Refused),
+    ] {
+        assert_eq!(check(&id, request_id, consume).await, expected, "{request_id} {consume}");
     }
     assert_eq!(scene.approvals().await.len(), 1);
 }

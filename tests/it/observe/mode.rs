@@ -25,7 +25,7 @@ async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
     for line in [DELETE, refund, refund].into_iter().chain(others) {
         assert_eq!(check(&proxy, line).await, "pass", "{line}");
     }
-    let waiting = check_with(&proxy, DELETE, &[], &[("consume", "false"), ("wait", "60s")]).await;
+    let waiting = check_with(&proxy, DELETE, &[], &[("consume", "false")]).await;
     assert_eq!(outcome(&waiting), "pass");
     let forged = [("x-approval-id", "7"), ("x-envoy-retry-on", "5xx")];
     for line in [DELETE, "POST /other"] {

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-const CALLS: [&str; 24] = [
+const CALLS: [&str; 25] = [
     "RequireApproval",
     "RequestApproval",
     "Decide",
@@ -51,12 +51,13 @@ const CALLS: [&str; 24] = [
     "PutWorkspace",
     "ListWorkspaces",
     "DeleteWorkspace",
+    "CheckToolCall",
     "Check",
 ];
 
-/// The route of the request that a proxy asks about.
-const ROUTE: &str =
-    "\n[[routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n";
+/// The route and the tool that the checks ask about.
+const ROUTE: &str = "\n[[routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
+     [[backends.files.tools]]\ntool = \"*\"\naction = \"delete_workspace\"\nworkspace_id = \"here\"\n";
 
 /// Where a role is bound, as seen from the workspace that a call is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +80,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
     let reads = role != "requester" && bound != Nowhere;
     let ok_if = |open, otherwise| if open { "ok" } else { otherwise };
     match call {
-        "RequireApproval" | "RequestApproval" | "Check" => {
+        "RequireApproval" | "RequestApproval" | "CheckToolCall" | "Check" => {
             ok_if(role == "requester" && holds, "ROLE_MISSING")
         }
         "Decide" | "RevokeApproval" | "LiftDenial" => match role {
@@ -231,7 +232,8 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
 
 /// Makes a call and returns its result.
 async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
-    let Caller { mut approvals, mut workspaces, mut authorization } = actor.caller.clone();
+    let Caller { mut approvals, mut workspaces, mut tool_calls, mut authorization } =
+        actor.caller.clone();
     let ok = "ok".to_owned();
     let answer: Result<String, Status> = match call {
         "RequireApproval" => actor.caller.ask(operation("here", "now")).await.map(|_| ok),
@@ -304,6 +306,21 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             let workspace_id = format!("leaf of {}", actor.subject);
             let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
             workspaces.delete_workspace(request).await.map(|_| ok)
+        }
+        "CheckToolCall" => {
+            let message = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
+            let request = proto::CheckToolCallRequest {
+                message: message.to_owned(),
+                backend: "files".to_owned(),
+                on_behalf_of: "sam".to_owned(),
+                ..Default::default()
+            };
+            let answer = tool_calls.check_tool_call(request).await;
+            answer.map(|answer| match answer.into_inner().outcome() {
+                proto::ToolCallOutcome::Pending => ok,
+                proto::ToolCallOutcome::Refused => "ROLE_MISSING".to_owned(),
+                other => panic!("{other:?}"),
+            })
         }
         "Check" => {
             let (method, path) = ("DELETE".to_owned(), "/here".to_owned());
@@ -400,7 +417,7 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
         .chain(done("WithdrawApproval of its own").into_iter().map(|actor| &actor.own_pending))
         .chain(done("ReportResult of its own").into_iter().map(|actor| &actor.own_consumed));
     assert_eq!(changed, to_change.collect());
-    let requests = ["RequireApproval", "RequestApproval", "Check"];
+    let requests = ["RequireApproval", "RequestApproval", "CheckToolCall", "Check"];
     let requested = requests.map(|call| done(call).len()).iter().sum::<usize>();
     assert_eq!(after.len() - before.len(), requested);
 }

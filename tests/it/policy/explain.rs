@@ -19,8 +19,7 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
         file
     };
     write("policy.toml", policy);
-    let config =
-        write("authority.toml", "[policy]\nfile = \"policy.toml\"\n[mcp]\npath = \"/tools\"\n");
+    let config = write("authority.toml", "[policy]\nfile = \"policy.toml\"\n");
     write(
         "call.json",
         r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"delete_database","arguments":{"project":"p1"}}}"#,
@@ -52,9 +51,9 @@ async fn a_request_is_explained_without_a_server() {
             &["DELETE", "/workspaces/w1;x"],
             "refuse: 403, the policy does not list DELETE /workspaces/w1;x\n",
         ),
-        (&["POST", "/tools", "--body", "@call.json"], "hold: delete_database in p1"),
+        (&["POST", "/mcp", "--body", "@call.json"], "hold: delete_database in p1"),
         (
-            &["POST", "/tools", "--body", "{}"],
+            &["POST", "/mcp", "--body", "{}"],
             "refuse: 400, the body must be a JSON-RPC 2.0 message\n",
         ),
     ] {
@@ -117,26 +116,25 @@ context = { amount = "body:/amount" }
 async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
-    std::fs::copy(example, dir.path().join("policy.toml")).expect("copied");
+    let plain = std::fs::read_to_string(example).expect("the example");
+    let hiding = plain.replace("[[tools]]", "[[tools]]\nhide = [\"arguments:/password\"]");
     let config = dir.path().join("authority.toml");
-    for (more, code, words) in [
-        ("[proxy]\non_behalf_of = \"nobody\"", 1, "set mcp.path"),
+    for (policy, more, code, words) in [
+        (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.hiding_key_file"),
         (
-            "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = [\"/a\", \"/b\"]",
-            0,
-            "delete_database",
-        ),
-        (
-            "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/a\"",
+            &plain,
+            "[proxy]\non_behalf_of = \"nobody\"",
             0,
             "warning: proxy.hiding_key_file is not set",
         ),
         (
-            "[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = \"key\"\n[mcp]\npath = \"/a\"",
+            &hiding,
+            "[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = \"key\"",
             0,
-            "",
+            "(MCP server)",
         ),
     ] {
+        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}"))
             .expect("written");
         let output = program().args(["policy", "check", "--config"]).arg(&config).output().await;
@@ -177,6 +175,7 @@ async fn policy_check_prints_the_routes_and_tools() {
             "name=arguments:/name",
             "-",
         ],
+        ["POST /mcp", "(MCP server)", "-", "-", "-", "-"],
     ];
     assert_eq!(rows, expected);
 }

@@ -36,13 +36,16 @@ wait = "50s"
 request = "GET /{rest...}"
 allow = true
 
+[mcp]
+path = "/mcp"
+
 [[tools]]
 tool = "*"
 allow = true
 "#;
 
 /// With two places for waiters.
-const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n\
+const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
     [limits]\ncalls_per_principal = 20\n";
 
 /// A scene, and the address of its metrics.

@@ -208,7 +208,7 @@ impl Process {
     ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let mtls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
-             [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n[mcp]\npath = \"/mcp\"\n";
+             [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n";
         write_deployment(dir.path(), url, mtls);
         let binding = format!(
             "\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"mtls:{name}\"]\nworkspaces = [\"*\"]\n"

@@ -31,6 +31,9 @@ request = "DELETE /{workspace_id}/{key...}"
 action = "delete_workspace"
 namespace = "globex"
 
+[backends.store.mcp]
+path = "/mcp"
+
 [[backends.store.tools]]
 tool = "drop"
 action = "delete_workspace"
@@ -142,5 +145,33 @@ fn invalid_backend_is_reported_with_its_line() {
     ] {
         let errors = parse(&text).expect_err(&text);
         assert!(errors[0].to_string().contains(expected), "{text}: {errors:?}");
+    }
+}
+
+#[test]
+fn mcp_path_applies_to_its_own_backend() {
+    let text = POLICY.replace("\"/mcp\"", "['/a', '/b']")
+        + "[backends.files]\nmcp.path = '/c'\n[[backends.files.tools]]\ntool = '*'\nallow = true\n";
+    let policy = policy(&text);
+    let opens_stream = |name, target| {
+        let backend = policy.backends().get(Some(name)).expect("a backend");
+        let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
+        backend.decide(&request, &Settings::default()).treatment == Treatment::Ungated
+    };
+    let paths = ["/a", "/b", "/c"];
+    assert_eq!(paths.map(|path| opens_stream("store", path)), [true, true, false]);
+    assert_eq!(paths.map(|path| opens_stream("files", path)), [false, false, true]);
+}
+
+#[test]
+fn mcp_path_is_required_beside_routes_and_refused_without_tools() {
+    for (from, to, expected) in [
+        ("[backends.store.mcp]\npath = \"/mcp\"", "", "set mcp.path: [backends.store.mcp]"),
+        ("[backends.store.mcp]", "[backends.git.mcp]", "tools in the same backend"),
+        ("\"/mcp\"", "[]", "at least one path"),
+        ("\"/mcp\"", "'mcp'", "mcp.path "),
+    ] {
+        let errors = parse(&POLICY.replace(from, to)).expect_err(expected);
+        assert!(format!("{errors:?}").contains(expected), "{errors:?}");
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     policy::{
         Selector,
         backend::{Backend, Backends, Mode},
-        routes::{Source, Wait},
+        routes::{Routes, Source, Template, Wait},
     },
 };
 
@@ -29,6 +29,39 @@ pub(super) struct BackendTable {
     wait: Wait,
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
+    mcp: Option<McpTable>,
+}
+
+/// `[mcp]` or `[backends.NAME.mcp]`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct McpTable {
+    path: Spanned<Paths>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "a path or a list of paths")]
+enum Paths {
+    One(String),
+    List(Vec<String>),
+}
+
+impl McpTable {
+    fn templates(self, routes: &Routes, errors: &mut FileErrors<'_>) -> Vec<Template> {
+        let span = self.path.span();
+        let paths = match self.path.into_inner() {
+            Paths::One(path) => vec![path],
+            Paths::List(paths) => paths,
+        };
+        if routes.tools.is_empty() || paths.is_empty() {
+            errors.add(&span, "mcp.path needs at least one path, and tools in the same backend");
+        }
+        let template = |path: String| {
+            let template = Template::try_from(format!("POST {path}"));
+            template.map_err(|why| errors.add(&span, format!("mcp.path {why}"))).ok()
+        };
+        paths.into_iter().filter_map(template).collect()
+    }
 }
 
 /// `ignored`: the top-level `ignore`, which applies to all backends.
@@ -66,8 +99,9 @@ impl BackendTable {
     pub(super) fn top_level(
         routes: Vec<Spanned<GateTable>>,
         tools: Vec<Spanned<GateTable>>,
+        mcp: Option<McpTable>,
     ) -> Self {
-        Self { routes, tools, ..Self::default() }
+        Self { routes, tools, mcp, ..Self::default() }
     }
 
     fn backend(
@@ -81,7 +115,18 @@ impl BackendTable {
         let ignore = &[&self.ignore[..], ignored].concat();
         let defaults =
             GateDefaults { backend: name.as_ref(), wait: self.wait, namespace: &namespace, ignore };
-        let routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
+        // A route could allow a request to the MCP server that is not checked as a message.
+        if let (None, Some(tool), Some(_)) = (&self.mcp, self.tools.first(), self.routes.first()) {
+            let table = name.as_ref().map_or("mcp".to_owned(), |one| format!("backends.{one}.mcp"));
+            let message = format!(
+                "tools beside routes need the MCP server's path, so set mcp.path: [{table}] with \
+                 path = \"/mcp\". If the tools are for the `mcp` command, give them their own \
+                 backend instead"
+            );
+            errors.add(&tool.span(), message);
+        }
+        let mut routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
+        routes.mcp_paths = self.mcp.map(|mcp| mcp.templates(&routes, errors)).unwrap_or_default();
         let principals = self.principals.unwrap_or_else(Selector::all);
         let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
         Backend { name, mode: self.mode, namespace, principals, routes, wait: self.wait, enforced }

@@ -65,6 +65,7 @@ struct PolicyFile {
     routes: Vec<Spanned<routes::GateTable>>,
     #[serde(default)]
     tools: Vec<Spanned<routes::GateTable>>,
+    mcp: Option<backends::McpTable>,
     #[serde(default)]
     backends: BTreeMap<Spanned<BackendName>, backends::BackendTable>,
     #[serde(default)]
@@ -177,7 +178,7 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
         defaults: &defaults,
         unlisted,
     };
-    let default = backends::BackendTable::top_level(file.routes, file.tools);
+    let default = backends::BackendTable::top_level(file.routes, file.tools, file.mcp);
     let backends = backends::backends(default, file.backends, &file.ignore, &known, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;

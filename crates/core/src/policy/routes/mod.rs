@@ -75,8 +75,6 @@ const METHODS: [&str; 9] =
 /// The configuration that affects how requests are interpreted.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// The paths of the MCP server.
-    pub mcp: Vec<Template>,
     /// The longest body that the proxy sends.
     pub longest_body: usize,
     /// The HMAC key for hidden values. `None`: nothing can be hidden.
@@ -90,6 +88,9 @@ pub struct Routes {
     /// In file order. The first match wins.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
+    /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mcp_paths: Vec<Template>,
     #[serde(skip)]
     index: RouteIndex,
 }
@@ -199,7 +200,7 @@ impl Routes {
         request: &'a HttpRequest<'a>,
         settings: &'a Settings,
     ) -> ParsedRequest<'a> {
-        let mcp: &[Template] = if self.tools.is_empty() { &[] } else { &settings.mcp };
+        let mcp = &self.mcp_paths;
         let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
         let (query, destination) =
             (pairs(request.query().unwrap_or_default()), request.destination());

@@ -82,6 +82,9 @@ request = "POST /{rest...}"
 action = "secret_write"
 workspace_id = "w1"
 
+[mcp]
+path = "/mcp"
+
 [[tools]]
 tool = "drop"
 action = "delete_workspace"

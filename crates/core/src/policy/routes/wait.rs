@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn routes_inherit_the_wait_of_their_backend_and_tools_never_wait() {
         let text = format!(
-            "[actions.delete]\n[backends.api]\nwait = \"45s\"\n{ROUTE}request = \"PUT /a\"\n\
+            "[actions.delete]\n[backends.api]\nmcp.path = '/mcp'\nwait = \"45s\"\n{ROUTE}request = \"PUT /a\"\n\
              {ROUTE}request = \"PUT /b\"\nwait = \"0s\"\n{ROUTE}request = \"PUT /c\"\nwait = \"50s\"\n\
              {TOOL}tool = \"t\"\n"
         );

@@ -23,6 +23,7 @@ impl Routes {
         }
         // Tools restrict every JSON body, which only an enforced tool needs.
         if self.tools.iter().any(|tool| enforced(&tool.gate).is_some()) {
+            copy.mcp_paths.clone_from(&self.mcp_paths);
             for Tool { tool, gate } in &self.tools {
                 copy.add_tool(Tool { tool: tool.clone(), gate: enforced(gate) });
             }

@@ -39,6 +39,9 @@ action = "refund"
 context = { amount = "query:amount" }
 ignore = ["header:x-trace-*", "query:utm_*"]
 
+[mcp]
+path = "/mcp"
+
 [[tools]]
 tool = "refund"
 action = "refund"

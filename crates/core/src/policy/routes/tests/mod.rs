@@ -31,6 +31,9 @@ allow = true
 request = "GET /{rest...}"
 allow = true
 
+[mcp]
+path = "/mcp"
+
 [[tools]]
 tool = "delete_database"
 action = "delete_workspace"
@@ -68,7 +71,6 @@ fn full(policy: &Policy, (line, headers, body): Sent<'_>) -> (Treatment, Option<
         ..HttpRequest::default()
     };
     let settings = Settings {
-        mcp: vec![Template::try_from("POST /mcp".to_owned()).expect("a template")],
         longest_body: 0,
         hiding_key: Some(hmac::Key::new(hmac::HMAC_SHA256, b"key")),
         user_header: Some("x-auth-user".to_owned()),

@@ -147,7 +147,10 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
     let sent =
         ("POST /mcp", &[JSON][..], r#"{"jsonrpc":"2.0","id":1,"result":{"action":"accept"}}"#);
     assert_eq!(brief(&policy(ROUTES), sent), "400");
-    assert_eq!(brief(&policy("[[tools]]\ntool = \"*\"\nallow = true\n"), sent), "allow");
+    assert_eq!(
+        brief(&policy("mcp.path = '/mcp'\n[[tools]]\ntool = \"*\"\nallow = true\n"), sent),
+        "allow"
+    );
     for (body, expected) in [
         (sent.2, "400"),
         (&format!("[{}]", sent.2), "400"),

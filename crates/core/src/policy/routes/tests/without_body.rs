@@ -6,8 +6,7 @@ use super::*;
 fn proxy_must_send_or_drop_a_relevant_body() {
     let policy =
         with(&[allowing("POST /workspaces/{id}"), allowing("PUT /workspaces/{id}")].concat());
-    let mcp = vec![Template::try_from("POST /mcp".to_owned()).expect("a template")];
-    let settings = Settings { mcp, ..Settings::default() };
+    let settings = Settings::default();
     // Whether the request is accepted if the backend gets the body, and if it gets none.
     for (line, headers, expected) in [
         ("DELETE /workspaces/w1", &[][..], [false, true]),

@@ -1,7 +1,7 @@
 use jiff::Timestamp;
 
 use super::*;
-use crate::policy::{Policy, file, routes::Template};
+use crate::policy::{Policy, file};
 
 mod websockets;
 
@@ -44,6 +44,9 @@ allow = true
 request = "PUT /Uploads2/{rest...}"
 allow = true
 
+[backends.git.mcp]
+path = "/mcp"
+
 [[backends.git.tools]]
 tool = "drop_table"
 action = "write"
@@ -83,8 +86,7 @@ fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str
             ..Default::default()
         },
     };
-    let mcp = vec![Template::try_from("POST /mcp".to_owned()).expect("a template")];
-    backend(policy).decide(&request, &Settings { mcp, longest_body: 1_000, ..Settings::default() })
+    backend(policy).decide(&request, &Settings { longest_body: 1_000, ..Settings::default() })
 }
 
 /// A request line, or `tool NAME` for a call over stdio.

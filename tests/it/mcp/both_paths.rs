@@ -1,0 +1,261 @@
+//! `CheckToolCall` and Envoy's `Check` decide alike. Two servers get the same random steps, one
+//! through each call.
+
+use std::collections::BTreeSet;
+
+use approval_authority::proto::envoy::{
+    self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
+};
+use approval_client::proto::{
+    self, ApprovalState, CheckToolCallRequest, Decision, ListApprovalsRequest, ReportResultRequest,
+    ToolCallOutcome,
+};
+use serde_json::{Value, json};
+
+use super::{Scene, call, eventually};
+use crate::{
+    guarantees::fail_closed::stops::{resume, stop},
+    harness::Caller,
+    rng::Rng,
+    server::policy_text,
+};
+
+const TOOLS: &str = r#"
+[actions.refund]
+members = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount == 1"
+allow = true
+[[actions.refund.cases]]
+when = "context.amount > 0 && context.amount <= 20"
+allow = true
+budget = { name = "small refunds", calls = 6, within = "24h" }
+
+[mcp]
+path = "/mcp"
+
+[[tools]]
+tool = "refund"
+action = "refund"
+workspace_id = "shop"
+context = { amount = "arguments:/amount" }
+
+[[tools]]
+tool = "read"
+allow = true
+"#;
+
+const STEPS: usize = 250;
+
+/// Approvals have their index in [`Side::approvals`], because their ids differ between the servers.
+#[derive(Clone, Debug)]
+enum Step {
+    Check {
+        message: String,
+        user: &'static str,
+        consume: bool,
+        named: Option<usize>,
+        id: usize,
+    },
+    Decide(usize, Decision),
+    Report(usize),
+    /// Stops this user, or everybody if it is empty.
+    Stop(&'static str),
+    Resume,
+}
+
+/// The outcome, the approval, and the text for the model without its numbers.
+type Answer = (ToolCallOutcome, Option<usize>, String);
+
+struct Side {
+    scene: Scene,
+    wrapper: Caller,
+    is_typed: bool,
+    approvals: Vec<String>,
+    stop: Option<String>,
+}
+
+impl Side {
+    async fn new(is_typed: bool) -> Self {
+        let scene = Scene::with_policy(&(policy_text() + TOOLS)).await;
+        let wrapper = scene.server.caller("backend").await;
+        Self { scene, wrapper, is_typed, approvals: Vec::new(), stop: None }
+    }
+
+    /// Commands on closed approvals fail on both sides, which the final events confirm.
+    async fn apply(&mut self, step: Step) -> Option<Answer> {
+        let alice = &self.scene.alice;
+        match step {
+            Step::Check { message, user, consume, named, id } => {
+                let request = CheckToolCallRequest {
+                    message,
+                    on_behalf_of: user.to_owned(),
+                    consume,
+                    approval_id: named.map(|at| self.approvals[at].clone()).unwrap_or_default(),
+                    request_id: id.to_string(),
+                    ..Default::default()
+                };
+                return Some(self.check(request).await);
+            }
+            Step::Decide(at, decision) => drop(alice.decide(&self.approvals[at], decision).await),
+            Step::Report(at) => {
+                let (approval_id, result) = (self.approvals[at].clone(), proto::Result::Succeeded);
+                let report = ReportResultRequest {
+                    approval_id,
+                    result: result.into(),
+                    ..Default::default()
+                };
+                drop(self.wrapper.approvals.report_result(report).await);
+            }
+            Step::Stop(user) => {
+                self.stop = Some(stop(alice, "", user).await.expect("stopped"));
+                let states = vec![ApprovalState::Pending.into(), ApprovalState::Approved.into()];
+                let open = ListApprovalsRequest { states, page_size: 500, ..Default::default() };
+                eventually(async || {
+                    let open = alice.list(open.clone()).await.expect("a list").approvals;
+                    (!open.iter().any(|one| one.on_behalf_of.contains(user))).then_some(())
+                })
+                .await;
+            }
+            Step::Resume => resume(alice, &self.stop.take()?).await.expect("resumed"),
+        }
+        None
+    }
+
+    async fn check(&mut self, request: CheckToolCallRequest) -> Answer {
+        let is_call = request.message.contains("tools/call");
+        let (outcome, id, text) = if self.is_typed {
+            let response = self.wrapper.tool_calls.check_tool_call(request).await;
+            let response = response.expect("a decision").into_inner();
+            (response.outcome(), response.approval_id, response.explanation)
+        } else {
+            let response = self.wrapper.authorization.check(as_envoy(request)).await;
+            read(response.expect("a decision").into_inner().http_response.expect("a decision"))
+        };
+        if !id.is_empty() && !self.approvals.contains(&id) {
+            self.approvals.push(id.clone());
+        }
+        // Other messages get no tool result.
+        let text = if is_call { text.replace(&id, "") } else { String::new() };
+        let text = text.replace(|c: char| c.is_ascii_digit(), "");
+        (outcome, self.approvals.iter().position(|known| *known == id), text)
+    }
+
+    async fn events(&self) -> Vec<String> {
+        let all = "SELECT type::text FROM approval_authority.events ORDER BY revision";
+        let rows = self.scene.database.connect().await.query(all, &[]).await.expect("events");
+        rows.iter().map(|row| row.get(0)).collect()
+    }
+}
+
+fn as_envoy(request: CheckToolCallRequest) -> CheckRequest {
+    let headers = [
+        ("content-type", "application/json".to_owned()),
+        ("content-length", request.message.len().to_string()),
+    ];
+    let http = envoy::HttpRequest {
+        method: "POST".to_owned(),
+        path: "/mcp".to_owned(),
+        headers: headers
+            .map(|(key, value)| envoy::Header { key: key.into(), value: value.into() })
+            .into(),
+        raw_body: request.message.into(),
+        ..Default::default()
+    };
+    let extensions = [
+        ("user", request.on_behalf_of),
+        ("consume", request.consume.to_string()),
+        ("approval_id", request.approval_id),
+        ("request_id", request.request_id),
+    ];
+    let extensions = extensions.into_iter().filter(|(_, value)| !value.is_empty());
+    let attributes = AttributeContext {
+        request: Some(envoy::Request { http: Some(http) }),
+        context_extensions: extensions.map(|(key, value)| (key.to_owned(), value)).collect(),
+        ..Default::default()
+    };
+    CheckRequest { attributes: Some(attributes) }
+}
+
+fn read(response: HttpResponse) -> (ToolCallOutcome, String, String) {
+    let header = |headers: &[HeaderValueOption], name: &str| {
+        let mut headers = headers.iter().filter_map(|option| option.header.clone());
+        headers.find(|header| header.key == name).map(|header| header.value).unwrap_or_default()
+    };
+    let denied = match response {
+        HttpResponse::OkResponse(ok) => {
+            return (ToolCallOutcome::Allowed, header(&ok.headers, "x-approval-id"), String::new());
+        }
+        HttpResponse::DeniedResponse(denied) => denied,
+    };
+    let outcome = match &*header(&denied.headers, "x-approval-status") {
+        "pending_approval" => ToolCallOutcome::Pending,
+        "ready" => ToolCallOutcome::Ready,
+        "denied" => ToolCallOutcome::Denied,
+        _ => ToolCallOutcome::Refused,
+    };
+    let body: Value = serde_json::from_str(&denied.body).expect("JSON");
+    let text = body["result"]["content"][0]["text"].as_str().unwrap_or_default();
+    (outcome, header(&denied.headers, "x-approval-id"), text.to_owned())
+}
+
+fn message(rng: &mut Rng) -> String {
+    let refund = |arguments| call(1, "refund", arguments).to_string();
+    match rng.within(0..16) {
+        0 => call(1, "read", json!({})).to_string(),
+        1 => call(1, "unlisted", json!({})).to_string(),
+        2 => json!({ "jsonrpc": "2.0", "id": 1, "result": { "action": "accept" } }).to_string(),
+        3 => "[]".to_owned(),
+        4 => refund(json!({ "amount": 1 })),
+        5 => refund(json!({ "amount": 5, "unnamed": true })),
+        6 => refund(json!({ "amount": "many" })),
+        7..10 => refund(json!({ "amount": rng.within(5..8) })),
+        _ => refund(json!({ "amount": rng.within(100..130) })),
+    }
+}
+
+/// `checks`: the earlier checks, each with the approval of its answer.
+fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> Step {
+    let recent = rng.pick(&checks[checks.len().saturating_sub(4)..]).cloned();
+    let (id, consume) = (checks.len(), !rng.one_in(4));
+    match (rng.within(0..30), recent) {
+        (0..8, _) if is_stopped => Step::Resume,
+        (0, _) => Step::Stop(if rng.one_in(2) { "sam" } else { "" }),
+        (1..8, Some((_, Some(at)))) => Step::Decide(at, Decision::Approve),
+        (8, Some((_, Some(at)))) => Step::Decide(at, Decision::Deny),
+        (9..11, Some((_, Some(at)))) => Step::Report(at),
+        // Its response was lost, so it has the same request id.
+        (11..17, Some((check, _))) => check,
+        (17..26, Some((Step::Check { message, user, .. }, approval))) => {
+            Step::Check { message, user, consume, named: approval.filter(|_| rng.one_in(2)), id }
+        }
+        _ => {
+            let user = if rng.one_in(3) { "kim" } else { "sam" };
+            Step::Check { message: message(rng), user, consume, named: None, id }
+        }
+    }
+}
+
+#[tokio::test]
+async fn typed_call_and_envoy_check_agree_on_random_steps() {
+    let (mut outcomes, mut events) = (BTreeSet::new(), BTreeSet::<String>::new());
+    for seed in 1..=2 {
+        let (mut typed, mut envoy) = tokio::join!(Side::new(true), Side::new(false));
+        let (mut rng, mut checks) = (Rng::new(seed), Vec::new());
+        for number in 0..STEPS {
+            let step = step(&mut rng, &checks, typed.stop.is_some());
+            let (one, other) = tokio::join!(typed.apply(step.clone()), envoy.apply(step.clone()));
+            assert_eq!(one, other, "seed {seed}, step {number}: {step:?}");
+            if let Some((outcome, approval, _)) = one {
+                outcomes.insert(outcome);
+                checks.push((step, approval));
+            }
+        }
+        assert_eq!(typed.events().await, envoy.events().await, "seed {seed}");
+        events.extend(typed.events().await);
+    }
+    assert_eq!(outcomes.len(), 5, "{outcomes:?}");
+    for event in ["CONSUMED", "ALLOWED", "DENIED", "STOPPED", "RESULT_REPORTED"] {
+        assert!(events.contains(event), "{event}: {events:?}");
+    }
+}
