@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::page_token::PageTokens;
 
 /// The longest wait for a decision.
-pub(crate) const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
+const MAX_WAIT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The maximum number of violations that an error names in one list. The error must fit into HTTP
 /// headers and leave room for violations in other fields.
