@@ -203,13 +203,11 @@ impl AccessFiles {
             self.issuers.iter().filter_map(|one| collect_errors(one.read(), &mut errors)).collect();
         match (policy, tokens) {
             (Some(policy), Some(tokens)) if errors.is_empty() => {
-                let forgotten = file::unlisted_built_ins(&policy);
+                let forgotten = policy.unlisted_built_ins();
                 if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
-                    let unlisted = policy.unlisted_actions().as_str();
                     tracing::warn!(
                         ?forgotten,
-                        unlisted,
-                        "the policy does not list some built-in actions"
+                        "the policy does not list some built-in actions, so it refuses them"
                     );
                 }
                 announce_observed(&policy);

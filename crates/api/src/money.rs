@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use serde_json::Value;
 
 /// Maximum decimal places of a currency. Budgets sum amounts with the same precision.
@@ -15,7 +14,7 @@ pub const MAX_DECIMALS: u32 = 18;
 const MAX_PLAIN_CHARS: usize = 24;
 
 /// The declaration of a context field that holds an amount of money.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Money {
     /// The context field that holds the currency code.
     pub currency: String,

@@ -1,7 +1,6 @@
 //! Cases in which an action has less strict terms.
 
 use approval_api::names::{Principal, WorkspaceId};
-use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{
@@ -16,22 +15,19 @@ use crate::approval::{
 };
 
 /// A case in which an action has less strict terms.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
     pub when: Condition,
     /// For [`CaseTerms::Allow`]: the context fields that the condition need not read.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<String>,
     pub terms: CaseTerms,
     /// For [`CaseTerms::Allow`]: the total up to which operations are allowed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub budget: Option<CaseBudget>,
     /// No higher than the action's severity.
-    #[serde(skip_serializing_if = "Severity::is_normal")]
     pub severity: Severity,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaseBudget {
     pub budget: Budget,
     /// The context field that is summed. `None`: only calls are counted.
@@ -60,7 +56,7 @@ impl std::fmt::Display for CaseBudget {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CaseTerms {
     /// The operation needs no approval.
     Allow,

@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{
-    digest::{canonical, sha256_hex},
     money::Money,
     names::{Action, Namespace, Principal, Text, WorkspaceId},
 };
 use jiff::SignedDuration;
-use serde::Serialize;
 
 use crate::{
     approval::{Operation, Terms, people::People, series::Membership},
@@ -36,14 +34,13 @@ use self::{
     severity::Severity, title::Title,
 };
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// What the action does, in a few words. `None`: derived from the action's name.
     pub title: Option<Title>,
     /// The action's effect, for people to read.
     pub description: String,
     /// How much harm a wrong approval would do.
-    #[serde(skip_serializing_if = "Severity::is_normal")]
     pub severity: Severity,
     /// The quorum; at least 1.
     pub approvals_required: u32,
@@ -68,10 +65,8 @@ pub struct Rule {
     pub required_context: Vec<String>,
     /// Operations with the same workspace and the same values here form a series. All these fields
     /// are in `required_context`, too.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Vec<String>>,
     /// The name under which several actions share their series. `None`: the action's own name.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub series: Option<Action>,
     /// Whether the requester must give a reason.
     pub require_reason: bool,
@@ -82,18 +77,15 @@ pub struct Rule {
     /// An extra step that approvers take for each decision.
     pub confirm: Option<Confirmation>,
     /// The paths of two context fields that approvers see as one diff: the old and the new value.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub diff: Option<[String; 2]>,
     /// Lines of the context that contain one of these strings are marked, and never folded.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub highlight: Vec<String>,
     /// The fields that hold amounts of money.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub money: BTreeMap<String, Money>,
 }
 
 /// An extra step that approvers take for each decision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Confirmation {
     /// A recent login.
@@ -131,10 +123,10 @@ impl Default for Rule {
 }
 
 /// The rule for actions that the policy does not list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnlistedActions {
-    /// It is not gated.
+    /// It is not gated. A built-in action is refused instead.
     Allow,
     /// It is gated under the defaults.
     Gate,
@@ -154,7 +146,7 @@ impl UnlistedActions {
 }
 
 /// A role. `auth::permissions` says which calls each role allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Requests approvals, withdraws requests and reports results.
@@ -180,12 +172,8 @@ impl Role {
 }
 
 /// Some names, or all of them.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, serde::Deserialize)]
-#[serde(
-    untagged,
-    try_from = "Vec<String>",
-    bound(deserialize = "T: TryFrom<String, Error = String>")
-)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Deserialize)]
+#[serde(try_from = "Vec<String>", bound(deserialize = "T: TryFrom<String, Error = String>"))]
 pub enum Selector<T> {
     /// `*`
     All(Star),
@@ -193,9 +181,8 @@ pub enum Selector<T> {
 }
 
 /// The literal `*`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Star {
-    #[serde(rename = "*")]
     Star,
 }
 
@@ -236,7 +223,7 @@ impl<T: TryFrom<String, Error = String>> TryFrom<Vec<String>> for Selector<T> {
 }
 
 /// Gives a role to principals and groups.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binding {
     pub role: Role,
     pub principals: Vec<Principal>,
@@ -270,12 +257,13 @@ pub enum Requirement {
     Exempt,
 }
 
-/// A validated policy.
+/// A validated policy. [`file::parse`] reads one from a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     actions: BTreeMap<Action, Rule>,
     defaults: Rule,
     unlisted_actions: UnlistedActions,
+    unlisted_built_ins: Vec<Action>,
     bindings: Vec<Binding>,
     binding_index: BindingIndex,
     people: Arc<People>,
@@ -287,7 +275,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Builds a policy from validated parts. [`file::parse`] reads one from a file.
+    /// Builds a policy from validated parts. [`file::parse`] adds what only the file can tell.
     fn new(
         actions: BTreeMap<Action, Rule>,
         defaults: Rule,
@@ -296,38 +284,24 @@ impl Policy {
         people: People,
         backends: Backends,
         link_hosts: Vec<String>,
-    ) -> Result<Self, String> {
-        let mut everything = serde_json::json!({
-            "actions": &actions,
-            "bindings": &bindings,
-            "defaults": &defaults,
-            "people": &people,
-            "unlisted_actions": unlisted_actions,
-        });
-        if !backends.is_empty() {
-            everything["backends"] = serde_json::json!(&backends);
-        }
-        if !link_hosts.is_empty() {
-            everything["link_hosts"] = serde_json::json!(&link_hosts);
-        }
-        let digest = sha256_hex(canonical(&everything)?).into();
-        let people = Arc::new(people);
-        Ok(Self {
+    ) -> Self {
+        Self {
             actions,
             defaults,
             unlisted_actions,
+            unlisted_built_ins: Vec::new(),
             binding_index: BindingIndex::new(&bindings, &people),
             bindings,
-            people,
+            people: Arc::new(people),
             backends,
             link_hosts,
             lists_actions: true,
-            digest,
-        })
+            digest: Arc::default(),
+        }
     }
 
-    /// SHA-256 (hex) of the policy in canonical form. Servers with the same policy have the same
-    /// digest.
+    /// SHA-256 (hex) of the parsed file as canonical JSON (RFC 8785). Every key and value counts,
+    /// but comments, layout and the order of keys don't.
     pub fn digest(&self) -> &str {
         &self.digest
     }
@@ -351,6 +325,12 @@ impl Policy {
     /// The rule for actions that are not listed.
     pub fn unlisted_actions(&self) -> UnlistedActions {
         self.unlisted_actions
+    }
+
+    /// The built-in actions that the file omits. They never run without an approval: they are
+    /// refused, unless unlisted actions are gated.
+    pub fn unlisted_built_ins(&self) -> &[Action] {
+        &self.unlisted_built_ins
     }
 
     pub fn bindings(&self) -> &[Binding] {
@@ -390,9 +370,9 @@ impl Policy {
 
     /// Whether and how an operation is gated.
     ///
-    /// [`Error::ActionUnknown`] if the policy refuses actions it does not list. [`Error::Invalid`]
-    /// if the request lacks a context field, a reason, or a person in `on_behalf_of`, that
-    /// the rule requires.
+    /// [`Error::ActionUnknown`] if the action is not listed and the policy refuses it.
+    /// [`Error::Invalid`] if the request lacks a context field, a reason, or a person in
+    /// `on_behalf_of`, that the rule requires.
     ///
     /// `path` is the workspace and its ancestors, if it is in the tree. Only some actions need it:
     /// see [`Policy::reads_path`].
@@ -405,6 +385,11 @@ impl Policy {
         let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
             (Some(rule), _) => rule,
             (None, UnlistedActions::Gate) => &self.defaults,
+            (None, UnlistedActions::Allow)
+                if self.unlisted_built_ins.contains(&operation.action) =>
+            {
+                return Err(Error::ActionUnknown);
+            }
             (None, UnlistedActions::Allow) => return Ok(Requirement::Nothing),
             (None, UnlistedActions::Refuse) => return Err(Error::ActionUnknown),
         };

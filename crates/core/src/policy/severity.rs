@@ -1,11 +1,11 @@
 //! How much harm a wrong approval would do.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::Policy;
 use crate::approval::Request;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// The severity of most actions.
@@ -13,13 +13,6 @@ pub enum Severity {
     Normal,
     /// Its requests are listed first, and their notifications have the highest priority.
     High,
-}
-
-impl Severity {
-    /// Keeps the digest of a policy without severities the same as on older servers.
-    pub(super) fn is_normal(&self) -> bool {
-        *self == Self::Normal
-    }
 }
 
 impl Policy {

@@ -7,7 +7,7 @@ use approval_api::{
     money::Money,
     names::Action,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Policy, context_fields};
@@ -27,7 +27,7 @@ const MAX_VALUE_CHARS: usize = 60;
 const VALUE_START_CHARS: usize = 20;
 
 /// What an action does, such as `Delete workspace {workspace}`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Title(String);
 

@@ -17,7 +17,7 @@ mod amount;
 const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
 
 /// The limits of one principal, over all workspaces of a namespace.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Budget {
     /// Cases with the same name share a total.
     pub name: String,

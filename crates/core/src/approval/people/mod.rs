@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use approval_api::names::{Alias, OnBehalfOf, Principal};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use self::{disjoint_sets::DisjointSets, index::PeopleIndex};
 use super::case_fold::{Words, fold, personal_part, without_mail_domains};
@@ -19,18 +19,17 @@ mod index;
 const ALIAS_SEPARATOR: &str = "; ";
 
 /// The people that the policy lists, and the principals it distrusts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct People {
     /// Each principal and alias appears in at most one entry.
     pub listed: Vec<Person>,
     /// Principals whose approvals do not count, for example because their credential was stolen.
     pub distrusted: Vec<Principal>,
-    #[serde(skip)]
     index: PeopleIndex,
 }
 
 /// A person listed in the policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Person {
     /// The name in the policy.

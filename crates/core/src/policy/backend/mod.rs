@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::{BackendName, Namespace, Principal};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
     Selector,
@@ -11,7 +11,7 @@ use super::{
 };
 
 /// Whether a backend's decisions take effect.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Mode {
     #[default]
@@ -20,18 +20,11 @@ pub enum Mode {
     Observe,
 }
 
-impl Mode {
-    fn is_enforce(&self) -> bool {
-        *self == Self::Enforce
-    }
-}
-
 /// A system behind a proxy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backend {
     /// `None`: the default backend, which has the top-level routes and tools.
     pub name: Option<BackendName>,
-    #[serde(skip_serializing_if = "Mode::is_enforce")]
     pub mode: Mode,
     /// The namespace of the routes and tools that don't set their own.
     pub namespace: Namespace,
@@ -39,11 +32,9 @@ pub struct Backend {
     pub principals: Selector<Principal>,
     pub routes: Routes,
     /// The `wait` of the routes that don't set their own.
-    #[serde(skip)]
     pub(super) wait: Wait,
     /// In observe mode, if anything is enforced: a copy of the routes and tools in which only the
     /// enforced ones are gated.
-    #[serde(skip)]
     pub(super) enforced: Option<Routes>,
 }
 
@@ -66,7 +57,7 @@ impl Backend {
 }
 
 /// The backends of a policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backends {
     pub(super) default: Backend,
     pub(super) named: BTreeMap<BackendName, Backend>,

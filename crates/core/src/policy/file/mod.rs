@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use approval_api::names::{Action, BackendName, Namespace, Principal, WorkspaceId};
+use approval_api::{
+    digest::{canonical, sha256_hex},
+    names::{Action, BackendName, Namespace, Principal, WorkspaceId},
+};
 use jiff::SignedDuration;
 use serde::Deserialize;
 use toml::Spanned;
@@ -35,6 +38,9 @@ pub use self::warnings::warnings;
 /// The policy of a deployment without a policy file. It gives nobody a role.
 pub const BUILT_IN: &str = include_str!("built_in.toml");
 
+/// The only version of the file format.
+const VERSION: i64 = 1;
+
 /// Longest duration in a rule.
 const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 366);
 
@@ -49,6 +55,9 @@ type ActionTables = BTreeMap<Spanned<Action>, RuleTable>;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PolicyFile {
+    /// Read by [`check_version`].
+    #[serde(rename = "version")]
+    _version: Option<i64>,
     unlisted_actions: Option<UnlistedActions>,
     #[serde(default)]
     defaults: RuleTable,
@@ -114,6 +123,7 @@ struct BindingTable {
 
 /// Parses a policy. Fails with the first syntax error, or with all semantic errors.
 pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
+    check_version(text)?;
     let file: PolicyFile = document::read(text)?;
     let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
     let mut errors = FileErrors::of(text);
@@ -144,15 +154,6 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     {
         errors.add(&WHOLE_FILE, "require_known_person is set, but there are no [[people]]");
     }
-    let omitted = built_in.keys().filter(|name| !actions.contains_key(name));
-    for name in omitted.filter(|_| unlisted == UnlistedActions::Allow) {
-        let message = format!(
-            "{} is built in and would not be gated: list it, or set unlisted_actions to \"gate\" \
-             or \"refuse\"",
-            name.get_ref()
-        );
-        errors.add(&WHOLE_FILE, message);
-    }
     let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
     let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
     // A policy without approvers may be unfinished.
@@ -182,18 +183,37 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     let backends = backends::backends(default, file.backends, &file.ignore, &known, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;
+    let omitted = built_in.into_keys().filter(|name| !actions.contains_key(name));
+    let unlisted_built_ins = omitted.map(Spanned::into_inner).collect();
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
-    Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts)
-        .map(|policy| Policy { lists_actions, ..policy })
-        .map_err(|message| vec![FileError { line: 1, message }])
+    let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
+    Ok(Policy { unlisted_built_ins, lists_actions, digest: digest(text)?.into(), ..policy })
 }
 
-/// The built-in actions that a policy does not list. It refuses them, or gates them like any other
-/// unlisted action.
-pub fn unlisted_built_ins(policy: &Policy) -> Vec<Action> {
-    let built_in = document::read::<PolicyFile>(BUILT_IN).ok().and_then(|file| file.actions);
-    let names = built_in.into_iter().flatten().map(|(name, _)| name.into_inner());
-    names.filter(|name| !policy.actions().contains_key(name)).collect()
+/// Runs first, because the keys of another version would be reported as typos.
+fn check_version(text: &str) -> Result<(), Vec<FileError>> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: Spanned<i64>,
+    }
+
+    let mut errors = FileErrors::of(text);
+    if let Ok(Versioned { version }) = document::parse::<Versioned>(text)
+        && *version.get_ref() != VERSION
+    {
+        let message = format!("version must be {VERSION}: this release supports no other");
+        errors.add(&version.span(), message);
+    }
+    errors.finish()
+}
+
+/// See [`Policy::digest`].
+fn digest(text: &str) -> Result<String, Vec<FileError>> {
+    let table: toml::Table = document::read(text)?;
+    let json = serde_json::to_value(table).map_err(|error| error.to_string());
+    json.and_then(|json| canonical(&json))
+        .map(sha256_hex)
+        .map_err(|message| vec![FileError { line: 1, message }])
 }
 
 /// The listed people. Two of them must not share a principal or a name.

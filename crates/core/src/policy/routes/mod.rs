@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Action, BackendName, Namespace};
 use aws_lc_rs::hmac;
-use serde::Serialize;
 
 pub use self::covered::without_hidden_values;
 pub(super) use self::path::glob_matches;
@@ -83,31 +82,28 @@ pub struct Settings {
     pub user_header: Option<String>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routes {
     /// In file order. The first match wins.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
     /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mcp_paths: Vec<Template>,
-    #[serde(skip)]
     index: RouteIndex,
 }
 
 /// A kind of request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub request: Template,
     /// `None`: its requests are allowed without approval.
     pub gate: Option<GateRule>,
     /// Whether its requests may open a WebSocket. Never set together with `gate`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub websocket: bool,
 }
 
 /// A tool of an MCP server.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tool {
     /// Its name, in which `*` matches any string.
     pub tool: String,
@@ -116,38 +112,32 @@ pub struct Tool {
 }
 
 /// How a request becomes an operation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GateRule {
     pub action: Action,
     /// `None` in the default backend. An approval covers the name, but denials and budgets don't.
-    #[serde(skip)]
     pub backend: Option<BackendName>,
     pub namespace: Namespace,
     pub workspace_id: Source,
     /// Fields for approvers to read.
     pub context: BTreeMap<String, Source>,
     /// The fields of `context` that the action declares as numbers.
-    #[serde(skip)]
     pub numbers: BTreeSet<String>,
     /// The fields that identify the action's series.
-    #[serde(skip)]
     pub series_fields: Vec<String>,
     /// The requester's reason. An approval does not cover it.
     pub reason: Option<Source>,
     /// Whether the action requires one.
-    #[serde(skip)]
     pub require_reason: bool,
     /// The values that an approval does not cover.
     pub ignore: Vec<Source>,
     /// The values that an approval covers but that are never shown.
     pub hide: Vec<Source>,
     /// Zero for a tool. It does not affect an approval's terms.
-    #[serde(skip)]
     pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
     pub idempotent: bool,
     /// Whether it is gated even if its backend is only observed.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub enforce: bool,
 }
 

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use approval_api::{digest::LARGEST_INTEGER, json};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Number, Value, value::RawValue};
 
 use super::{
@@ -35,8 +35,8 @@ const STANDARD_HEADERS: [&str; 12] = [
 /// The number of decimal digits that a double always preserves (`f64::DIGITS`).
 const EXACT_DIGITS: usize = f64::DIGITS as usize;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Source {
     text: String,
     kind: SourceKind,
@@ -420,12 +420,6 @@ fn pieces(text: &str) -> Result<Vec<Piece>, String> {
     }
     pieces.push(Piece::Plain(rest.to_owned()));
     Ok(pieces)
-}
-
-impl From<Source> for String {
-    fn from(source: Source) -> Self {
-        source.text
-    }
 }
 
 impl fmt::Display for Source {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, fmt};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{
     form_fields::Field,
@@ -10,8 +10,8 @@ use super::{
 };
 
 /// A method and a path with fields.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Template {
     text: String,
     pub(super) method: String,
@@ -322,12 +322,6 @@ fn part(segment: &str) -> Result<Segment, &'static str> {
         return Err("must name each field with letters, digits, _ and -");
     }
     Ok(Segment { kind, name: name.to_owned(), suffix: suffix.to_owned() })
-}
-
-impl From<Template> for String {
-    fn from(template: Template) -> Self {
-        template.text
-    }
 }
 
 impl fmt::Display for Template {

@@ -291,10 +291,11 @@ fn error_message_includes_the_line() {
 }
 
 #[test]
-fn built_in_actions_must_be_listed_if_unlisted_actions_are_allowed() {
-    let text = "unlisted_actions = \"allow\"\n[actions.secret_write]\n[actions.org_token_mint]\n\
-        [actions.delete_workspace]\n";
-    assert_error(text, 1, "deprovision_workspace is built in and would not be gated");
+fn only_version_1_is_supported() {
+    assert!(parse("version = 1\n").is_ok());
+    assert_error("\nversion = 0\n", 2, "version must be 1");
+    assert_error("newer_key = true\nversion = 2\n", 2, "version must be 1");
+    assert_error("version = \"1\"\n", 1, "version: expected");
 }
 
 #[test]

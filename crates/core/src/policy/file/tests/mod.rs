@@ -247,6 +247,17 @@ fn an_unlisted_action_is_treated_as_the_file_says() {
 }
 
 #[test]
+fn omitted_built_in_actions_are_refused_although_unlisted_ones_are_allowed() {
+    let own = policy("unlisted_actions = \"allow\"\n[actions.deploy]\n");
+    let gating = |name: &str| own.gating(&of(name), &Text::empty(), None);
+    assert!(matches!(gating("deploy"), Ok(Requirement::Approval(_))));
+    assert_eq!(gating("unheard_of"), Ok(Requirement::Nothing));
+    for name in policy(BUILT_IN).actions().keys() {
+        assert_eq!(gating(name.as_str()), Err(Error::ActionUnknown), "{name}");
+    }
+}
+
+#[test]
 fn listed_action_is_gated_regardless_of_unlisted_actions() {
     for word in ["allow", "gate", "refuse"] {
         let policy = policy(&format!("unlisted_actions = {word:?}\n"));
@@ -256,10 +267,11 @@ fn listed_action_is_gated_regardless_of_unlisted_actions() {
 }
 
 #[test]
-fn equivalent_files_have_the_same_digest() {
+fn comments_and_layout_do_not_change_the_digest() {
     let other_words = FULL_POLICY
-        .replace("\"24h\"", "\"1d\"")
-        .replace("[\"1h\", \"4h\"]", "[ \"PT1H\", # first\n  \"240m\" ]")
+        .replace("max_pending = 100\n", "")
+        .replace("[defaults]\n", "[defaults]\nmax_pending = 100\n")
+        .replace("[\"1h\", \"4h\"]", "[ '1h', # first\n  '4h' ]")
         .replace("[actions.deploy]", "# Reviewed in May.\n[actions . 'deploy']\n");
     assert_ne!(other_words, FULL_POLICY);
     assert_eq!(policy(&other_words).digest(), policy(FULL_POLICY).digest());
@@ -308,10 +320,17 @@ fn changing_a_setting_changes_the_digest() {
 }
 
 #[test]
-fn a_digest_is_64_hexadecimal_digits() {
-    let policy = policy(FULL_POLICY);
-    assert_eq!(policy.digest().len(), 64);
-    assert!(policy.digest().bytes().all(|b| b.is_ascii_hexdigit()));
+fn digest_is_the_hash_of_the_file_as_canonical_json() {
+    let text = "version = 1\n[actions.deploy]\nmax_pending = 5\n";
+    let json = r#"{"actions":{"deploy":{"max_pending":5}},"version":1}"#;
+    assert_eq!(policy(text).digest(), sha256_hex(json));
+}
+
+#[test]
+fn wait_of_a_route_is_part_of_the_digest() {
+    let route = "[[routes]]\nrequest = 'DELETE /w/{workspace_id}'\naction = 'delete_workspace'\n";
+    let waiting = |wait: &str| policy(&format!("{route}wait = '{wait}'\n"));
+    assert_ne!(waiting("5s").digest(), waiting("6s").digest());
 }
 
 #[test]
