@@ -134,6 +134,7 @@ def check(receipt, keys):
         proven = 0 <= index < size and root_by(leaf, index, size, [base64(line) for line in path]) == root
         must(proven, f"the event is not the one at revision {index + 1} of {origin}")
         event, private = json.loads(entry["leaf"]), entry.get("private")
+        must(event["format"] == 1, "an event has a newer format", 2)
         must(private is None or sha256(private.encode()).hexdigest() == event["private"], "a private part was changed")
         # The use of a budget has one event.
         place = (event["id"], 1, index) if event["type"] == "ALLOWED" else (event["approval_id"], event["version"], index)

@@ -6,7 +6,9 @@ use approval_core::{
     approval::{Approval, Decision, EventKind, OperationResult, State},
     evidence::{
         audit::{StoredEvent, StoredPlainEvent},
-        leaf::{Hex, Leaf, LeafTerms, PlainLeaf, Private, PrivateRequest, StoredVerdict},
+        leaf::{
+            Hex, Leaf, LeafFormat, LeafTerms, PlainLeaf, Private, PrivateRequest, StoredVerdict,
+        },
         tree::Hash,
     },
 };
@@ -168,6 +170,7 @@ pub(in crate::store) fn event<'a>(
     let event_time = time(columns)?;
     let first = approval.filter(|_| r#type == EventKind::Requested);
     let leaf = Leaf {
+        format: LeafFormat,
         r#type,
         approval_id,
         version,
@@ -205,6 +208,7 @@ pub(in crate::store) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, S
     let columns = &mut Columns::of(row);
     let revision = columns.next::<i64>()?.cast_unsigned();
     let leaf = PlainLeaf {
+        format: LeafFormat,
         r#type: columns.next()?,
         workspace_id: columns.next()?,
         parent_id: columns.next()?,

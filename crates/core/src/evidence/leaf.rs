@@ -26,10 +26,31 @@ pub const ERASED: &str = "erased:";
 /// The random salt of a private part.
 pub type Salt = [u8; 32];
 
+/// The first field of every leaf: `"format":1`. It also covers the private part. Leaves are signed,
+/// so a field that is renamed or changes its meaning needs a new number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+pub struct LeafFormat;
+
+impl From<LeafFormat> for u32 {
+    fn from(_: LeafFormat) -> Self {
+        1
+    }
+}
+
+impl TryFrom<u32> for LeafFormat {
+    type Error = String;
+
+    fn try_from(number: u32) -> Result<Self, String> {
+        if number == u32::from(Self) { Ok(Self) } else { Err(format!("unknown format {number}")) }
+    }
+}
+
 /// An event without its names, reasons and context.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Leaf<'a> {
+    pub format: LeafFormat,
     pub r#type: EventKind,
     pub approval_id: Uuid,
     /// The number of this event among those of its approval.
@@ -208,6 +229,7 @@ pub struct PrivateRequest<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[allow(missing_docs)] // As the columns of `events`.
 pub struct PlainLeaf<'a> {
+    pub format: LeafFormat,
     pub r#type: &'a str,
     pub workspace_id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -310,6 +332,7 @@ impl Texts {
 fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
     let status = &event.approval.status;
     Leaf {
+        format: LeafFormat,
         r#type: event.kind,
         approval_id: event.approval.id(),
         version: status.version,

@@ -127,6 +127,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         result: _,
         stop_id: _,
         // These only tie the event to the log.
+        format: _,
         batch_id: _,
         private: _,
     } = leaf;
@@ -278,8 +279,8 @@ mod tests {
     /// The text of an event with these fields, in the first hour of 1970.
     fn printed(fields: &Value, private: Value) -> String {
         let id = uuid::Uuid::from_u128(7);
-        let mut leaf = json!({"approval_id": id, "version": 1, "state": "PENDING", "workspace_id": "w1",
-            "event_time": 0, "expire_time": HOUR, "batch_id": id, "private": "00".repeat(32)});
+        let mut leaf = json!({"format": 1, "approval_id": id, "version": 1, "state": "PENDING",
+            "workspace_id": "w1", "event_time": 0, "expire_time": HOUR, "batch_id": id, "private": "00".repeat(32)});
         leaf.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         let leaf: Leaf<'_> = serde_json::from_value(leaf).unwrap();
         let private: Option<Private<'_>> = serde_json::from_value(private).unwrap();

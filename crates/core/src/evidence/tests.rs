@@ -121,8 +121,14 @@ struct TestLog {
 }
 
 fn log() -> TestLog {
+    log_in_format(1)
+}
+
+fn log_in_format(format: u32) -> TestLog {
     let texts = events().into_iter().zip(1..).map(|(event, n)| {
-        Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts")
+        let texts = Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts");
+        let leaf = texts.leaf.replacen("\"format\":1", &format!("\"format\":{format}"), 1);
+        Texts { leaf, ..texts }
     });
     let texts: Vec<Texts> = texts.collect();
     let mut leaves: Vec<Hash> = (0_u64..700).map(|n| leaf_hash(&n.to_be_bytes())).collect();
@@ -202,6 +208,11 @@ fn vectors() -> Value {
             "of another format",
             2,
             with(&|receipt| receipt["format"] = "approval-authority-receipt/2".into()),
+        ),
+        (
+            "leaves of another format",
+            2,
+            serde_json::to_value(log_in_format(2).receipt()).expect("JSON"),
         ),
     ];
     let cases =

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::{
-    leaf::{Hex, PlainLeaf, Salt, Texts},
+    leaf::{Hex, LeafFormat, PlainLeaf, Salt, Texts},
     tree::Hash,
 };
 use crate::approval::budget::{AllowedEvent, Amount};
@@ -20,6 +20,7 @@ use crate::approval::budget::{AllowedEvent, Amount};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UseLeaf<'a> {
+    pub format: LeafFormat,
     /// Always [`AllowedEvent::TYPE_NAME`].
     pub r#type: Cow<'a, str>,
     pub id: Uuid,
@@ -77,6 +78,7 @@ pub fn texts(
     erased_hash: Option<Hash>,
 ) -> Option<Texts> {
     let PlainLeaf {
+        format,
         r#type: AllowedEvent::TYPE_NAME,
         workspace_id,
         parent_id: None,
@@ -109,6 +111,7 @@ pub fn texts(
         }
     };
     let leaf = UseLeaf {
+        format: *format,
         r#type: AllowedEvent::TYPE_NAME.into(),
         id: used.id,
         workspace_id: Cow::Borrowed(workspace_id),
