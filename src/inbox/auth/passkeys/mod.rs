@@ -239,3 +239,6 @@ async fn credential_ids(store: &Store, person: &Principal) -> Result<Vec<Vec<u8>
     let registered = keys.filter(|key| key.state == PasskeyState::Registered);
     Ok(registered.filter_map(|key| key.credential_id).collect())
 }
+
+#[cfg(test)]
+mod tests;

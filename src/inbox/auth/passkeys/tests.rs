@@ -1,0 +1,35 @@
+//! Pins the form of `passkeys.credential`, which `webauthn-rs` defines.
+//!
+//! If an upgrade of the library fails here, it would lock out everybody who has a passkey. Migrate
+//! the stored credentials, instead of only changing the test credential.
+
+use super::*;
+
+/// A stored ES256 passkey for `approvals.example.com`, and its response to a challenge.
+fn fixture(part: &str) -> Value {
+    let mut all: Value = serde_json::from_str(include_str!("test_credential.json")).unwrap();
+    all[part].take()
+}
+
+fn stored_passkey() -> Passkey {
+    serde_json::from_value(fixture("stored")).expect("the stored form is readable")
+}
+
+#[test]
+fn stored_passkey_verifies_its_signature() {
+    let url = PublicUrl::try_from("https://approvals.example.com".to_owned()).unwrap();
+    let Passkeys(webauthn) = Passkeys::new(&url).unwrap();
+    let (_, state) = webauthn.start_discoverable_authentication().unwrap();
+    let mut state = serde_json::to_value(state).unwrap();
+    state["ast"]["challenge"] = fixture("challenge");
+    let state: DiscoverableAuthentication = serde_json::from_value(state).unwrap();
+    let response: PublicKeyCredential = serde_json::from_value(fixture("response")).unwrap();
+    let key = stored_passkey();
+    webauthn.finish_discoverable_authentication_v2(&response, state, key).expect("it signs in");
+}
+
+/// During an upgrade, older servers read what newer ones write.
+#[test]
+fn passkey_is_written_in_the_stored_form() {
+    assert_eq!(serde_json::to_value(stored_passkey()).unwrap(), fixture("stored"));
+}
