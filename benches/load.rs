@@ -41,8 +41,8 @@ const ROUNDS: usize = 5;
 
 const BUDGET: &str = r#"
 [actions.refund]
-members = { n = "number" }
-cases = [{ when = "true", allow = true, budget = { name = "refunds", calls = 10000, within = "24h" } }]
+fields = { n = "number" }
+cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls = 10000, window = "24h" } }]
 "#;
 
 #[tokio::main]

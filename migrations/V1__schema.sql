@@ -182,7 +182,7 @@ COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
 COMMENT ON COLUMN approval_authority.approvals.condition IS
     'The condition of the policy that set the terms; null: they are those of the action';
 COMMENT ON COLUMN approval_authority.approvals.series_hash IS
-    'Identifies its series; null: its action has no `replaces`';
+    'Identifies its series; null: its action has no `series_key`';
 COMMENT ON COLUMN approval_authority.approvals.first_request_time IS
     'When its operation was first requested, if it continues an earlier request of its series';
 COMMENT ON COLUMN approval_authority.approvals.budget_excess IS 'Why no budget has allowed it; null: it has none';

@@ -148,8 +148,8 @@ fn tools(count: usize) -> String {
 /// Each round has a budget of its own, so that all begin with the same number of uses.
 fn budget(round: usize) -> String {
     format!(
-        "[actions.refund-{round}]\nmembers = {{ n = \"number\" }}\n\
+        "[actions.refund-{round}]\nfields = {{ n = \"number\" }}\n\
          [[actions.refund-{round}.cases]]\nwhen = \"context.n >= 0\"\nallow = true\n\
-         budget = {{ name = \"refund-{round}\", sum = \"n\", up_to = 1000000000, within = \"24h\" }}\n"
+         budget = {{ name = \"refund-{round}\", sum = \"n\", max_sum = 1000000000, window = \"24h\" }}\n"
     )
 }

@@ -59,8 +59,8 @@ pub struct Signer {
 
 impl Signer {
     /// A signer for all logs. The file holds the last checkpoints.
-    pub fn new(store: &Store, key: PrivateKey, heads_file: &Path) -> Result<Self, String> {
-        let seen = CheckpointFile::open(heads_file)?;
+    pub fn new(store: &Store, key: PrivateKey, checkpoint_file: &Path) -> Result<Self, String> {
+        let seen = CheckpointFile::open(checkpoint_file)?;
         let changed = store.announcer().changed_logs();
         Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
     }
@@ -134,7 +134,7 @@ impl Signer {
         if (self.remember(&trees) || is_new)
             && let Err(why) = self.seen.save()
         {
-            tracing::error!(%why, "cannot write evidence.heads_file");
+            tracing::error!(%why, "cannot write evidence.checkpoint_file");
         }
         if let Some(failure) = failure {
             return Err(failure.into());

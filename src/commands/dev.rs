@@ -25,8 +25,8 @@ use super::{
         STARTER_FILTER,
         names::{Approver, passkey_url, quoted},
         templates::{
-            self, CONFIG_FILE, DATA_DIR, HEADS_FILE, NTFY_FILE, NewFile, POLICY_FILE, Settings,
-            TOKENS_FILE,
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE,
+            Settings, TOKENS_FILE,
         },
     },
     open_store::OwnerStore,
@@ -130,9 +130,9 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         println!("The schema has changed, so dev is deleting its database and creating a new one.");
         database.recreate().await?;
     }
-    if database.is_new && dir.join(HEADS_FILE).exists() {
+    if database.is_new && dir.join(CHECKPOINT_FILE).exists() {
         // With the checkpoints of an earlier database, the server would refuse this one.
-        fs::remove_file(dir.join(HEADS_FILE))?;
+        fs::remove_file(dir.join(CHECKPOINT_FILE))?;
     }
 
     let (inbox, link) = match &arguments.public_url {

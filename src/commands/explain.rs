@@ -107,9 +107,9 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         }
     })?;
     // Only the server can read the key, and each hidden value looks the same without it.
-    let hiding_key = config.proxy.hiding_key_file.as_ref();
-    let hiding_key = hiding_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
-    let settings = config.proxy.settings_with_key(hiding_key);
+    let redaction_key = config.proxy.redaction_key_file.as_ref();
+    let redaction_key = redaction_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
+    let settings = config.proxy.settings_with_key(redaction_key);
     let decision = backend.decide(&request, &settings);
     if decision.is_waived {
         print_line!("pass: the backend is only observed. If it were enforced:");

@@ -76,18 +76,18 @@ impl Budgets {
 }
 
 fn describe_remaining(
-    Budget { name, up_to, calls, within }: &Budget,
+    Budget { name, max_sum, max_calls, window }: &Budget,
     usage: &Usage,
     unit: Option<&Unit>,
 ) -> String {
-    let sum = up_to.as_ref().map(|up_to| {
-        let (left, up_to) = (up_to.saturating_sub(&usage.sum).to_string(), up_to.to_string());
-        let (up_to, [left]) = match unit {
-            Some(unit) => unit.format_with(&up_to, [&left]),
-            None => (up_to, [left]),
+    let sum = max_sum.as_ref().map(|max_sum| {
+        let (left, max_sum) = (max_sum.saturating_sub(&usage.sum).to_string(), max_sum.to_string());
+        let (max_sum, [left]) = match unit {
+            Some(unit) => unit.format_with(&max_sum, [&left]),
+            None => (max_sum, [left]),
         };
-        format!("{left} of {up_to}, and ")
+        format!("{left} of {max_sum}, and ")
     });
-    let (sum, calls_left) = (sum.unwrap_or_default(), calls.saturating_sub(usage.calls));
-    format!("left of the budget {name:?} for {within:#}: {sum}{calls_left} of {calls} calls")
+    let (sum, calls_left) = (sum.unwrap_or_default(), max_calls.saturating_sub(usage.calls));
+    format!("left of the budget {name:?} for {window:#}: {sum}{calls_left} of {max_calls} calls")
 }

@@ -155,7 +155,7 @@ pub(super) async fn begin_histories(config: &Config, store: &Store, stopped: boo
 
 fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
     let Some(evidence) = &config.evidence else { return Ok(BTreeSet::new()) };
-    let file = evidence.heads_file();
+    let file = evidence.checkpoint_file();
     checkpoint_file::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
 }
 

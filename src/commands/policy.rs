@@ -49,9 +49,9 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let warnings = warnings.map(|warning| format!("{}: {warning}", file.display()));
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());
     let unread = unread.map(|why| format!("the groups of tokens were not checked: {why}"));
-    let lacks_key = config.as_ref().is_some_and(|config| config.proxy.hiding_key_file.is_none());
+    let lacks_key = config.as_ref().is_some_and(|config| config.proxy.redaction_key_file.is_none());
     let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
-        "proxy.hiding_key_file is not set, so a gated request is refused if it carries a credential \
+        "proxy.redaction_key_file is not set, so a gated request is refused if it carries a credential \
          that must be hidden, such as ?token= or X-Shop-Token"
             .to_owned()
     });
@@ -85,10 +85,10 @@ fn describe(policy: &Policy) -> String {
     });
     for (action, number, case) in listed {
         let approvals = match &case.terms {
-            CaseTerms::Allow if case.others.is_empty() => "(allow)".to_owned(),
+            CaseTerms::Allow if case.extra_fields.is_empty() => "(allow)".to_owned(),
             CaseTerms::Allow => {
-                let others: Vec<String> = case.others.iter().map(name).collect();
-                format!("(allow), others: {}", others.join(" "))
+                let others: Vec<String> = case.extra_fields.iter().map(name).collect();
+                format!("(allow), extra_fields: {}", others.join(" "))
             }
             CaseTerms::Approvals { required, from } => approvals(*required, from),
         };
@@ -225,7 +225,7 @@ fn request_row(request: String, gate: Option<&GateRule>) -> [String; 6] {
 fn gate_options(gate: &GateRule) -> impl Iterator<Item = String> {
     let reason = gate.reason.iter().map(|source| format!("reason={}", name(source)));
     let ignored = gate.ignore.iter().map(|source| format!("ignore={}", name(source)));
-    let hidden = gate.hide.iter().map(|source| format!("hide={}", name(source)));
+    let hidden = gate.redact.iter().map(|source| format!("redact={}", name(source)));
     let flags = [gate.idempotent.then_some("idempotent"), gate.enforce.then_some("enforce")];
     reason.chain(ignored).chain(hidden).chain(flags.into_iter().flatten().map(str::to_owned))
 }
@@ -263,15 +263,15 @@ fn options(rule: &Rule) -> String {
         Confirmation::Login => "confirm: login".to_owned(),
     });
     let severity = (rule.severity == Severity::High).then(|| "severity: high".to_owned());
-    let replaces = rule.replaces.as_ref().map(|paths| {
-        format!("replaces: [{}]", paths.iter().map(name).collect::<Vec<_>>().join(" "))
+    let series_key = rule.series_key.as_ref().map(|paths| {
+        format!("series_key: [{}]", paths.iter().map(name).collect::<Vec<_>>().join(" "))
     });
     let series = rule.series.as_ref().map(|series| format!("series: {series}"));
     let diff = rule.diff.as_ref().map(|[old, new]| format!("diff: {old} {new}"));
     let highlight = rule.highlight.iter().map(name).collect::<Vec<_>>();
     let highlight = (!highlight.is_empty()).then(|| format!("highlight: {}", highlight.join(" ")));
     let money = rule.money.keys().map(|field| format!("money: {}", name(field)));
-    let set = [severity, context, replaces, series, reason, known, own, confirm, diff, highlight];
+    let set = [severity, context, series_key, series, reason, known, own, confirm, diff, highlight];
     list(set.into_iter().flatten().chain(money))
 }
 

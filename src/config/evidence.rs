@@ -16,14 +16,14 @@ pub struct EvidenceConfig {
     pub key_file: PathBuf,
     /// Where the server remembers the latest checkpoints, to notice a restored database. `None`:
     /// beside the key.
-    heads_file: Option<PathBuf>,
+    checkpoint_file: Option<PathBuf>,
 }
 
 impl EvidenceConfig {
     /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
-        let heads_file = self.heads_file.map(|file| dir.join(file));
-        Self { key_file: dir.join(self.key_file), heads_file }
+        let checkpoint_file = self.checkpoint_file.map(|file| dir.join(file));
+        Self { key_file: dir.join(self.key_file), checkpoint_file }
     }
 
     pub fn private_key(&self) -> Result<PrivateKey, String> {
@@ -33,7 +33,7 @@ impl EvidenceConfig {
         PrivateKey::parse(&text).map_err(|why| format!("{name} {why}"))
     }
 
-    pub fn heads_file(&self) -> PathBuf {
-        self.heads_file.clone().unwrap_or_else(|| self.key_file.with_extension("heads"))
+    pub fn checkpoint_file(&self) -> PathBuf {
+        self.checkpoint_file.clone().unwrap_or_else(|| self.key_file.with_extension("checkpoints"))
     }
 }

@@ -337,7 +337,7 @@ impl Config {
         if let Some(TlsConfig { cert, key, client_ca }) = self.server.tls.clone() {
             files.extend([cert, key].into_iter().chain(client_ca));
         }
-        files.extend(self.proxy.hiding_key_file.clone());
+        files.extend(self.proxy.redaction_key_file.clone());
         files.extend(self.inbox.as_ref().and_then(|inbox| inbox.client_secret_file.clone()));
         for NotifyConfig { url_file, keys_file, headers_file, .. } in self.notify.iter().cloned() {
             files.extend([url_file].into_iter().chain(keys_file).chain(headers_file));

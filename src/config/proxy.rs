@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::{PolicyConfig, TokensConfig};
 
 /// The minimum length of the key that hides values.
-const MIN_HIDING_KEY_BYTES: usize = 32;
+const MIN_REDACTION_KEY_BYTES: usize = 32;
 
 /// Top-level keys that a policy has and a configuration does not.
 const POLICY_KEYS: [&str; 7] =
@@ -25,9 +25,9 @@ pub struct ProxyConfig {
     /// Where to find the user who sent a request. The commands `proxy` and `mcp` don't need it.
     pub on_behalf_of: UserSource,
     /// The longest body that the proxy sends, in bytes.
-    pub longest_body: usize,
+    pub max_body_bytes: usize,
     /// The HMAC key for the hashes that replace hidden values. All servers need the same key.
-    pub hiding_key_file: Option<PathBuf>,
+    pub redaction_key_file: Option<PathBuf>,
     /// The HTTP status of a pending request.
     pub pending_status: PendingStatus,
     /// The header in which every proxy sends its own id of a request to `/check`.
@@ -38,8 +38,8 @@ impl Default for ProxyConfig {
     fn default() -> Self {
         Self {
             on_behalf_of: UserSource::Unset,
-            longest_body: 256 * 1024,
-            hiding_key_file: None,
+            max_body_bytes: 256 * 1024,
+            redaction_key_file: None,
             pending_status: PendingStatus::default(),
             request_id: None,
         }
@@ -49,30 +49,30 @@ impl Default for ProxyConfig {
 impl ProxyConfig {
     /// Resolves the path relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
-        let hiding_key_file = self.hiding_key_file.map(|file| dir.join(file));
-        Self { hiding_key_file, ..self }
+        let redaction_key_file = self.redaction_key_file.map(|file| dir.join(file));
+        Self { redaction_key_file, ..self }
     }
 
     /// The settings for matching requests against the policy.
     pub fn settings(&self) -> Result<Settings, String> {
         let read = |file: &PathBuf| {
             let with_path =
-                |why: String| format!("proxy.hiding_key_file: {}: {why}", file.display());
+                |why: String| format!("proxy.redaction_key_file: {}: {why}", file.display());
             let text =
                 std::fs::read_to_string(file).map_err(|error| with_path(error.to_string()))?;
             match text.trim() {
-                key if key.len() < MIN_HIDING_KEY_BYTES => Err(with_path(format!(
-                    "must have at least {MIN_HIDING_KEY_BYTES} random characters"
+                key if key.len() < MIN_REDACTION_KEY_BYTES => Err(with_path(format!(
+                    "must have at least {MIN_REDACTION_KEY_BYTES} random characters"
                 ))),
                 key => Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())),
             }
         };
-        let hiding_key = self.hiding_key_file.as_ref().map(read).transpose()?;
-        Ok(self.settings_with_key(hiding_key))
+        let redaction_key = self.redaction_key_file.as_ref().map(read).transpose()?;
+        Ok(self.settings_with_key(redaction_key))
     }
 
-    /// Like `settings`, but with another hiding key, for commands that cannot read the server's.
-    pub fn settings_with_key(&self, hiding_key: Option<hmac::Key>) -> Settings {
+    /// Like `settings`, but with another redaction key, for commands that cannot read the server's.
+    pub fn settings_with_key(&self, redaction_key: Option<hmac::Key>) -> Settings {
         let user_header = match &self.on_behalf_of {
             UserSource::Header(name) => Some(name.clone()),
             UserSource::Unset
@@ -80,7 +80,7 @@ impl ProxyConfig {
             | UserSource::Certificate
             | UserSource::Jwt(_) => None,
         };
-        Settings { longest_body: self.longest_body, hiding_key, user_header }
+        Settings { max_body_bytes: self.max_body_bytes, redaction_key, user_header }
     }
 }
 
@@ -157,8 +157,10 @@ impl TryFrom<String> for UserSource {
 /// errors.
 pub fn missing_settings(proxy: &ProxyConfig, backends: &Backends) -> Vec<String> {
     let mut missing = Vec::new();
-    if proxy.hiding_key_file.is_none() && backends.gate_rules().any(|gate| !gate.hide.is_empty()) {
-        missing.push("the policy hides values, so set proxy.hiding_key_file".to_owned());
+    if proxy.redaction_key_file.is_none()
+        && backends.gate_rules().any(|gate| !gate.redact.is_empty())
+    {
+        missing.push("the policy hides values, so set proxy.redaction_key_file".to_owned());
     }
     missing
 }

@@ -89,9 +89,9 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         condition: name(request.condition.as_ref()),
         high_severity: policy.severity(request) == Severity::High,
         replace_time: status.replace_time.map(timestamp),
-        replaces: request
+        series_key: request
             .series
-            .and_then(|_| policy.actions().get(&operation.action)?.replaces.clone())
+            .and_then(|_| policy.actions().get(&operation.action)?.series_key.clone())
             .unwrap_or_default(),
         first_request_time: request.first_request_time.map(timestamp),
         last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
@@ -269,16 +269,16 @@ pub fn excess(excess: &Excess, unit: Option<&Unit>) -> proto::BudgetExcess {
         Limit::OpenRequest => proto::BudgetLimit::OpenRequest,
         Limit::Stale => proto::BudgetLimit::Stale,
     };
-    let [amount, left, up_to] =
-        [&excess.amount, &excess.up_to.saturating_sub(&excess.used), &excess.up_to]
+    let [amount, left, max_total] =
+        [&excess.amount, &excess.max_total.saturating_sub(&excess.used), &excess.max_total]
             .map(ToString::to_string);
-    let balance = (excess.limit == Limit::Sum).then(|| balance(unit, &amount, &left, &up_to));
+    let balance = (excess.limit == Limit::Sum).then(|| balance(unit, &amount, &left, &max_total));
     proto::BudgetExcess {
         balance: balance.unwrap_or_default(),
         budget: excess.budget.clone(),
         limit: limit.into(),
         used: excess.used.to_string(),
-        up_to,
+        max_total,
         amount,
         since_time: excess.since.map(timestamp),
     }
@@ -387,7 +387,7 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         None => proto::Confirmation::Unspecified,
         Some(Confirmation::Login) => proto::Confirmation::Login,
     };
-    let members = rule.members.iter();
+    let fields = rule.fields.iter();
     proto::ActionPolicy {
         action: name.to_string(),
         title: title.as_str().to_owned(),
@@ -399,14 +399,14 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         escalate_after: rule.escalate_after.iter().copied().map(duration).collect(),
         max_pending: rule.max_pending.cast_signed(),
         require_reason: rule.require_reason,
-        replaces: rule.replaces.clone().unwrap_or_default(),
-        series: self::name(rule.replaces.as_ref().and(rule.series.as_ref().or(Some(name)))),
+        series_key: rule.series_key.clone().unwrap_or_default(),
+        series: self::name(rule.series_key.as_ref().and(rule.series.as_ref().or(Some(name)))),
         require_known_person: rule.require_known_person,
         self_approval: rule.self_approval,
         confirm: confirm.into(),
         approvers_from: names(&rule.approvers_from),
         cases: rule.cases.iter().map(case).collect(),
-        members: members.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
+        fields: fields.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
         ..presentation(rule)
     }
 }

@@ -86,8 +86,8 @@ pub struct Proxy {
 /// One agent behind the proxy.
 impl Default for Proxy {
     fn default() -> Self {
-        let longest_body = ProxyConfig::default().longest_body;
-        let requests = Settings { longest_body, ..Settings::default() };
+        let max_body_bytes = ProxyConfig::default().max_body_bytes;
+        let requests = Settings { max_body_bytes, ..Settings::default() };
         let pending_status = PendingStatus::default();
         Self { on_behalf_of: UserSource::Nobody, requests, pending_status, request_id: None }
     }
@@ -246,7 +246,7 @@ impl AuthorizationService {
         let mut settings = Cow::Borrowed(&self.proxy.requests);
         // A line is always complete.
         if stdio.is_some() {
-            settings.to_mut().longest_body = usize::MAX;
+            settings.to_mut().max_body_bytes = usize::MAX;
         }
         // The configured header is not set by this proxy, so it would come from the client.
         if extensions.user.is_some() && settings.user_header != extensions.user_header {

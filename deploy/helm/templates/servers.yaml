@@ -59,8 +59,8 @@ spec:
             {{- if .Values.evidence.secret }}
             - name: APPROVAL_AUTHORITY_EVIDENCE__KEY_FILE
               value: /run/evidence/evidence.key
-            - name: APPROVAL_AUTHORITY_EVIDENCE__HEADS_FILE
-              value: /run/heads/evidence.heads
+            - name: APPROVAL_AUTHORITY_EVIDENCE__CHECKPOINT_FILE
+              value: /run/checkpoints/evidence.checkpoints
             {{- end }}
             {{- with .Values.inbox.host }}
             - name: APPROVAL_AUTHORITY_INBOX__LISTEN
@@ -105,8 +105,8 @@ spec:
               mountPath: /etc/approval-authority
               readOnly: true
             {{- if .Values.evidence.secret }}
-            - name: heads
-              mountPath: /run/heads
+            - name: checkpoints
+              mountPath: /run/checkpoints
             {{- end }}
             {{- range $name, $secret := $secrets }}
             {{- if $secret }}
@@ -120,7 +120,7 @@ spec:
           configMap:
             name: {{ .Release.Name }}
         {{- if .Values.evidence.secret }}
-        - name: heads
+        - name: checkpoints
           persistentVolumeClaim:
             claimName: {{ required "set evidence.claim" .Values.evidence.claim }}
         {{- end }}

@@ -93,10 +93,10 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     let mut paths = config.files();
     // The owner's URL in the environment hides the file with the service's URL.
     paths.extend(Config::load_without_environment(config_file).iter().flat_map(Config::files));
-    let heads_file = config.evidence.as_ref().map(|evidence| evidence.heads_file());
+    let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
     let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);
-    optional.extend(heads_file.into_iter().chain(used_marker));
+    optional.extend(checkpoint_file.into_iter().chain(used_marker));
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == TOKEN_EXTENSION) {

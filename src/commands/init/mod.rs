@@ -15,7 +15,7 @@ use reqwest::Url;
 use self::{
     names::{Approver, passkey_url, quoted},
     templates::{
-        CADDYFILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, HEADS_FILE, NTFY_FILE, NewFile,
+        CADDYFILE, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, NTFY_FILE, NewFile,
         OWNER_URL_FILE, POLICY_FILE, Settings,
     },
 };
@@ -115,7 +115,7 @@ fn free_address(usual_port: u16, public_url: &PublicUrl) -> Result<SocketAddr> {
 /// Also refuses the files that only some installations have, or that the server writes later.
 fn refuse_existing(files: &[NewFile]) -> Result<()> {
     let names = files.iter().map(|file| file.name.as_str());
-    let names = names.chain([DATA_DIR, HEADS_FILE, DATABASE_URL_FILE, OWNER_URL_FILE]);
+    let names = names.chain([DATA_DIR, CHECKPOINT_FILE, DATABASE_URL_FILE, OWNER_URL_FILE]);
     let existing: Vec<&str> = names.filter(|name| fs::symlink_metadata(name).is_ok()).collect();
     if !existing.is_empty() {
         bail!(

@@ -12,7 +12,7 @@ pub(in crate::commands) const POLICY_FILE: &str = "policy.toml";
 pub(in crate::commands) const TOKENS_FILE: &str = "tokens.toml";
 pub(in crate::commands) const NTFY_FILE: &str = "ntfy-url";
 /// The server writes it, beside the key for evidence.
-pub(in crate::commands) const HEADS_FILE: &str = "evidence.heads";
+pub(in crate::commands) const CHECKPOINT_FILE: &str = "evidence.checkpoints";
 pub(in crate::commands) const DATA_DIR: &str = "postgres";
 /// The only file that others may read: Caddy often runs as a separate user.
 pub(in crate::commands) const CADDYFILE: &str = "Caddyfile";
@@ -20,7 +20,7 @@ pub(in crate::commands) const TOKEN_EXTENSION: &str = "token";
 pub(super) const DATABASE_URL_FILE: &str = "database_url";
 pub(super) const OWNER_URL_FILE: &str = "owner_url";
 const EVIDENCE_KEY_FILE: &str = "evidence.key";
-const HIDING_KEY_FILE: &str = "hiding-key";
+const REDACTION_KEY_FILE: &str = "redaction-key";
 
 /// A file to write. It may hold a secret, so it has no `Debug`.
 pub(in crate::commands) struct NewFile {
@@ -81,7 +81,7 @@ key_file = "{EVIDENCE_KEY_FILE}"
 # For Envoy, nginx or Caddy in front of one agent. The commands `proxy` and `mcp` identify their user themselves.
 [proxy]
 on_behalf_of = "nobody"
-hiding_key_file = "{HIDING_KEY_FILE}"
+redaction_key_file = "{REDACTION_KEY_FILE}"
 "#
     );
     if let Some((listen, public_url)) = inbox {
@@ -117,14 +117,14 @@ unlisted_actions = "gate"
 # A coding agent's shell command.
 [actions.run_command]
 title = "Run {{command}} on {{workspace}}"
-members = {{ command = "text" }}
+fields = {{ command = "string" }}
 self_approval = true    # you may approve what your own agent asks for
 # confirm = "login"     # asks for the passkey with every decision; set it if you sign in where an agent runs
 
 # Any other tool of a coding agent, such as a file write or an MCP tool.
 [actions.use_tool]
 title = "Use {{tool}} on {{workspace}}"
-members = {{ tool = "text" }}
+fields = {{ tool = "string" }}
 self_approval = true
 
 # Approvers decide on the page, with a passkey. Don't add a token here: an agent can read token files.
@@ -195,7 +195,7 @@ pub(in crate::commands) fn token_file(subject: &str) -> String {
 pub(in crate::commands) fn keys(authority: &str) -> Result<[NewFile; 2]> {
     let (_, evidence_key) = random_key(authority)?;
     Ok([
-        NewFile::new(HIDING_KEY_FILE, &tokens::new_token()),
+        NewFile::new(REDACTION_KEY_FILE, &tokens::new_token()),
         NewFile::new(EVIDENCE_KEY_FILE, &evidence_key),
     ])
 }

@@ -183,7 +183,7 @@ fn missing(dir: &Path) -> Error {
     anyhow!(
         "the database in {dir} is missing or empty, but this installation has been used; put the \
          directory back, or run `approval-authority restore FILE`. To start again without any \
-         data, delete {} and the file of evidence.heads_file",
+         data, delete {} and the file of evidence.checkpoint_file",
         marker.display()
     )
 }

@@ -15,9 +15,9 @@ use crate::{
 pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<AbortOnDropHandle<()>> {
     let key = config.private_key().map_err(Error::msg)?;
     tracing::info!("signing checkpoints; the public key is {}", key.public());
-    let file = config.heads_file();
+    let file = config.checkpoint_file();
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
-    let signer = signer.context("evidence.heads_file")?;
+    let signer = signer.context("evidence.checkpoint_file")?;
     loop {
         match signer.check(&Selector::all()).await {
             Ok(_) => break,

@@ -65,14 +65,14 @@ fn a_policy_that_hides_values_needs_a_key() {
         let config = config.expect("a configuration");
         missing_settings(&config.proxy, policy.backends())
     };
-    let hide = "hide = [\"body:/value\"]\n";
-    assert!(missing(hide, "")[0].contains("set proxy.hiding_key_file"));
-    assert_eq!(missing(hide, "hiding_key_file = \"key\"\n"), [] as [&str; 0]);
+    let hide = "redact = [\"body:/value\"]\n";
+    assert!(missing(hide, "")[0].contains("set proxy.redaction_key_file"));
+    assert_eq!(missing(hide, "redaction_key_file = \"key\"\n"), [] as [&str; 0]);
     assert_eq!(missing("", ""), [] as [&str; 0]);
 
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("key");
-    let proxy = ProxyConfig { hiding_key_file: Some(file.clone()), ..ProxyConfig::default() };
+    let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
         std::fs::write(&file, format!("{key}\n")).expect("written");
         assert_eq!(proxy.settings().is_ok(), is_long, "{key}");
@@ -183,5 +183,16 @@ fn override_and_syntax_errors_do_not_include_values() {
     for line in ["url = s3cret", "url = 's3cret", "[s3cret", "pool_size = 's3cret'"] {
         let error = read(&format!("[database]\n{line}\n"), &[]).expect_err(line);
         assert!(!error.contains("s3cret"), "{error}");
+    }
+}
+
+#[test]
+fn former_keys_are_unknown() {
+    for (section, key) in
+        [("proxy", "longest_body"), ("proxy", "hiding_key_file"), ("evidence", "heads_file")]
+    {
+        let text = format!("{MINIMAL_CONFIG}[{section}]\n{key} = 1\n");
+        let error = read(&text, &[]).expect_err("an unknown key");
+        assert!(error.contains(&format!("unknown field `{key}`")), "{error}");
     }
 }

@@ -89,7 +89,7 @@ pub(super) fn render_page(
     let action =
         user.caller.policy.actions().iter().find(|(name, _)| name.as_str() == query.get("action"));
     let in_title: Vec<&str> =
-        action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.members()).collect();
+        action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
     let rule = action.map(|(_, rule)| convert::presentation(rule)).unwrap_or_default();
     let all: Vec<Fields> = cards.iter().map(|card| groups::fields(&card.context, &rule)).collect();

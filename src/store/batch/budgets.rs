@@ -136,7 +136,7 @@ async fn usages(
         &column(accounts, |(namespace, ..)| namespace.as_str()),
         &column(accounts, |(_, principal, _)| principal.as_str()),
         &column(accounts, |(.., budget)| &budget.name),
-        &column(accounts, |(.., budget)| milliseconds(budget.within)),
+        &column(accounts, |(.., budget)| milliseconds(budget.window)),
         &now,
     ];
     let usage = |mut columns: Columns<'_>| {

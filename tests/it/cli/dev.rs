@@ -248,7 +248,7 @@ async fn explain_finds_the_policy_and_the_database_in_the_directory_of_dev() {
 [[actions.restart.cases]]
 when = "workspace == 'w1'"
 allow = true
-budget = { name = "restarts", calls = 3, within = "1h" }
+budget = { name = "restarts", max_calls = 3, window = "1h" }
 [[routes]]
 request = "POST /restart/{workspace_id}"
 action = "restart"

@@ -12,11 +12,11 @@ use crate::{
 
 const REFUNDS: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
-others = ["currency"]
+extra_fields = ["currency"]
 
 [[routes]]
 request = "POST /refunds/{workspace_id}"
@@ -51,9 +51,9 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
 #[tokio::test]
 async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let database = Database::new().await;
-    let budget = "allow = true\nbudget = { name = 'small', sum = 'amount', up_to = 0.3, calls = 9, within = '1h' }";
+    let budget = "allow = true\nbudget = { name = 'small', sum = 'amount', max_sum = 0.3, max_calls = 9, window = '1h' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
-    // The name sounds secret, and there is no hiding key.
+    // The name sounds secret, and there is no redaction key.
     let config = "[proxy]\non_behalf_of = \"header:x-auth-request-user\"\n";
     let server = Process::with_config(&database.url, &policy, config).await;
     let backend = Backend::start().await;
@@ -81,7 +81,7 @@ async fn repeated_key_cannot_exceed_a_budget() {
     let database = Database::new().await;
     let refunds = REFUNDS.replace(
         "allow = true",
-        "allow = true\nbudget = { name = 'small', calls = 2, within = '1h' }",
+        "allow = true\nbudget = { name = 'small', max_calls = 2, window = '1h' }",
     );
     let server = TestServer::with_policy(&database.url, &(policy_text() + &refunds)).await;
     let backend = Backend::start().await;
@@ -98,7 +98,7 @@ async fn repeated_key_cannot_exceed_a_budget() {
 #[tokio::test]
 async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     let database = Database::new().await;
-    let budget = "allow = true\nbudget = { name = 'small', calls = 1, within = '5m' }";
+    let budget = "allow = true\nbudget = { name = 'small', max_calls = 1, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
     let server = TestServer::with_policy(&database.url, &policy).await;
     let backend = Backend::start().await;
@@ -125,7 +125,7 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
 async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
     let deploys = r#"
         [actions.deploy]
-        replaces = []
+        series_key = []
         [[routes]]
         request = "POST /deploy/{workspace_id}"
         action = "deploy"
@@ -148,7 +148,7 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
 #[tokio::test]
 async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     let database = Database::new().await;
-    let budget = "allow = true\nbudget = { name = 'small', calls = 9, within = '5m' }";
+    let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
     let server = TestServer::with_policy(&database.url, &policy).await;
     let (backend, alice) = (Backend::start().await, server.caller("alice").await);
@@ -173,7 +173,8 @@ async fn refund(scene: &Scene, target: &str) -> super::Answer {
 }
 
 fn with_budget(calls: u32) -> String {
-    let budget = format!("allow = true\nbudget = {{ name = 'b', calls = {calls}, within = '5m' }}");
+    let budget =
+        format!("allow = true\nbudget = {{ name = 'b', max_calls = {calls}, window = '5m' }}");
     policy_text() + &REFUNDS.replace("allow = true", &budget)
 }
 

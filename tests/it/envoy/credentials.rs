@@ -37,11 +37,11 @@ impl Deployment {
     async fn start() -> Self {
         let key = NamedTempFile::new().expect("a file");
         std::fs::write(&key, "k".repeat(32)).expect("written");
-        let section = format!("[proxy]\nhiding_key_file = {:?}", key.path());
+        let section = format!("[proxy]\nredaction_key_file = {:?}", key.path());
         Self::with(&CONFIG.replace("[proxy]", &section), Some(key)).await
     }
 
-    async fn without_hiding_key() -> Self {
+    async fn without_redaction_key() -> Self {
         Self::with(CONFIG, None).await
     }
 
@@ -82,7 +82,7 @@ impl Deployment {
 
 #[tokio::test]
 async fn sign_in_proxy_headers_are_treated_like_authorization() {
-    let deployment = Deployment::without_hiding_key().await;
+    let deployment = Deployment::without_redaction_key().await;
     let names = [
         "Cf-Access-Jwt-Assertion",
         "X-Goog-Iap-Jwt-Assertion",
@@ -130,7 +130,7 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
 
 #[tokio::test]
 async fn url_that_is_presigned_again_matches_its_approval() {
-    let deployment = Deployment::without_hiding_key().await;
+    let deployment = Deployment::without_redaction_key().await;
     let delete = async |attempt: u32| {
         let fields = ["Date", "Signature", "Credential", "Expires", "Security-Token"];
         let fields = fields.map(|name| format!("&X-Amz-{name}={SECRET}{attempt}")).concat();
@@ -184,12 +184,12 @@ async fn sender_cannot_conceal_other_values_beside_a_credential() {
 }
 
 #[tokio::test]
-async fn credential_is_refused_without_a_hiding_key() {
-    let deployment = Deployment::without_hiding_key().await;
+async fn credential_is_refused_without_a_redaction_key() {
+    let deployment = Deployment::without_redaction_key().await;
     for query in [format!("token={SECRET}"), format!("assertion={}", jwt(1))] {
         let refused = deployment.delete(&format!("/workspaces/w1?{query}"), &[]).await;
         assert_eq!(refused.status, 400, "{refused:?}");
-        assert!(refused.body.contains("proxy.hiding_key_file"), "{refused:?}");
+        assert!(refused.body.contains("proxy.redaction_key_file"), "{refused:?}");
         assert!(!refused.body.contains(SECRET), "{refused:?}");
     }
 }

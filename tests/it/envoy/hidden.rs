@@ -9,13 +9,13 @@ const SECRETS: &str = r#"
 [[routes]]
 request = "POST /secrets/{workspace_id}"
 action = "secret_write"
-hide = ["body:/value"]
+redact = ["body:/value"]
 
 [[tools]]
 tool = "set_password"
 action = "secret_write"
 workspace_id = "w2"
-hide = ["arguments:/password"]
+redact = ["arguments:/password"]
 "#;
 
 /// Pages, messages and subscribers get their values from the database.
@@ -24,7 +24,7 @@ async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
     let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).expect("written");
-    let keys = format!("[proxy]\npending_status = 423\nhiding_key_file = {:?}", key.path());
+    let keys = format!("[proxy]\npending_status = 423\nredaction_key_file = {:?}", key.path());
     let config = CONFIG.replace("[proxy]", &keys);
     let mut server = Process::with_config(&database.url, &(policy() + SECRETS), &config).await;
     let backend = Backend::start().await;
@@ -60,23 +60,24 @@ async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
 async fn budget_use_records_no_hidden_or_ignored_value() {
     const REFUNDS: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount <= 20"
 allow = true
-budget = { name = "refunds", calls = 9, within = "1h" }
+budget = { name = "refunds", max_calls = 9, window = "1h" }
 
 [[routes]]
 request = "POST /refunds/{workspace_id}"
 action = "refund"
 context = { amount = "body:/amount" }
-hide = ["body:/card"]
+redact = ["body:/card"]
 ignore = ["header:x-shop-token"]
 "#;
     let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).expect("written");
-    let config = CONFIG.replace("[proxy]", &format!("[proxy]\nhiding_key_file = {:?}", key.path()));
+    let config =
+        CONFIG.replace("[proxy]", &format!("[proxy]\nredaction_key_file = {:?}", key.path()));
     let server = Process::with_config(&database.url, &(policy() + REFUNDS), &config).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;

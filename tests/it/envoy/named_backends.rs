@@ -27,7 +27,7 @@ const REFUND: &str = r#"
 [[actions.refund.cases]]
 when = "true"
 allow = true
-budget = { name = "refunds", calls = 2, within = "1h" }
+budget = { name = "refunds", max_calls = 2, window = "1h" }
 "#;
 
 /// The same routes for each backend. `settings` are further keys of the second.

@@ -213,10 +213,14 @@ async fn a_log_that_was_emptied_is_noticed() {
     let server = site.server().await;
     one_operation(&server, "w1").await;
     site.until_signed().await;
-    while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 4 ") {
+    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
+        .expect("text")
+        .contains(" 4 ")
+    {
         crate::poll::pause().await;
     }
-    std::fs::copy(server.file("evidence.heads"), site.file("evidence.heads")).expect("copied");
+    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
+        .expect("copied");
     drop(server);
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(0));
     let empty = "TRUNCATE approval_authority.events, approval_authority.approvals CASCADE";

@@ -79,7 +79,7 @@ impl Site {
         let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), &self.database.url, CONFIG);
         std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
-        for name in ["evidence.key", "evidence.heads"] {
+        for name in ["evidence.key", "evidence.checkpoints"] {
             if self.file(name).exists() {
                 std::fs::copy(self.file(name), dir.path().join(name)).expect("copied");
             }

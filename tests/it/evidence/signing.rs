@@ -145,7 +145,9 @@ async fn a_tree_that_was_altered_is_not_signed() {
 async fn new_history(site: &Site, database: &Database) {
     let dir = tempfile::tempdir().expect("a directory");
     let config = write_deployment(dir.path(), &database.owner_url, CONFIG);
-    for name in ["evidence.key", "evidence.heads"].into_iter().filter(|it| site.file(it).exists()) {
+    for name in
+        ["evidence.key", "evidence.checkpoints"].into_iter().filter(|it| site.file(it).exists())
+    {
         std::fs::copy(site.file(name), dir.path().join(name)).expect("copied");
     }
     let mut migrate = program();
@@ -156,7 +158,8 @@ async fn new_history(site: &Site, database: &Database) {
 
 /// A server's remembered checkpoints survive a restart.
 fn keep_checkpoints(site: &Site, server: &Process) {
-    std::fs::copy(server.file("evidence.heads"), site.file("evidence.heads")).expect("copied");
+    std::fs::copy(server.file("evidence.checkpoints"), site.file("evidence.checkpoints"))
+        .expect("copied");
 }
 
 #[tokio::test]
@@ -173,7 +176,10 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let written = site.run(&["receipt", &approval, "--output", "r.json"]).await;
     assert!(written.status.success(), "{written:?}");
     // Its last round has remembered the checkpoint, which was published before.
-    while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 8 ") {
+    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
+        .expect("text")
+        .contains(" 8 ")
+    {
         crate::poll::pause().await;
     }
     keep_checkpoints(&site, &server);
@@ -237,7 +243,10 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
     let backup = site.database.copy().await;
     let server = site.server().await;
     one_operation(&server, "w1").await;
-    while !std::fs::read_to_string(server.file("evidence.heads")).expect("text").contains(" 4 ") {
+    while !std::fs::read_to_string(server.file("evidence.checkpoints"))
+        .expect("text")
+        .contains(" 4 ")
+    {
         crate::poll::pause().await;
     }
     keep_checkpoints(&site, &server);

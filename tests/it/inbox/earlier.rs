@@ -40,7 +40,7 @@ async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
 
 #[tokio::test]
 async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
-    for series in ["", "replaces = []\n"] {
+    for series in ["", "series_key = []\n"] {
         let (site, mut chat, _endpoint) =
             with_chat(&format!("\n[actions.pay]\n{series}"), "REQUESTED").await;
         let pay = request_with("w1", "pay", json!({ "invoice": 7 }));

@@ -15,18 +15,18 @@ const ACTIONS: &str = r#"
 [actions.deploy]
 title = "Deploy {service} {version} to {workspace}"
 description = "Replaces the running version of a service"
-members = { service = "text", version = "text" }
+fields = { service = "string", version = "string" }
 diff = ["before", "after"]
 
 [actions.drop_database]
 title = "Drop database {database} in {workspace}"
 description = "Deletes a database and all of its data"
-members = { database = "text" }
+fields = { database = "string" }
 severity = "high"
 
 [actions.rotate_key]
 title = "Rotate {key} in {workspace}"
-members = { key = "text" }
+fields = { key = "string" }
 "#;
 
 const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
@@ -236,7 +236,7 @@ async fn enter_on_a_checkbox_decides_nothing() {
 async fn select_all_skips_requests_that_need_a_closer_look() {
     let rules = r#"
         [actions.run]
-        replaces = []
+        series_key = []
         highlight = ["sudo"]
         [actions.wipe]
         severity = "high"
@@ -285,7 +285,7 @@ async fn select_all_skips_large_amounts_and_amounts_that_the_title_cuts_off() {
     let rules = r#"
         [actions.refund]
         title = "Refund {amount} in {workspace}"
-        members = { amount = "text", currency = "text" }
+        fields = { amount = "string", currency = "string" }
         money.amount = { currency = "currency", major_units = true }
 "#;
     let site = Site::with_policy(rules).await;

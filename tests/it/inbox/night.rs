@@ -29,7 +29,7 @@ workspaces = ["*"]
 
 [actions.migrate]
 title = "Migrate {database} in {workspace}"
-members = { database = "text" }
+fields = { database = "string" }
 
 [actions.apply_plan]
 required_context = ["plan.summary"]
@@ -40,7 +40,7 @@ money.amount = { currency = "currency", decimals = { EUR = 2 } }
 description = "Sends money back to a customer"
 approvals_required = 2
 approvers_from = ["corp:finance", "corp:security"]
-members = { amount = "number", currency = "text" }
+fields = { amount = "number", currency = "string" }
 
 [actions.drop_database]
 severity = "high"

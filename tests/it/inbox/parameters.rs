@@ -150,7 +150,8 @@ async fn diff_is_only_a_view_of_both_values() {
 
 #[tokio::test]
 async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one() {
-    let run = "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nmembers.command = 'text'\n";
+    let run =
+        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
     let site = Site::with_policy(&(recipe(HEADING) + run)).await;
     let (bob, alice) =
         (site.process.caller("bob").await, Reader::new(&site, "alice", &["approvers"]).await);
@@ -187,7 +188,7 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
 
 #[tokio::test]
 async fn terminal_compares_neither_with_a_later_request_nor_before_the_first_run() {
-    let site = Site::with_policy("\n[actions.run]\n[actions.resize]\nreplaces = []\n").await;
+    let site = Site::with_policy("\n[actions.run]\n[actions.resize]\nseries_key = []\n").await;
     let bob = site.process.caller("bob").await;
     for (action, expected) in [("run", [false, true]), ("resize", [false, false])] {
         let hold = async |size: u32| {
@@ -220,12 +221,12 @@ highlight = ["hunter"]
 [[routes]]
 request = "PUT /configs/{workspace_id}"
 action = "configure"
-hide = ["body:/before/password", "body:/after/password"]
+redact = ["body:/before/password", "body:/after/password"]
 "#;
     let key = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&key, "k".repeat(32)).expect("written");
     let config =
-        format!("[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = {:?}\n", key.path());
+        format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
     let site = Site::with(ROUTE, &config).await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(site.process.address, backend.address).await;

@@ -85,7 +85,7 @@ pub fn check(page: &str, shown: &[&str], hidden: &[&str]) {
 #[tokio::test]
 async fn group_shows_its_first_commands() {
     let rule =
-        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nmembers.command = 'text'\n";
+        "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
     let site = Site::with_policy(rule).await;
     for command in ["one", "two", "<b>three", "four"] {
         site.ask(request_with("w1", "run", json!({ "command": command }))).await;

@@ -54,7 +54,7 @@ async fn a_person_without_a_role_sees_nothing() {
 async fn on_behalf_of_person_sees_only_the_state() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(
-        "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nmembers = { disk = 'number' }\n",
+        "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nfields = { disk = 'number' }\n",
     )
     .await;
     *site.provider.forged.lock().expect("no panic") = json!({ "groups": [] });

@@ -22,14 +22,14 @@ use crate::{
 
 const TOOLS: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount == 1"
 allow = true
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
-budget = { name = "small refunds", calls = 6, within = "24h" }
+budget = { name = "small refunds", max_calls = 6, window = "24h" }
 
 [mcp]
 path = "/mcp"

@@ -140,11 +140,11 @@ async fn withdrawal_and_stop_end_the_wait_and_a_stop_of_the_user_reaches_allowed
 async fn budget_counts_each_call_once() {
     let refunds = r#"
         [actions.refund]
-        members = { amount = "number" }
+        fields = { amount = "number" }
         [[actions.refund.cases]]
         when = "context.amount > 0 && context.amount <= 20"
         allow = true
-        budget = { name = "small refunds", calls = 2, within = "24h" }
+        budget = { name = "small refunds", max_calls = 2, window = "24h" }
         [[tools]]
         tool = "refund"
         action = "refund"

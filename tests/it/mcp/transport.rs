@@ -42,7 +42,7 @@ async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
         let refusal = client.exchange(&line).await;
         assert_eq!((&refusal["error"]["code"], &refusal["id"]), (&json!(-32600), &id), "{line}");
     }
-    // More than `proxy.longest_body`, which does not apply.
+    // More than `proxy.max_body_bytes`, which does not apply.
     let large = |id, kib: usize| call(id, "read_file", json!({ "a": "x".repeat(kib * 1024) }));
     client.passes(&large(3, 499)).await;
     assert!(text(&client.exchange(large(4, 500)).await).contains("shorter than 500 KiB"));

@@ -22,7 +22,7 @@ mod websockets;
 
 const SHOP: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 
 [[actions.refund.cases]]
 when = "context.amount == 1"
@@ -31,7 +31,7 @@ allow = true
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
-budget = { name = "small refunds", calls = 1, within = "24h" }
+budget = { name = "small refunds", max_calls = 1, window = "24h" }
 
 [backends.shop]
 mode = "observe"

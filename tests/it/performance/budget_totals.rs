@@ -53,9 +53,9 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
         if step % 5 == 0 {
             deleted_events += store.cut_log(&namespace, hours(24)).await.expect("cut");
         }
-        for within in [2, 24, 1_000].map(hours) {
-            let budget = Budget { name: "refunds".to_owned(), up_to: None, calls: 1, within };
-            let row = owner.query_one(SUM, &[&principal.as_str(), &(now - within)]).await;
+        for window in [2, 24, 1_000].map(hours) {
+            let budget = Budget { name: "refunds".to_owned(), max_sum: None, max_calls: 1, window };
+            let row = owner.query_one(SUM, &[&principal.as_str(), &(now - window)]).await;
             let row = row.expect("a sum");
             let expected = Usage {
                 sum: row.get::<_, &str>(0).parse().expect("an amount"),
@@ -64,7 +64,7 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
                 restore_time: None,
             };
             let usage = store.usage(&namespace, &principal, &budget).await.expect("a usage");
-            assert_eq!(usage, expected, "step {step}, within {within:#}");
+            assert_eq!(usage, expected, "step {step}, within {window:#}");
         }
     }
     let uses = database.count("SELECT count(*) FROM approval_authority.budget_uses").await;

@@ -25,7 +25,8 @@ struct Scene {
 }
 
 fn policy(window: &str) -> String {
-    policy_text() + &recipe("Budgets").replace("calls = 50", "calls = 1").replace("24h", window)
+    policy_text()
+        + &recipe("Budgets").replace("max_calls = 50", "max_calls = 1").replace("24h", window)
 }
 
 fn the_refund() -> RequireApprovalRequest {

@@ -21,14 +21,14 @@ use crate::{
 pub const REFUNDS: &str = r#"
 [actions.refund]
 title = "Refund order {order} in {workspace}"
-members = { amount = "number", order = "text" }
-replaces = ["order"]
+fields = { amount = "number", order = "string" }
+series_key = ["order"]
 
 [[actions.refund.cases]]
 when = "context.amount <= 20"
-others = ["order"]
+extra_fields = ["order"]
 allow = true
-budget = { name = "refunds", sum = "amount", up_to = 50, within = "30d" }
+budget = { name = "refunds", sum = "amount", max_sum = 50, window = "30d" }
 "#;
 
 pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalRequest {

@@ -91,7 +91,7 @@ async fn call_over_budget_needs_approval_and_shows_why() {
 #[tokio::test]
 async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
     let (database, server, backend) =
-        start(&policy().replace("within = \"24h\"", "within = \"5m\"")).await;
+        start(&policy().replace("window = \"24h\"", "window = \"5m\"")).await;
     let alice = server.caller("alice").await;
     use_190(&backend).await;
     let pending = id(&backend.ask(refund("w1", 15.0)).await.expect("held"));
@@ -113,7 +113,8 @@ async fn denial_and_open_request_take_precedence_over_a_refilled_budget() {
 
 #[tokio::test]
 async fn a_key_counts_once_and_asking_counts_nothing() {
-    let (database, server, backend) = start(&policy().replace("calls = 50", "calls = 1")).await;
+    let (database, server, backend) =
+        start(&policy().replace("max_calls = 50", "max_calls = 1")).await;
     let RequireApprovalRequest { workspace_id, action, context, .. } = refund("w1", 5.0);
     let asking = RequestApprovalRequest { workspace_id, action, context, ..Default::default() };
     let ask = async || {
@@ -166,10 +167,10 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
     let credits = r#"
         [actions.credit]
         approvals_required = 2
-        members = { euros = "number" }
+        fields = { euros = "number" }
         cases = [
-            { when = "true", allow = true, budget = { name = "small refunds", sum = "euros", up_to = 200, calls = 50, within = "24h" } },
-            { when = "context.euros == 11", allow = true, budget = { name = "spare", calls = 1, within = "1h" } },
+            { when = "true", allow = true, budget = { name = "small refunds", sum = "euros", max_sum = 200, max_calls = 50, window = "24h" } },
+            { when = "context.euros == 11", allow = true, budget = { name = "spare", max_calls = 1, window = "1h" } },
             { when = "context.euros > 10", approvals_required = 1 },
         ]
 "#;
@@ -192,7 +193,7 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_killed() {
     let database = Database::new().await;
-    let policy = policy().replace("calls = 50, ", "");
+    let policy = policy().replace("max_calls = 50, ", "");
     let mut doomed = Process::with_policy(&database.url, &policy).await;
     let other = Process::with_policy(&database.url, &policy).await;
     let servers = [doomed.caller("backend").await, other.caller("backend").await];
@@ -243,7 +244,7 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
 #[tokio::test]
 async fn only_retention_deletes_a_use_and_only_after_its_window() {
     let (database, _server, backend) =
-        start(&policy().replace("within = \"24h\"", "within = \"7d\"")).await;
+        start(&policy().replace("window = \"24h\"", "window = \"7d\"")).await;
     use_190(&backend).await;
     let thief = crate::database::connect(&database.url).await;
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.expect_err("no right");
@@ -294,15 +295,15 @@ async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
 
 #[test]
 fn each_budget_error_is_reported() {
-    let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', calls = 1, within = '1h' }\n[actions.refund]";
+    let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', max_calls = 1, window = '1h' }\n[actions.refund]";
     for (right, wrong, fault) in [
         ("allow = true", "approvals_required = 1", "budget requires allow = true"),
         ("small refunds", "", "name must have"),
-        ("up_to = 200, ", "", "needs sum and up_to"),
+        ("max_sum = 200, ", "", "needs sum and max_sum"),
         ("sum = \"amount\"", "sum = \"currency\"", "must be a number field"),
-        ("up_to = 200", "up_to = -1", "up_to must be"),
-        ("calls = 50", "calls = 0", "calls must be"),
-        ("24h", "0s", "within must be"),
+        ("max_sum = 200", "max_sum = -1", "max_sum must be"),
+        ("max_calls = 50", "max_calls = 0", "max_calls must be"),
+        ("24h", "0s", "window must be"),
         ("[actions.refund]", other, "must have the same"),
     ] {
         let faults = approval_core::policy::file::parse(&recipe("Budgets").replace(right, wrong))

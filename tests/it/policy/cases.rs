@@ -16,7 +16,7 @@ const REFUND: &str = r#"
 [actions.refund]
 approvals_required = 2
 approvers_from = ["tokens:approvers", "tokens:finance"]
-members = { amount = "number", currency = "text" }
+fields = { amount = "number", currency = "string" }
 
 [[actions.refund.cases]]
 when = "context.currency == 'EUR' && context.amount > 0 && context.amount <= 20"
@@ -99,7 +99,7 @@ async fn small_refund_with_undeclared_fields_is_held() {
     for name in ["amount_each", "Amount", "order"] {
         assert_eq!(ask(name).await, Outcome::Pending, "{name}");
     }
-    let others = policy.replace("allow = true", "allow = true\nothers = [\"order\"]");
+    let others = policy.replace("allow = true", "allow = true\nextra_fields = [\"order\"]");
     server.reload(&others, &tokens_text()).await;
     assert_eq!(ask("order").await, Outcome::NotRequired);
     assert_eq!(ask("amount_each").await, Outcome::Pending);

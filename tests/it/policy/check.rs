@@ -139,7 +139,7 @@ actions = ["*"]
 async fn a_case_that_allows_more_than_its_author_means_is_reported_with_its_line() {
     let refunds = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 approvers_from = ["tokens:finance"]
 
 [[actions.refund.cases]]
@@ -184,7 +184,8 @@ async fn warnings(keys: &str, cases: &[(&str, &str)]) -> Vec<String> {
     for (when, budget) in cases {
         policy += &format!("[[actions.act.cases]]\nwhen = {when:?}\nallow = true\n");
         if !budget.is_empty() {
-            policy += &format!("budget = {{ name = {budget:?}, calls = 40, within = \"1h\" }}\n");
+            policy +=
+                &format!("budget = {{ name = {budget:?}, max_calls = 40, window = \"1h\" }}\n");
         }
     }
     let (code, printed, errors) = check_text(policy).await;
@@ -197,8 +198,8 @@ fn assert_one_warning(warnings: &[String], expected: &str) {
     assert!(matches!(warnings, [warning] if warning.contains(expected)), "{warnings:?}");
 }
 
-const AMOUNT: &str = r#"members = { amount = "number" }"#;
-const ENV: &str = r#"members = { env = "text" }"#;
+const AMOUNT: &str = r#"fields = { amount = "number" }"#;
+const ENV: &str = r#"fields = { env = "string" }"#;
 const SMALL: &str = "context.amount > 0 && context.amount <= 20";
 const MEDIUM: &str = "context.amount > 20 && context.amount <= 50";
 const UP_TO_MEDIUM: &str = "context.amount > 0 && context.amount <= 50";
@@ -244,7 +245,7 @@ async fn allow_case_that_only_excludes_strings_is_reported() {
 
 #[tokio::test]
 async fn unrecorded_allow_case_in_a_series_is_reported() {
-    let (series, dev) = (format!("{ENV}\nreplaces = []"), "context.env == 'dev'");
+    let (series, dev) = (format!("{ENV}\nseries_key = []"), "context.env == 'dev'");
     let expected = "line 5: act, case 1: the case allows operations without recording them";
     assert_one_warning(&warnings(&series, &[(dev, "")]).await, expected);
     assert_eq!(warnings(&series, &[(dev, "hourly")]).await, NO_WARNINGS);

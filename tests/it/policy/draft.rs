@@ -33,7 +33,7 @@ fn policy(draft: &CommandOutput) -> Policy {
 
 /// The title of a held request, or `None` if it is allowed.
 fn title(policy: &Policy, request: &HttpRequest<'_>) -> Option<String> {
-    let settings = Settings { longest_body: 1_000, ..Settings::default() };
+    let settings = Settings { max_body_bytes: 1_000, ..Settings::default() };
     let routes = &policy.backends().get(Some("api")).expect("drafted").routes;
     match routes.gating(request, &settings).0 {
         Treatment::Ungated => None,
@@ -92,7 +92,7 @@ async fn draft_of_gitea_treats_every_operation_as_listed() {
     let description = client.get(&url).send().await.expect("served").bytes().await.expect("read");
     let description = serde_json::from_slice(&description).expect("JSON");
     assert_eq!(assert_treats_every_operation_as_listed(&policy(&drafted), &description), 467);
-    assert!(drafted.out.contains("hide = [\"body:/password\"]"));
+    assert!(drafted.out.contains("redact = [\"body:/password\"]"));
 
     let missing = draft(&["--openapi", &format!("{url}.missing?token=s3cret")]).await;
     assert!(missing.err.contains("404") && !missing.err.contains("s3cret"), "{missing:?}");

@@ -77,7 +77,7 @@ async fn a_request_is_explained_without_a_server() {
 async fn a_request_that_a_case_allows_is_explained() {
     let policy = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
@@ -117,19 +117,19 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
     let plain = std::fs::read_to_string(example).expect("the example");
-    let hiding = plain.replace("[[tools]]", "[[tools]]\nhide = [\"arguments:/password\"]");
+    let hiding = plain.replace("[[tools]]", "[[tools]]\nredact = [\"arguments:/password\"]");
     let config = dir.path().join("authority.toml");
     for (policy, more, code, words) in [
-        (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.hiding_key_file"),
+        (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.redaction_key_file"),
         (
             &plain,
             "[proxy]\non_behalf_of = \"nobody\"",
             0,
-            "warning: proxy.hiding_key_file is not set",
+            "warning: proxy.redaction_key_file is not set",
         ),
         (
             &hiding,
-            "[proxy]\non_behalf_of = \"nobody\"\nhiding_key_file = \"key\"",
+            "[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = \"key\"",
             0,
             "(MCP server)",
         ),
@@ -142,7 +142,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert!(text.contains(words), "{text}");
-        assert!(!(more.contains("hiding_key_file") && text.contains("warning")), "{text}");
+        assert!(!(more.contains("redaction_key_file") && text.contains("warning")), "{text}");
     }
 }
 

@@ -28,9 +28,9 @@ const TWO_APPROVERS: &str = "approvals_required = 2\n";
 const BUDGET: &str = r#"
 [[actions.deploy.cases]]
 when = "context.version >= 100"
-others = ["service"]
+extra_fields = ["service"]
 allow = true
-budget = { name = "deploys", calls = 200, within = "1h" }
+budget = { name = "deploys", max_calls = 200, window = "1h" }
 "#;
 
 pub fn deploy(service: &str, version: usize) -> RequireApprovalRequest {
@@ -235,7 +235,7 @@ async fn new_request_continues_one_that_closed_within_a_day() {
 
 #[tokio::test]
 async fn no_budget_allows_a_stale_operation_even_after_erase() {
-    let scene = Scene::with(&BUDGET.replace("calls = 200", "calls = 1")).await;
+    let scene = Scene::with(&BUDGET.replace("max_calls = 200", "max_calls = 1")).await;
     scene.expect(100, Outcome::NotRequired).await;
     let over_budget = scene.request(101).await.id;
     scene.run(42).await;
@@ -355,15 +355,15 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
 }
 
 #[test]
-fn actions_of_one_series_need_the_same_replaces() {
+fn actions_of_one_series_need_the_same_series_key() {
     let policy = recipe(HEADING) + &recipe("Emergency deployments");
     let parse = approval_core::policy::file::parse;
     parse(&policy).expect("the recipes agree");
     for (right, wrong, error) in [
-        ("replaces = [\"service\"]   #", "replaces = []   #", "need the same replaces"),
-        ("replaces = [\"service\"]   #", "#", "need the same replaces"),
-        ("replaces = [\"service\"]\n", "", "need the same replaces"),
-        ("replaces = ", "# ", "needs replaces"),
+        ("series_key = [\"service\"]   #", "series_key = []   #", "need the same series_key"),
+        ("series_key = [\"service\"]   #", "#", "need the same series_key"),
+        ("series_key = [\"service\"]\n", "", "need the same series_key"),
+        ("series_key = ", "# ", "needs series_key"),
     ] {
         let errors = parse(&policy.replace(right, wrong)).expect_err(wrong);
         assert!(errors.iter().any(|one| one.message.contains(error)), "{errors:?}");
@@ -374,7 +374,7 @@ fn actions_of_one_series_need_the_same_replaces() {
 async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_later_run() {
     let scene = Scene::with("").await;
     let with_series = policy_text() + &recipe(HEADING);
-    scene.server.reload(&with_series.replace("replaces = ", "# "), &tokens_text()).await;
+    scene.server.reload(&with_series.replace("series_key = ", "# "), &tokens_text()).await;
     let old = scene.request(41).await.id;
     scene.alice.approve(&old).await;
     scene.server.reload(&with_series, &tokens_text()).await;

@@ -156,7 +156,10 @@ async fn the_chart_serves_callers_and_the_page() {
     let (status, page) = get(inbox, "/").await;
     assert_eq!(status, 421, "{page}");
     assert!(page.contains("answers only to approvals.test"), "{page}");
-    assert!(pod.root.path().join("run/heads/evidence.heads").exists(), "it remembers the heads");
+    assert!(
+        pod.root.path().join("run/checkpoints/evidence.checkpoints").exists(),
+        "it remembers the heads"
+    );
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ mod websockets;
 
 const ROUTES: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 cases = [{ when = "context.amount <= 20", allow = true }]
 
 [[backends.api.routes]]

@@ -6,7 +6,7 @@ use crate::{
     server::{policy_text, program},
 };
 
-/// Its name sounds secret, and the authority has no hiding key.
+/// Its name sounds secret, and the authority has no redaction key.
 const HEADER: &str = "x-auth-request-user";
 
 #[tokio::test]

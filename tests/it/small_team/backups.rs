@@ -121,9 +121,9 @@ async fn failed_backup_keeps_the_last_archive() {
     for file in ["evidence.key", "postgres/data/PG_VERSION", "postgres/backup.tar.gz"] {
         assert_refused(&site.run(&["backup", file]).await, "belongs to the installation");
     }
-    fs::rename(site.dir.join("hiding-key"), site.dir.join("aside")).expect("renamed");
-    assert_refused(&site.run(&backup).await, "hiding-key");
-    fs::rename(site.dir.join("aside"), site.dir.join("hiding-key")).expect("renamed");
+    fs::rename(site.dir.join("redaction-key"), site.dir.join("aside")).expect("renamed");
+    assert_refused(&site.run(&backup).await, "redaction-key");
+    fs::rename(site.dir.join("aside"), site.dir.join("redaction-key")).expect("renamed");
 
     let (server, _) = site.serve().await;
     let owner = site.connect_as_owner().await;
@@ -181,7 +181,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
     assert_refused(&site.run(&["serve"]).await, "is missing or empty");
 
     // The command reads this file after it has loaded the dump.
-    let heads = site.dir.join("evidence.heads");
+    let heads = site.dir.join("evidence.checkpoints");
     fs::write(&heads, "damaged\n").expect("written");
     assert_refused(&site.run(&restore).await, "the restore is unfinished");
     fs::remove_file(&heads).expect("removed");
@@ -199,10 +199,11 @@ async fn no_server_starts_before_a_restore_has_finished() {
 #[tokio::test]
 async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let site = Installation::new(&[]).await;
-    let config = site.read("approval-authority.toml").replace("\"hiding-key", "\"../hiding-key");
+    let config =
+        site.read("approval-authority.toml").replace("\"redaction-key", "\"../redaction-key");
     fs::write(site.dir.join("approval-authority.toml"), config).expect("written");
-    let key = site.dir.join("../hiding-key");
-    fs::rename(site.dir.join("hiding-key"), &key).expect("moved");
+    let key = site.dir.join("../redaction-key");
+    fs::rename(site.dir.join("redaction-key"), &key).expect("moved");
     site.succeeds(&["migrate"]).await;
     site.succeeds(&["backup", ARCHIVE]).await;
     fs::remove_file(&key).expect("removed");
@@ -212,6 +213,6 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let mut tar = tokio::process::Command::new("tar");
     let listed = tar.arg("-tf").arg(site.dir.join(ARCHIVE)).output().await.expect("tar").stdout;
     let listed = String::from_utf8(listed).expect("text");
-    let is_key = |name: &str| name.starts_with("outside/") && name.ends_with("/hiding-key");
+    let is_key = |name: &str| name.starts_with("outside/") && name.ends_with("/redaction-key");
     assert!(listed.lines().any(is_key), "{listed}");
 }

@@ -22,7 +22,7 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
         "backend.token",
         "bob-agent.token",
         "evidence.key",
-        "hiding-key",
+        "redaction-key",
         "ntfy-url",
         "viewer.token",
     ];
@@ -47,11 +47,12 @@ async fn init_overwrites_nothing() {
     let installation = Installation::empty();
     fs::write(installation.dir.join("Caddyfile"), "mine").expect("written");
     fs::create_dir(installation.dir.join("postgres")).expect("created");
-    std::os::unix::fs::symlink("elsewhere", installation.dir.join("hiding-key")).expect("linked");
+    std::os::unix::fs::symlink("elsewhere", installation.dir.join("redaction-key"))
+        .expect("linked");
     let refused = installation.init(&[]).await;
     assert_eq!(refused.code, Some(1));
-    assert!(refused.err.contains("Caddyfile, hiding-key, postgres"), "{refused:?}");
-    assert_eq!(installation.files(), ["Caddyfile", "hiding-key", "postgres"]);
+    assert!(refused.err.contains("Caddyfile, redaction-key, postgres"), "{refused:?}");
+    assert_eq!(installation.files(), ["Caddyfile", "postgres", "redaction-key"]);
     assert_eq!(installation.read("Caddyfile"), "mine");
 }
 

@@ -51,7 +51,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         if run.same_operation {
             return already_ran(run.time, run.result());
         }
-        let subject = match approval.replaces.as_slice() {
+        let subject = match approval.series_key.as_slice() {
             [] => "workspace".to_owned(),
             fields => Visible(&fields.join(" and ")).to_string(),
         };
@@ -121,18 +121,18 @@ fn result(run: &Run) -> &'static str {
 
 /// The `balance` of a [`BudgetExcess`]: `14.99 EUR requested, 2.00 of 50.00 left`. Without a unit,
 /// the numbers stay as they are.
-pub fn balance(unit: Option<&Unit>, amount: &str, left: &str, up_to: &str) -> String {
-    let (amount, [left, up_to]) = match unit {
-        Some(unit) => unit.format_with(amount, [left, up_to]),
-        None => (amount.to_owned(), [left, up_to].map(str::to_owned)),
+pub fn balance(unit: Option<&Unit>, amount: &str, left: &str, max_total: &str) -> String {
+    let (amount, [left, max_total]) = match unit {
+        Some(unit) => unit.format_with(amount, [left, max_total]),
+        None => (amount.to_owned(), [left, max_total].map(str::to_owned)),
     };
-    format!("{amount} requested, {left} of {up_to} left")
+    format!("{amount} requested, {left} of {max_total} left")
 }
 
 /// Explains why an operation needs approval even though it has a budget.
 pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
-    let [budget, used, up_to] =
-        [&excess.budget, &excess.used, &excess.up_to].map(|text| Visible(text));
+    let [budget, used, max_total] =
+        [&excess.budget, &excess.used, &excess.max_total].map(|text| Visible(text));
     let since = if excess.since_time.is_some() { " since " } else { "" };
     let not_applicable = |why: &str| Notice {
         before: format!("The budget \"{budget}\" does not apply, because {why}."),
@@ -144,7 +144,9 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         BudgetLimit::Sum | BudgetLimit::Unspecified => {
             (Sentence(&excess.balance).to_string(), None)
         }
-        BudgetLimit::Calls => (format!("{used} of {up_to} calls used{since}"), excess.since_time),
+        BudgetLimit::Calls => {
+            (format!("{used} of {max_total} calls used{since}"), excess.since_time)
+        }
         BudgetLimit::Restore => {
             let why = "it counts as used up, because a backup was restored at ";
             (why.to_owned(), excess.since_time)

@@ -271,7 +271,7 @@ pub struct Terms {
     pub self_approval: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
     pub charges: Vec<budget::Charge>,
-    /// `None`: the action has no `replaces`.
+    /// `None`: the action has no `series_key`.
     pub series: Option<Arc<series::Membership>>,
     /// SHA-256 (hex) of the policy.
     pub policy_digest: Arc<str>,
@@ -305,7 +305,7 @@ pub struct Request {
     pub policy_digest: Arc<str>,
     /// Denials of the same workspace and action in the 24 hours before.
     pub recent_denials: u32,
-    /// Identifies its [`series`]. `None`: its action has no `replaces`.
+    /// Identifies its [`series`]. `None`: its action has no `series_key`.
     pub series: Option<RequestHash>,
     /// In a series: when the operation was first requested, if this request continues an earlier
     /// one.

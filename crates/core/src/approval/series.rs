@@ -36,7 +36,7 @@ pub type SeriesKey = (Namespace, RequestHash);
 /// An operation's place in a series, according to the current policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The hash of the workspace, the name of the series and the values in `replaces`.
+    /// The hash of the workspace, the name of the series and the values in `series_key`.
     pub series: RequestHash,
     /// The operation's title. If it runs, the other requests of the series show this.
     pub title: String,

@@ -198,12 +198,12 @@ fn operation_details(asked: &PrivateRequest<'_>) -> impl Iterator<Item = String>
 }
 
 fn over_budget(excess: &Excess) -> String {
-    let Excess { budget, limit, used, up_to, amount, since } = excess;
+    let Excess { budget, limit, used, max_total, amount, since } = excess;
     let since = since.map(|since| format!(" since {}", time(since.as_microsecond())));
     let since = since.unwrap_or_default();
     let why = match limit {
-        Limit::Sum => format!("{amount} requested, {used} of {up_to} used{since}"),
-        Limit::Calls => format!("{used} of {up_to} calls used{since}"),
+        Limit::Sum => format!("{amount} requested, {used} of {max_total} used{since}"),
+        Limit::Calls => format!("{used} of {max_total} calls used{since}"),
         Limit::Restore => format!("it counts as used up{since}, because a backup was restored"),
         Limit::Blocked => "the operation was denied, revoked or stopped before".to_owned(),
         Limit::OpenRequest => "another request for the operation was open".to_owned(),
@@ -298,7 +298,7 @@ mod tests {
         let private = json!({"salt": null, "actor": "corp:7", "request": {
             "requested_by": "corp:7", "requester_alias": "bot", "on_behalf_of": "sam", "reason": "late",
             "context": "{}", "request_hash": "aa".repeat(32), "denial_hash": "bb".repeat(32), "series_hash": "cc".repeat(32),
-            "budget_excess": {"budget": "refunds", "limit": "sum", "used": "190", "up_to": "200", "amount": "15",
+            "budget_excess": {"budget": "refunds", "limit": "sum", "used": "190", "max_total": "200", "amount": "15",
                 "since": "1970-01-01T04:00:00Z"}}});
         let [request, denial, series] = ["aa", "bb", "cc"].map(|byte| byte.repeat(32));
         let expected = format!(

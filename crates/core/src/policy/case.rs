@@ -19,7 +19,7 @@ use crate::approval::{
 pub struct Case {
     pub when: Condition,
     /// For [`CaseTerms::Allow`]: the context fields that the condition need not read.
-    pub others: Vec<String>,
+    pub extra_fields: Vec<String>,
     pub terms: CaseTerms,
     /// For [`CaseTerms::Allow`]: the total up to which operations are allowed.
     pub budget: Option<CaseBudget>,
@@ -38,7 +38,7 @@ impl CaseBudget {
     /// `None` if the value is not an [`Amount`]. A negative value would refill the budget.
     fn charge(&self, context: &Map<String, Value>) -> Option<Charge> {
         let amount = match &self.sum {
-            Some(member) => Amount::of(context.get(member)?.as_f64()?)?,
+            Some(field) => Amount::of(context.get(field)?.as_f64()?)?,
             None => Amount::default(),
         };
         Some(Charge { budget: self.budget.clone(), amount })
@@ -47,12 +47,12 @@ impl CaseBudget {
 
 impl std::fmt::Display for CaseBudget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Budget { name, up_to, calls, within } = &self.budget;
+        let Budget { name, max_sum, max_calls, window } = &self.budget;
         write!(f, "budget {name:?}: ")?;
-        if let Some((sum, up_to)) = self.sum.as_ref().zip(up_to.as_ref()) {
-            write!(f, "{sum} up to {up_to} in ")?;
+        if let Some((sum, max_sum)) = self.sum.as_ref().zip(max_sum.as_ref()) {
+            write!(f, "{sum} up to {max_sum} in ")?;
         }
-        write!(f, "{calls} calls within {within:#}")
+        write!(f, "{max_calls} calls within {window:#}")
     }
 }
 
@@ -98,7 +98,7 @@ impl Case {
         let reads = &self.when.reads;
         let is_read = |name: &String| match name.as_str() {
             REQUEST_FIELD if operation.own_denial_hash().is_some() => operation.is_named_whole,
-            _ => reads.is_empty() || reads.contains(name) || self.others.contains(name),
+            _ => reads.is_empty() || reads.contains(name) || self.extra_fields.contains(name),
         };
         context.keys().filter(|name| !is_read(name)).cloned().collect()
     }
@@ -147,7 +147,7 @@ impl Rule {
         path: Option<&[WorkspaceId]>,
     ) -> CaseMatch {
         let inputs = ConditionInputs { workspace: &operation.workspace_id, path, context };
-        match case.when.holds(&inputs, &self.members) {
+        match case.when.holds(&inputs, &self.fields) {
             None => CaseMatch::Unknown,
             Some(false) => CaseMatch::No,
             Some(true)

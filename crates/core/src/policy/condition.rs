@@ -26,18 +26,18 @@ const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 /// The type of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum MemberKind {
+pub enum FieldType {
     Number,
-    Text,
+    String,
     Boolean,
 }
 
-impl MemberKind {
+impl FieldType {
     /// Whether a value has this type.
     pub fn matches(self, value: Option<&Json>) -> bool {
         match self {
             Self::Number => value.is_some_and(Json::is_number),
-            Self::Text => value.is_some_and(Json::is_string),
+            Self::String => value.is_some_and(Json::is_string),
             Self::Boolean => value.is_some_and(Json::is_boolean),
         }
     }
@@ -46,14 +46,14 @@ impl MemberKind {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Number => "number",
-            Self::Text => "text",
+            Self::String => "string",
             Self::Boolean => "boolean",
         }
     }
 }
 
 /// The context fields that an action's conditions read.
-pub type Members = BTreeMap<String, MemberKind>;
+pub type FieldTypes = BTreeMap<String, FieldType>;
 
 /// A checked condition.
 #[derive(Clone)]
@@ -76,14 +76,14 @@ pub struct ConditionInputs<'a> {
 
 impl Condition {
     /// Parses and checks a condition. The error describes the problem.
-    pub fn parse(text: &str, members: &Members) -> Result<Self, String> {
+    pub fn parse(text: &str, fields: &FieldTypes) -> Result<Self, String> {
         let program = CEL.compile(text).map_err(|why| {
             // The parser's own message can quote the input.
             let column = why.errors.first().map_or(0, |error| error.pos.1);
             format!("is not valid CEL: see character {column}")
         })?;
         let mut check =
-            TypeChecker { members, item: None, reads: BTreeSet::new(), reads_path: false };
+            TypeChecker { fields, item: None, reads: BTreeSet::new(), reads_path: false };
         match check.kind(program.expression())? {
             ExprType::Boolean => {}
             other => return Err(format!("must be a boolean, but is a {other}")),
@@ -104,25 +104,25 @@ impl Condition {
 
     /// Whether the condition is true. `None` if it cannot be evaluated, for example because the
     /// workspace is not in the tree.
-    pub fn holds(&self, inputs: &ConditionInputs<'_>, members: &Members) -> Option<bool> {
+    pub fn holds(&self, inputs: &ConditionInputs<'_>, fields: &FieldTypes) -> Option<bool> {
         if self.reads_path && inputs.path.is_none() {
             return None;
         }
         let text = |text: &str| Value::String(Arc::new(text.to_owned()));
-        let read = members.keys().filter_map(|name| {
+        let read = fields.keys().filter_map(|name| {
             let value = match inputs.context.get(name)? {
                 // All numbers are doubles, as in google.protobuf.Struct.
                 Json::Number(number) => Value::Float(number.as_f64()?),
-                Json::String(member) => text(member),
-                Json::Bool(member) => Value::Bool(*member),
+                Json::String(field) => text(field),
+                Json::Bool(field) => Value::Bool(*field),
                 Json::Null | Json::Array(_) | Json::Object(_) => return None,
             };
             Some((name.clone(), value))
         });
         let mut context = Context::with_env(CEL.clone());
         let path = inputs.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
-        let members: std::collections::HashMap<String, Value> = read.collect();
-        context.add_variable_from_value("context", members);
+        let fields: std::collections::HashMap<String, Value> = read.collect();
+        context.add_variable_from_value("context", fields);
         context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
         context.add_variable_from_value("path", path.collect::<Vec<Value>>());
         match self.program.execute(&context) {
@@ -154,10 +154,10 @@ enum ExprType {
     /// An integer literal. It can be compared with a [`ExprType::Number`], but CEL does not allow
     /// arithmetic that mixes the two.
     Integer,
-    Text,
+    String,
     Boolean,
     Numbers,
-    Texts,
+    Strings,
 }
 
 impl ExprType {
@@ -174,16 +174,16 @@ impl fmt::Display for ExprType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Number | Self::Integer => "number",
-            Self::Text => "text",
+            Self::String => "string",
             Self::Boolean => "boolean",
-            Self::Numbers | Self::Texts => "list",
+            Self::Numbers | Self::Strings => "list",
         })
     }
 }
 
 /// Infers the type of each subexpression of a condition.
 struct TypeChecker<'a> {
-    members: &'a Members,
+    fields: &'a FieldTypes,
     /// The variable of the enclosing macro.
     item: Option<&'a str>,
     reads: BTreeSet<String>,
@@ -197,28 +197,28 @@ impl<'a> TypeChecker<'a> {
                 LiteralValue::Boolean(_) => Ok(ExprType::Boolean),
                 LiteralValue::Double(_) => Ok(ExprType::Number),
                 LiteralValue::Int(_) => Ok(ExprType::Integer),
-                LiteralValue::String(_) => Ok(ExprType::Text),
+                LiteralValue::String(_) => Ok(ExprType::String),
                 LiteralValue::Bytes(_) | LiteralValue::UInt(_) | LiteralValue::Null => {
                     Err("has an unsupported literal: use numbers, strings, true or false".into())
                 }
             },
-            Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::Text),
+            Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::String),
             Expr::Ident(name) => match name.as_str() {
-                "workspace" => Ok(ExprType::Text),
+                "workspace" => Ok(ExprType::String),
                 "path" => {
                     self.reads_path = true;
-                    Ok(ExprType::Texts)
+                    Ok(ExprType::Strings)
                 }
                 _ => {
                     Err(format!("reads {name}; it can only read workspace, path and context.FIELD"))
                 }
             },
-            Expr::Select(select) => self.member(select),
+            Expr::Select(select) => self.field(select),
             Expr::List(list) if list.optional_indices.is_empty() => {
                 let kinds = list.elements.iter().map(|element| self.kind(element));
                 let kinds = kinds.collect::<Result<Vec<ExprType>, String>>()?;
-                if kinds.iter().all(|kind| *kind == ExprType::Text) {
-                    Ok(ExprType::Texts)
+                if kinds.iter().all(|kind| *kind == ExprType::String) {
+                    Ok(ExprType::Strings)
                 } else if kinds.iter().all(|kind| kind.is_number()) {
                     Ok(ExprType::Numbers)
                 } else {
@@ -233,7 +233,7 @@ impl<'a> TypeChecker<'a> {
         }
     }
 
-    fn member(&mut self, select: &SelectExpr) -> Result<ExprType, String> {
+    fn field(&mut self, select: &SelectExpr) -> Result<ExprType, String> {
         let SelectExpr { operand, field, test } = select;
         if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
             return Err(format!(
@@ -242,16 +242,16 @@ impl<'a> TypeChecker<'a> {
         }
         if *test {
             return Err(
-                "uses has(), which is always true, because every field in members is required"
+                "uses has(), which is always true, because every field in `fields` is required"
                     .into(),
             );
         }
         self.reads.insert(field.clone());
-        match self.members.get(field) {
-            Some(MemberKind::Number) => Ok(ExprType::Number),
-            Some(MemberKind::Text) => Ok(ExprType::Text),
-            Some(MemberKind::Boolean) => Ok(ExprType::Boolean),
-            None => Err(format!("reads context.{field}: declare it and its type in members")),
+        match self.fields.get(field) {
+            Some(FieldType::Number) => Ok(ExprType::Number),
+            Some(FieldType::String) => Ok(ExprType::String),
+            Some(FieldType::Boolean) => Ok(ExprType::Boolean),
+            None => Err(format!("reads context.{field}: declare it and its type in `fields`")),
         }
     }
 
@@ -281,9 +281,9 @@ impl<'a> TypeChecker<'a> {
                 }
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
-            (op::IN, [ExprType::Text, ExprType::Texts]) => Ok(ExprType::Boolean),
+            (op::IN, [ExprType::String, ExprType::Strings]) => Ok(ExprType::Boolean),
             (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
-            (test, [ExprType::Text, ExprType::Text])
+            (test, [ExprType::String, ExprType::String])
                 if target.is_some() && STRING_FUNCTIONS.contains(&test) =>
             {
                 Ok(ExprType::Boolean)
@@ -308,7 +308,7 @@ impl<'a> TypeChecker<'a> {
         let Expr::Call(CallExpr { args, .. }) = &loop_step.expr else {
             return Err("has an unsupported macro: use exists or all".to_owned());
         };
-        if !is_test || self.kind(iter_range)? != ExprType::Texts {
+        if !is_test || self.kind(iter_range)? != ExprType::Strings {
             return Err("has an unsupported macro: use path.exists or path.all".to_owned());
         }
         if ["workspace", "path", "context"].contains(&iter_var.as_str()) {
@@ -331,23 +331,23 @@ mod tests {
 
     use super::*;
 
-    fn members() -> Members {
+    fn fields() -> FieldTypes {
         let kinds = [
-            ("amount", MemberKind::Number),
-            ("currency", MemberKind::Text),
-            ("test", MemberKind::Boolean),
+            ("amount", FieldType::Number),
+            ("currency", FieldType::String),
+            ("test", FieldType::Boolean),
         ];
         kinds.map(|(name, kind)| (name.to_owned(), kind)).into()
     }
 
     fn holds(condition: &str, context: Json, path: Option<&[&str]>) -> Option<bool> {
-        let condition = Condition::parse(condition, &members()).expect(condition);
+        let condition = Condition::parse(condition, &fields()).expect(condition);
         let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
         let path: Option<Vec<WorkspaceId>> = path.map(|path| path.iter().map(id).collect());
         let context = context.as_object().cloned().expect("an object");
         let inputs =
             ConditionInputs { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
-        condition.holds(&inputs, &members())
+        condition.holds(&inputs, &fields())
     }
 
     #[test]
@@ -416,7 +416,7 @@ mod tests {
             ("path.map(a, a) == path", "unsupported"),
             ("[1, 2].exists(a, a == 1)", "unsupported"),
         ] {
-            let refused = Condition::parse(condition, &members()).expect_err(condition);
+            let refused = Condition::parse(condition, &fields()).expect_err(condition);
             assert!(refused.contains(why), "{condition}: {refused}");
         }
     }

@@ -30,7 +30,7 @@ pub mod title;
 
 pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
-    backend::Backends, binding_index::BindingIndex, case::context_fields, condition::Members,
+    backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
     severity::Severity, title::Title,
 };
 
@@ -47,7 +47,7 @@ pub struct Rule {
     /// Groups that must each provide at least one approval. No more than the quorum.
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
-    pub members: Members,
+    pub fields: FieldTypes,
     /// Cases with less strict terms. The first match wins.
     pub cases: Vec<Case>,
     /// How long a request may wait for a decision.
@@ -65,7 +65,7 @@ pub struct Rule {
     pub required_context: Vec<String>,
     /// Operations with the same workspace and the same values here form a series. All these fields
     /// are in `required_context`, too.
-    pub replaces: Option<Vec<String>>,
+    pub series_key: Option<Vec<String>>,
     /// The name under which several actions share their series. `None`: the action's own name.
     pub series: Option<Action>,
     /// Whether the requester must give a reason.
@@ -101,7 +101,7 @@ impl Default for Rule {
             severity: Severity::Normal,
             approvals_required: 1,
             approvers_from: Vec::new(),
-            members: Members::new(),
+            fields: FieldTypes::new(),
             cases: Vec::new(),
             pending_ttl: hours(24),
             approved_ttl: hours(1),
@@ -109,7 +109,7 @@ impl Default for Rule {
             escalate_after: vec![hours(1), hours(4)],
             max_pending: 100,
             required_context: Vec::new(),
-            replaces: None,
+            series_key: None,
             series: None,
             require_reason: false,
             require_known_person: false,

@@ -16,17 +16,16 @@ impl Policy {
         reason: &Text,
     ) -> Vec<Violation> {
         let action = &operation.action;
-        let members = rule.required_context.iter().filter(|path| !has(&operation.context, path));
-        let mut missing: Vec<Violation> = members
-            .map(|member| Violation {
-                field: format!("context.{member}"),
+        let fields = rule.required_context.iter().filter(|path| !has(&operation.context, path));
+        let mut missing: Vec<Violation> = fields
+            .map(|field| Violation {
+                field: format!("context.{field}"),
                 description: format!("is required for {action}"),
             })
             .collect();
-        if !rule.members.is_empty() {
+        if !rule.fields.is_empty() {
             let context = context_fields(operation);
-            let wrong =
-                rule.members.iter().filter(|(name, kind)| !kind.matches(context.get(*name)));
+            let wrong = rule.fields.iter().filter(|(name, kind)| !kind.matches(context.get(*name)));
             missing.extend(wrong.map(|(name, kind)| Violation {
                 field: format!("context.{name}"),
                 description: format!("must be a {} for {action}", kind.as_str()),

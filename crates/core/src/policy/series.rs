@@ -1,4 +1,4 @@
-//! `replaces` and `series`: which operations are in one [series](crate::approval::series).
+//! `series_key` and `series`: which operations are in one [series](crate::approval::series).
 
 use approval_api::{
     digest::{Context, RequestHash},
@@ -16,9 +16,9 @@ impl Rule {
     }
 
     /// The request hash that the operation would have with the name of the series as its action,
-    /// and only the fields in `replaces` as its context.
+    /// and only the fields in `series_key` as its context.
     pub(super) fn series_hash(&self, operation: &Operation) -> Option<RequestHash> {
-        let paths = self.replaces.as_ref()?;
+        let paths = self.series_key.as_ref()?;
         let context = Value::Object(context_fields(operation));
         let member = |path: &String| {
             let at_path = path.split('.').try_fold(&context, |value, step| value.get(step));

@@ -43,30 +43,30 @@ impl Title {
     }
 
     /// The context fields that it names.
-    pub fn members(&self) -> impl Iterator<Item = &str> {
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
         names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
     }
 
-    /// Renders the title of one operation, formatting values with `name`. Unless `members` is set,
+    /// Renders the title of one operation, formatting values with `name`. Unless `fields` is set,
     /// each context field is replaced with `…`.
     fn render(
         &self,
         operation: &Operation,
         money: &BTreeMap<String, Money>,
         name: fn(&str) -> String,
-        members: bool,
+        fields: bool,
     ) -> String {
         // Most titles need no context, which can be large.
-        let context = match members && self.members().next().is_some() {
+        let context = match fields && self.fields().next().is_some() {
             true => context_fields(operation),
             false => serde_json::Map::new(),
         };
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
-        for (member, words) in parts.filter_map(|part| part.split_once('}')) {
-            let amount = money.get(member).and_then(|money| money.format(member, &context));
-            title += &match (member, amount, context.get(member)) {
+        for (field, words) in parts.filter_map(|part| part.split_once('}')) {
+            let amount = money.get(field).and_then(|money| money.format(field, &context));
+            title += &match (field, amount, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
                 (_, Some(amount), _) => amount,
                 (.., None) => "…".to_owned(),
@@ -149,7 +149,9 @@ impl TryFrom<String> for Title {
             part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
         };
         if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
-            return Err("a title's placeholders must be workspace or a field in members".to_owned());
+            return Err(
+                "a title's placeholders must be workspace or a field in `fields`".to_owned()
+            );
         }
         Ok(Self(text))
     }
@@ -170,11 +172,11 @@ mod tests {
             context: Context::from_canonical(&context.to_string()),
             ..Operation::example()
         };
-        [true, false].map(|members| title.render(&operation, &BTreeMap::new(), quoted, members))
+        [true, false].map(|fields| title.render(&operation, &BTreeMap::new(), quoted, fields))
     }
 
     #[test]
-    fn a_title_names_the_workspace_and_members() {
+    fn a_title_names_the_workspace_and_fields() {
         let delete = |workspace| titles("Delete workspace {workspace}", workspace, &json!({}));
         assert_eq!(delete("w1"), ["Delete workspace w1"; 2]);
         assert_eq!(delete("w1? It is empty")[0], "Delete workspace \"w1? It is empty\"");

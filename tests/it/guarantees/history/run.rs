@@ -40,16 +40,16 @@ approvals_required = 2
 # Operations in a series, with a budget and a quorum.
 [actions.deploy]
 approvals_required = 2
-replaces = []
+series_key = []
 [[actions.deploy.cases]]
 when = "true"
 allow = true
-budget = { name = "refunds", calls = 3, within = "1s" }
+budget = { name = "refunds", max_calls = 3, window = "1s" }
 
 [[actions.refund.cases]]
 when = "true"
 allow = true
-budget = { name = "refunds", calls = 3, within = "1s" }
+budget = { name = "refunds", max_calls = 3, window = "1s" }
 "#;
 
 /// The same policy, for the rules.

@@ -17,9 +17,9 @@ async fn together(service: &Service, calls: impl Iterator<Item = Require>) -> Ve
     answers.into_iter().map(|answer| answer.expect("an answer")).collect()
 }
 
-fn within_budget(calls: u32) -> Require {
-    let within = SignedDuration::from_hours(1);
-    let budget = Budget { name: "deletions".to_owned(), up_to: None, calls, within };
+fn within_budget(max_calls: u32) -> Require {
+    let window = SignedDuration::from_hours(1);
+    let budget = Budget { name: "deletions".to_owned(), max_sum: None, max_calls, window };
     let mut call = call();
     call.terms.charges = vec![Charge { budget, amount: Amount::from(0) }];
     call

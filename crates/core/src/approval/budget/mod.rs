@@ -22,11 +22,11 @@ pub struct Budget {
     /// Cases with the same name share a total.
     pub name: String,
     /// The maximum total amount. `None`: only calls are counted.
-    pub up_to: Option<Amount>,
+    pub max_sum: Option<Amount>,
     /// The maximum number of calls.
-    pub calls: u32,
+    pub max_calls: u32,
     /// How long each use counts.
-    pub within: SignedDuration,
+    pub window: SignedDuration,
 }
 
 /// What an operation costs in one budget.
@@ -54,9 +54,9 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Limit {
-    /// [`Budget::up_to`].
+    /// [`Budget::max_sum`].
     Sum,
-    /// [`Budget::calls`].
+    /// [`Budget::max_calls`].
     Calls,
     /// The budget counts as used up after a restore.
     Restore,
@@ -78,7 +78,7 @@ pub struct Excess {
     /// The total so far.
     pub used: Amount,
     /// The maximum total.
-    pub up_to: Amount,
+    pub max_total: Amount,
     /// The amount of this operation.
     pub amount: Amount,
     /// The time of the oldest use, or of the restore. `None`: nothing is used.
@@ -170,31 +170,31 @@ impl Usage {
 impl Charge {
     /// Why the charge exceeds the budget, or `None` if it does not.
     pub fn excess(&self, usage: &Usage) -> Option<Excess> {
-        let Budget { name, up_to, calls, .. } = &self.budget;
-        let [calls, used_calls, one] = &[*calls, usage.calls, 1].map(Amount::from);
+        let Budget { name, max_sum, max_calls, .. } = &self.budget;
+        let [calls, used_calls, one] = &[*max_calls, usage.calls, 1].map(Amount::from);
         let limits = [
             usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
-            up_to.as_ref().map(|up_to| (Limit::Sum, &usage.sum, &self.amount, up_to)),
+            max_sum.as_ref().map(|max_sum| (Limit::Sum, &usage.sum, &self.amount, max_sum)),
             Some((Limit::Calls, used_calls, one, calls)),
         ];
-        let (limit, used, amount, up_to) = limits
+        let (limit, used, amount, max_total) = limits
             .into_iter()
             .flatten()
-            .find(|&(_, used, amount, up_to)| used + amount > *up_to)?;
-        let [used, amount, up_to] = [used, amount, up_to].map(Amount::clone);
+            .find(|&(_, used, amount, max_total)| used + amount > *max_total)?;
+        let [used, amount, max_total] = [used, amount, max_total].map(Amount::clone);
         let since = usage.restore_time.or(usage.since);
-        Some(Excess { budget: name.clone(), limit, used, up_to, amount, since })
+        Some(Excess { budget: name.clone(), limit, used, max_total, amount, since })
     }
 
     /// Describes a reason that does not depend on the usage.
     pub(super) fn refusal(&self, limit: Limit) -> Excess {
         let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
-        Excess { budget, limit, used: zero(), up_to: zero(), amount: zero(), since: None }
+        Excess { budget, limit, used: zero(), max_total: zero(), amount: zero(), since: None }
     }
 
     /// Whether a block that began at `start` is still active.
     pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
-        now < after(start, self.budget.within.max(MIN_BLOCK_DURATION))
+        now < after(start, self.budget.window.max(MIN_BLOCK_DURATION))
     }
 }
 

@@ -81,7 +81,7 @@ pub(super) fn allow(
                 context: operation.context.clone(),
                 request_hash: operation.request_hash.to_string(),
                 key: call.key.clone(),
-                end_time: after(now, budget.within),
+                end_time: after(now, budget.window),
                 policy_digest: call.terms.policy_digest.to_string(),
             },
         }))),

@@ -61,9 +61,9 @@ fn refund(tenths: u32, key: Option<&str>, consumes: Consumes) -> Require {
     let mut call = call(1, REQUESTER, key);
     let budget = Budget {
         name: "small".into(),
-        up_to: Some(amount(MAX_TENTHS)),
-        calls: MAX_CALLS,
-        within: WINDOW,
+        max_sum: Some(amount(MAX_TENTHS)),
+        max_calls: MAX_CALLS,
+        window: WINDOW,
     };
     call.terms.charges = vec![Charge { budget, amount: amount(tenths) }];
     let Operation { workspace_id, action, requested_by, .. } = call.operation;

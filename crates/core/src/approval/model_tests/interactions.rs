@@ -150,7 +150,7 @@ impl System {
             ..VERSIONS[version].clone()
         };
         let budget =
-            Budget { name: "deploys".into(), up_to: None, calls: 1, within: BUDGET_WINDOW };
+            Budget { name: "deploys".into(), max_sum: None, max_calls: 1, window: BUDGET_WINDOW };
         let charge =
             (caller != WithKeyAndNoBudget).then(|| Charge { budget, amount: Amount::from(0) });
         let terms = Terms {

@@ -162,7 +162,7 @@ impl World {
         let usage = |Charge { budget, .. }: &Charge| {
             let mut usage = Usage::default();
             let counts = |event: &&AllowedEvent| {
-                event.used.budget == budget.name && event.time > self.now - budget.within
+                event.used.budget == budget.name && event.time > self.now - budget.window
             };
             uses().filter(counts).for_each(|event| usage.add(event));
             usage

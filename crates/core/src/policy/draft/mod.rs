@@ -49,7 +49,7 @@ struct Entry {
     name: Vec<String>,
     class: Class,
     /// The sources of its secrets, such as `body:/password`.
-    hide: BTreeSet<String>,
+    redact: BTreeSet<String>,
 }
 
 /// How an operation is treated, in the order in which a reviewer should read them.
@@ -77,7 +77,7 @@ impl Entry {
     /// wins.
     fn merge(&mut self, other: Self) {
         self.summaries.extend(other.summaries);
-        self.hide.extend(other.hide);
+        self.redact.extend(other.redact);
         self.class = self.class.min(other.class);
     }
 }

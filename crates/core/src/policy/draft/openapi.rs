@@ -208,21 +208,21 @@ impl<'a> Operation<'a> {
             summaries: vec![summary.to_owned()],
             name: id.unwrap_or_else(|| words::split(&line)),
             class,
-            hide: if is_read { BTreeSet::new() } else { self.secrets(finder)? },
+            redact: if is_read { BTreeSet::new() } else { self.secrets(finder)? },
         })
     }
 
     fn secrets(&self, finder: &mut SecretFinder<'a>) -> Result<BTreeSet<String>, String> {
-        let mut hide = BTreeSet::new();
+        let mut redact = BTreeSet::new();
         for &parameter in &self.parameters {
             let name = parameter["name"].as_str().unwrap_or_default();
             // Swagger 2 has the type in the parameter itself, except for the body.
             let schema = parameter.get("schema").unwrap_or(parameter);
             match parameter["in"].as_str().unwrap_or_default() {
-                "body" => hide.extend(finder.sources("body", schema)?),
+                "body" => redact.extend(finder.sources("body", schema)?),
                 _ if !finder.is_secret(name, schema)? => {}
-                "formData" => hide.extend(finder.source("body", &format!("/{name}"))),
-                location @ ("query" | "header") => hide.extend(finder.source(location, name)),
+                "formData" => redact.extend(finder.source("body", &format!("/{name}"))),
+                location @ ("query" | "header") => redact.extend(finder.source(location, name)),
                 "path" => {
                     let Self { method, path, .. } = self;
                     let warning = format!("{method} {path}: a secret in the path cannot be hidden");
@@ -235,9 +235,9 @@ impl<'a> Operation<'a> {
         let body = self.definition.get("requestBody").and_then(|body| finder.resolve(body));
         let media_types = body.and_then(|body| body["content"].as_object());
         for media_type in media_types.into_iter().flat_map(|all| all.values()) {
-            hide.extend(finder.sources("body", &media_type["schema"])?);
+            redact.extend(finder.sources("body", &media_type["schema"])?);
         }
-        Ok(hide)
+        Ok(redact)
     }
 }
 

@@ -42,7 +42,7 @@ impl Kind {
 # Drafted from an OpenAPI description. It holds every write and allows every read. Before you enforce it:
 # - Review the titles. They are the description's own summaries, and approvers will trust them.
 # - To let a harmless write pass, replace its `action` and `workspace_id` with `allow = true`.
-# - Add `hide` for other secrets than passwords, and hold the reads that return secrets.
+# - Add `redact` for other secrets than passwords, and hold the reads that return secrets.
 # Writes that sound destructive come first. Keep the order of overlapping routes: the first match counts.
 "
             }
@@ -51,7 +51,7 @@ impl Kind {
 # Drafted from the tools of an MCP server. It allows those with readOnlyHint and holds the rest. Before you enforce it:
 # - Review each allowed tool and each title. Hints are the server's own claim, and nothing verifies them.
 # - To let a harmless tool pass, replace its `action` and `workspace_id` with `allow = true`.
-# - Add `hide` for other secrets than passwords.
+# - Add `redact` for other secrets than passwords.
 # Tools that sound destructive come first.
 "
             }
@@ -108,9 +108,9 @@ fn held(backend: &BackendName, kind: Kind, entry: &Entry, action: &str) -> Strin
     let table = table(backend, kind, entry);
     let mut text =
         format!("\n{comments}{table}action = \"{action}\"\nworkspace_id = \"{backend}\"\n");
-    if !entry.hide.is_empty() {
-        let sources: Vec<String> = entry.hide.iter().map(|source| quote(source)).collect();
-        text += &format!("hide = [{}]\n", sources.join(", "));
+    if !entry.redact.is_empty() {
+        let sources: Vec<String> = entry.redact.iter().map(|source| quote(source)).collect();
+        text += &format!("redact = [{}]\n", sources.join(", "));
     }
     text += &format!("[actions.{action}]\ntitle = {title}\n");
     if entry.class == Class::DestructiveWrite {

@@ -99,7 +99,7 @@ impl<'a> SecretFinder<'a> {
         Ok(pointers.iter().filter_map(|pointer| self.source(location, pointer)).collect())
     }
 
-    /// A source for `hide`. `None`: the policy cannot name the field, which adds a warning.
+    /// A source for `redact`. `None`: the policy cannot name the field, which adds a warning.
     pub(super) fn source(&mut self, location: &str, name: &str) -> Option<String> {
         let text = format!("{location}:{name}");
         let source = Source::try_from(text.clone()).ok();

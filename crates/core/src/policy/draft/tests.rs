@@ -26,8 +26,8 @@ fn policy(draft: &Draft) -> Policy {
 }
 
 fn treatment(draft: &Draft, request: &HttpRequest<'_>) -> Treatment {
-    let hiding_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
-    let settings = Settings { longest_body: 1_000, hiding_key, ..Settings::default() };
+    let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
+    let settings = Settings { max_body_bytes: 1_000, redaction_key, ..Settings::default() };
     policy(draft).backends().get(Some("shop")).unwrap().routes.gating(request, &settings).0
 }
 
@@ -212,7 +212,7 @@ fn lists_and_maps_of_passwords_are_hidden() {
     }});
     let draft =
         with_paths(json!({"/a": {"post": {"parameters": [{"in": "body", "schema": schema}]}}}));
-    assert!(draft.text.contains("hide = [\"body:/codes\", \"body:/logins\"]"), "{}", draft.text);
+    assert!(draft.text.contains("redact = [\"body:/codes\", \"body:/logins\"]"), "{}", draft.text);
     assert_eq!(draft.warnings.len(), 1, "{:?}", draft.warnings);
     assert!(draft.warnings[0].starts_with("the secret /pin in a map"), "{:?}", draft.warnings);
 }
@@ -223,7 +223,7 @@ fn swagger_bodies_and_forms_hide_passwords() {
     let form = json!({"in": "formData", "name": "pin", "type": "string", "format": "password"});
     let paths = json!({"/a": {"post": {"parameters": [body, form]}}});
     let draft = draft(&json!({"swagger": "2.0", "paths": paths}));
-    assert!(draft.text.contains("hide = [\"body:/password\", \"body:/pin\"]"), "{}", draft.text);
+    assert!(draft.text.contains("redact = [\"body:/password\", \"body:/pin\"]"), "{}", draft.text);
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn only_tools_with_the_read_only_hint_are_allowed() {
     assert_eq!(treated, ["allow", "shop_get_log", "allow", "shop_sync", "refuse"]);
     assert_eq!(draft.warnings.len(), 2, "{:?}", draft.warnings);
     assert!(draft.text.contains("the server's own claim"));
-    assert!(draft.text.contains("hide = [\"arguments:/pin\"]"));
+    assert!(draft.text.contains("redact = [\"arguments:/pin\"]"));
 }
 
 #[test]

@@ -56,8 +56,8 @@ fn entry(name: &str, tool: &Value, warnings: &mut Vec<String>) -> Result<Entry, 
         class => class,
     };
     let mut finder = SecretFinder::new(schema);
-    let hide: BTreeSet<String> = finder.sources("arguments", schema)?.into_iter().collect();
+    let redact: BTreeSet<String> = finder.sources("arguments", schema)?.into_iter().collect();
     warnings.extend(finder.warnings.iter().map(|warning| format!("the tool {name}: {warning}")));
     let summary = title.map_or_else(|| format!("Call {name}"), str::to_owned);
-    Ok(Entry { target: name.to_owned(), summaries: vec![summary], name: words, class, hide })
+    Ok(Entry { target: name.to_owned(), summaries: vec![summary], name: words, class, redact })
 }

@@ -1,4 +1,4 @@
-//! The budget of a case: `budget = { name = "small refunds", calls = 50, within = "24h" }`.
+//! The budget of a case: `budget = { name = "small refunds", max_calls = 50, window = "24h" }`.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -12,7 +12,7 @@ use crate::{
     approval::budget::{Amount, Budget},
     policy::{
         CaseBudget, Rule,
-        condition::{MemberKind, Members},
+        condition::{FieldType, FieldTypes},
     },
 };
 
@@ -25,45 +25,46 @@ const MAX_CALLS: u32 = 10_000;
 pub(super) struct BudgetTable {
     name: String,
     sum: Option<String>,
-    up_to: Option<f64>,
-    calls: Option<u32>,
-    within: HumanDuration,
+    max_sum: Option<f64>,
+    max_calls: Option<u32>,
+    window: HumanDuration,
 }
 
 impl BudgetTable {
     pub(super) fn budget(
         &self,
-        members: &Members,
+        fields: &FieldTypes,
         span: &Range<usize>,
         errors: &mut FileErrors,
     ) -> CaseBudget {
-        let Self { name, sum, up_to: written, calls, within: HumanDuration(within) } = self.clone();
-        let up_to = written.and_then(Amount::of);
-        let is_number = |name| members.get(name) == Some(&MemberKind::Number);
+        let Self { name, sum, max_sum: written, max_calls, window: HumanDuration(window) } =
+            self.clone();
+        let max_sum = written.and_then(Amount::of);
+        let is_number = |name| fields.get(name) == Some(&FieldType::Number);
         for (is_valid, message) in [
             (
                 (1..=64).contains(&name.chars().count()) && !name.contains(char::is_control),
                 "a budget's name must have 1 to 64 characters",
             ),
             (
-                sum.is_some() == written.is_some() && (sum.is_some() || calls.is_some()),
-                "a budget needs sum and up_to, or calls, or all three",
+                sum.is_some() == written.is_some() && (sum.is_some() || max_calls.is_some()),
+                "a budget needs sum and max_sum, or max_calls, or all three",
             ),
             (
                 sum.as_ref().is_none_or(is_number),
-                "a budget's sum must be a number field in members",
+                "a budget's sum must be a number field in `fields`",
             ),
             (
-                up_to.is_some() == written.is_some(),
-                "up_to must be between 0 and 2^53 - 1, with at most 18 decimals",
+                max_sum.is_some() == written.is_some(),
+                "max_sum must be between 0 and 2^53 - 1, with at most 18 decimals",
             ),
             (
-                calls.is_none_or(|calls| (1..=MAX_CALLS).contains(&calls)),
-                "a budget's calls must be between 1 and 10000",
+                max_calls.is_none_or(|max_calls| (1..=MAX_CALLS).contains(&max_calls)),
+                "a budget's max_calls must be between 1 and 10000",
             ),
             (
-                (SignedDuration::from_secs(1)..=MAX_DURATION).contains(&within),
-                "within must be between 1s and a year",
+                (SignedDuration::from_secs(1)..=MAX_DURATION).contains(&window),
+                "window must be between 1s and a year",
             ),
         ] {
             if !is_valid {
@@ -71,7 +72,7 @@ impl BudgetTable {
             }
         }
         CaseBudget {
-            budget: Budget { name, up_to, calls: calls.unwrap_or(MAX_CALLS), within },
+            budget: Budget { name, max_sum, max_calls: max_calls.unwrap_or(MAX_CALLS), window },
             sum,
         }
     }
@@ -84,7 +85,7 @@ pub(super) fn check_shared(actions: &BTreeMap<Spanned<Action>, Rule>, errors: &m
         for CaseBudget { budget, .. } in rule.cases.iter().filter_map(|case| case.budget.as_ref()) {
             if *first.entry(&budget.name).or_insert(budget) != budget {
                 let message = format!(
-                    "all budgets named {:?} must have the same up_to, calls and within",
+                    "all budgets named {:?} must have the same max_sum, max_calls and window",
                     budget.name
                 );
                 errors.add(&action.span(), message);

@@ -10,7 +10,7 @@ use crate::{
     parse::document::FileErrors,
     policy::{
         Case, CaseTerms,
-        condition::{Condition, Members},
+        condition::{Condition, FieldTypes},
         severity::Severity,
     },
 };
@@ -22,7 +22,7 @@ pub(super) struct CaseTable {
     #[serde(default)]
     allow: bool,
     #[serde(default)]
-    others: Vec<String>,
+    extra_fields: Vec<String>,
     approvals_required: Option<u32>,
     approvers_from: Option<Vec<Principal>>,
     severity: Option<Severity>,
@@ -32,14 +32,21 @@ pub(super) struct CaseTable {
 /// Parses the cases. Unset terms default to the action's, which are the strictest.
 pub(super) fn cases(
     tables: &[CaseTable],
-    members: &Members,
+    fields: &FieldTypes,
     (strictest, groups, severest): (u32, &[Principal], Severity),
     errors: &mut FileErrors,
 ) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for table in tables {
-        let CaseTable { when, allow, others, approvals_required, approvers_from, severity, budget } =
-            table;
+        let CaseTable {
+            when,
+            allow,
+            extra_fields,
+            approvals_required,
+            approvers_from,
+            severity,
+            budget,
+        } = table;
         let span = when.span();
         let sets_terms =
             approvals_required.is_some() || approvers_from.is_some() || severity.is_some();
@@ -63,7 +70,7 @@ pub(super) fn cases(
             );
         }
         check_groups(&from, required, &span, errors);
-        let mut when = match Condition::parse(when.get_ref(), members) {
+        let mut when = match Condition::parse(when.get_ref(), fields) {
             Ok(when) => when,
             Err(why) => {
                 errors.add(&span, format!("the condition {why}"));
@@ -74,7 +81,7 @@ pub(super) fn cases(
             errors.add(&span, "budget requires allow = true");
         }
         let budget =
-            budget.as_ref().map(|table| table.get_ref().budget(members, &table.span(), errors));
+            budget.as_ref().map(|table| table.get_ref().budget(fields, &table.span(), errors));
         // A sum limits nothing if the context can contain a second amount.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
         if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
@@ -82,13 +89,13 @@ pub(super) fn cases(
                  admin can move a workspace";
             errors.add(&span, message);
         }
-        if !others.is_empty() && (!*allow || when.reads.is_empty()) {
-            let message = "others requires allow = true and a condition that reads the context: other \
+        if !extra_fields.is_empty() && (!*allow || when.reads.is_empty()) {
+            let message = "extra_fields requires allow = true and a condition that reads the context: other \
                  cases already match regardless of extra fields";
             errors.add(&span, message);
         }
         let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
-        cases.push(Case { when, others: others.clone(), terms, budget, severity });
+        cases.push(Case { when, extra_fields: extra_fields.clone(), terms, budget, severity });
     }
     cases
 }

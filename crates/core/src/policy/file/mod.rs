@@ -12,7 +12,7 @@ use toml::Spanned;
 
 use super::{
     Binding, Confirmation, Policy, Role, Rule, Selector, UnlistedActions, approvers,
-    condition::Members, routes::Source, severity::Severity, title::Title,
+    condition::FieldTypes, routes::Source, severity::Severity, title::Title,
 };
 use crate::{
     approval::{
@@ -89,7 +89,7 @@ struct RuleTable {
     severity: Option<Severity>,
     approvals_required: Option<Spanned<i64>>,
     approvers_from: Option<Spanned<Vec<Principal>>>,
-    members: Members,
+    fields: FieldTypes,
     cases: Vec<cases::CaseTable>,
     pending_ttl: Option<Spanned<HumanDuration>>,
     approved_ttl: Option<Spanned<HumanDuration>>,
@@ -97,7 +97,7 @@ struct RuleTable {
     escalate_after: Option<Spanned<Vec<HumanDuration>>>,
     max_pending: Option<Spanned<i64>>,
     required_context: Option<Vec<String>>,
-    replaces: Option<Vec<String>>,
+    series_key: Option<Vec<String>>,
     series: Option<Action>,
     require_reason: Option<bool>,
     require_known_person: Option<bool>,
@@ -133,11 +133,11 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
         file.bindings.into_iter().map(|table| binding(table, &mut errors)).collect();
     let approvers_are_known = errors.is_empty();
     let defaults = file.defaults.rule(&Rule::default(), &mut errors);
-    if !defaults.members.is_empty() || !defaults.cases.is_empty() {
-        errors.add(&WHOLE_FILE, "members and cases belong to one action, not to [defaults]");
+    if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
+        errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
     }
-    if defaults.replaces.is_some() || defaults.series.is_some() {
-        errors.add(&WHOLE_FILE, "replaces and series belong to one action, not to [defaults]");
+    if defaults.series_key.is_some() || defaults.series.is_some() {
+        errors.add(&WHOLE_FILE, "series_key and series belong to one action, not to [defaults]");
     }
     if defaults.diff.is_some() || !defaults.money.is_empty() {
         errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
@@ -287,7 +287,7 @@ impl RuleTable {
         cases::check_groups(&approvers_from, approvals_required, &span, errors);
         let severity = self.severity.unwrap_or(base.severity);
         let strictest = (approvals_required, &*approvers_from, severity);
-        let cases = cases::cases(&self.cases, &self.members, strictest, errors);
+        let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
         let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
             let Some(written) = written else { return base };
             let (HumanDuration(duration), min) =
@@ -303,12 +303,12 @@ impl RuleTable {
         let deny_cooldown = duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
         let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
         let in_series =
-            self.replaces.iter().flatten().filter(|path| !required_context.contains(path));
+            self.series_key.iter().flatten().filter(|path| !required_context.contains(path));
         if let Some(title) = &self.title
-            && let Some(member) =
-                title.get_ref().members().find(|name| !self.members.contains_key(*name))
+            && let Some(field) =
+                title.get_ref().fields().find(|name| !self.fields.contains_key(*name))
         {
-            let message = format!("the title uses {{{member}}}, which is not in members");
+            let message = format!("the title uses {{{field}}}, which is not in `fields`");
             errors.add(&title.span(), message);
         }
         let title = self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref());
@@ -318,7 +318,7 @@ impl RuleTable {
             severity,
             approvals_required,
             approvers_from,
-            members: self.members.clone(),
+            fields: self.fields.clone(),
             cases,
             pending_ttl,
             approved_ttl,
@@ -326,7 +326,7 @@ impl RuleTable {
             escalate_after: self.steps(errors).unwrap_or_else(|| base.escalate_after.clone()),
             max_pending,
             required_context: required_context.iter().chain(in_series).cloned().collect(),
-            replaces: self.replaces.clone(),
+            series_key: self.series_key.clone(),
             series: self.series.clone(),
             require_reason: self.require_reason.unwrap_or(base.require_reason),
             require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
@@ -337,7 +337,7 @@ impl RuleTable {
                 Some(texts) => presentation::highlight(texts, errors),
                 None => base.highlight.clone(),
             },
-            money: presentation::money(&self.money, &self.members, title, errors),
+            money: presentation::money(&self.money, &self.fields, title, errors),
         }
     }
 

@@ -11,7 +11,7 @@ use toml::Spanned;
 
 use super::FileErrors;
 use crate::policy::{
-    condition::{MemberKind, Members},
+    condition::{FieldType, FieldTypes},
     title::Title,
 };
 
@@ -66,11 +66,11 @@ pub(super) fn highlight(written: &Spanned<Vec<String>>, errors: &mut FileErrors)
 
 pub(super) fn money(
     tables: &BTreeMap<Spanned<String>, MoneyTable>,
-    members: &Members,
+    fields: &FieldTypes,
     title: Option<&Title>,
     errors: &mut FileErrors,
 ) -> BTreeMap<String, Money> {
-    let in_title: BTreeSet<&str> = title.into_iter().flat_map(Title::members).collect();
+    let in_title: BTreeSet<&str> = title.into_iter().flat_map(Title::fields).collect();
     let fields = tables.iter().map(|(field, table)| {
         let (name, currency) = (field.get_ref(), &table.currency);
         let decimals =
@@ -78,12 +78,12 @@ pub(super) fn money(
         let decimals: BTreeMap<String, u32> = decimals.collect();
         for (is_valid, problem) in [
             (
-                matches!(members.get(name), Some(MemberKind::Number | MemberKind::Text)),
-                "the amount must be a number or text field in members",
+                matches!(fields.get(name), Some(FieldType::Number | FieldType::String)),
+                "the amount must be a number or string field in `fields`",
             ),
             (
-                members.get(currency) == Some(&MemberKind::Text) && currency != name,
-                "currency must name another text field in members",
+                fields.get(currency) == Some(&FieldType::String) && currency != name,
+                "currency must name another string field in `fields`",
             ),
             (
                 decimals.is_empty() == table.major_units,

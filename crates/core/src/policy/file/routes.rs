@@ -10,7 +10,7 @@ use crate::{
     parse::document::FileErrors,
     policy::{
         Rule, UnlistedActions,
-        condition::MemberKind,
+        condition::FieldType,
         routes::{
             GateRule, REQUEST_FIELD, Route, Routes, Source, Template, Tool, Wait, glob_matches,
         },
@@ -38,7 +38,7 @@ pub(super) struct GateTable {
     #[serde(default)]
     ignore: Vec<Source>,
     #[serde(default)]
-    hide: Vec<Source>,
+    redact: Vec<Source>,
     wait: Option<Wait>,
     #[serde(default)]
     idempotent: bool,
@@ -151,7 +151,7 @@ impl GateTable {
             context,
             reason,
             ignore,
-            hide,
+            redact,
             wait,
             idempotent,
             enforce,
@@ -177,29 +177,30 @@ impl GateTable {
                 actions.defaults
             }
         };
-        for (name, kind) in &rule.members {
+        for (name, kind) in &rule.fields {
             let is_text = context.get(name).is_some_and(Source::is_text);
-            if is_text && *kind == MemberKind::Boolean {
+            if is_text && *kind == FieldType::Boolean {
                 let message = format!(
                     "{action} requires a boolean in context.{name}, which must come from JSON"
                 );
                 errors.add(span, message);
             }
         }
-        for member in rule.required_context.iter().chain(rule.members.keys()) {
+        for field in rule.required_context.iter().chain(rule.fields.keys()) {
             // For a path such as `plan.summary`, the route sets the first field.
-            let first = member.split('.').next().unwrap_or_default();
-            if member != REQUEST_FIELD
-                && ![member.as_str(), first].iter().any(|name| context.contains_key(*name))
+            let first = field.split('.').next().unwrap_or_default();
+            if field != REQUEST_FIELD
+                && ![field.as_str(), first].iter().any(|name| context.contains_key(*name))
             {
-                errors.add(span, format!("{action} requires context.{member}"));
+                errors.add(span, format!("{action} requires context.{field}"));
             }
         }
-        if rule.cases.iter().any(|case| case.others.iter().any(|name| name == REQUEST_FIELD)) {
+        if rule.cases.iter().any(|case| case.extra_fields.iter().any(|name| name == REQUEST_FIELD))
+        {
             errors.add(
                 span,
                 format!(
-                    "a case of {action} lists {REQUEST_FIELD} in others, which would allow any \
+                    "a case of {action} lists {REQUEST_FIELD} in extra_fields, which would allow any \
                  value that this route does not map"
                 ),
             );
@@ -222,13 +223,14 @@ impl GateTable {
         let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
         let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
         for pattern in seen.iter().filter(|source| source.is_pattern()) {
-            errors.add(span, format!("{pattern} is a pattern, which only ignore and hide support"));
+            errors
+                .add(span, format!("{pattern} is a pattern, which only ignore and redact support"));
         }
         let unread = ignore
             .iter()
             .map(|source| ("ignore", source, if source.is_pattern() { &seen } else { &sources }));
         let unread = unread.chain(reason.iter().map(|source| ("reason", source, &sources)));
-        let unread = unread.chain(hide.iter().map(|source| ("hide", source, &seen)));
+        let unread = unread.chain(redact.iter().map(|source| ("redact", source, &seen)));
         let unread = unread.map(|(key, source, others)| {
             (key.to_owned(), source.check(template).and(source.check_unread(others)))
         });
@@ -242,7 +244,7 @@ impl GateTable {
             errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
             return None;
         };
-        let numbers = rule.members.iter().filter(|(_, kind)| **kind == MemberKind::Number);
+        let numbers = rule.fields.iter().filter(|(_, kind)| **kind == FieldType::Number);
         Some(GateRule {
             action,
             backend: defaults.backend.cloned(),
@@ -250,11 +252,11 @@ impl GateTable {
             workspace_id,
             context,
             numbers: numbers.map(|(name, _)| name.clone()).collect(),
-            series_fields: rule.replaces.clone().unwrap_or_default(),
+            series_fields: rule.series_key.clone().unwrap_or_default(),
             reason,
             require_reason: rule.require_reason,
             ignore,
-            hide,
+            redact,
             wait: wait.unwrap_or_default(),
             idempotent,
             enforce,

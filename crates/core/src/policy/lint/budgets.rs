@@ -62,7 +62,7 @@ impl Linter<'_> {
     /// A case with a budget does not match a negative amount.
     fn is_countable(&self, index: usize, trial: &Trial) -> bool {
         let sum = self.rule.cases[index].budget.as_ref().and_then(|budget| budget.sum.clone());
-        let amount = sum.and_then(|name| trial.value(&Variable::Member(name)).as_f64());
+        let amount = sum.and_then(|name| trial.value(&Variable::Field(name)).as_f64());
         amount.is_none_or(|amount| amount >= 0.0)
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use self::trial::{Trial, Variable, Variables, near_misses, trials, unlisted, variables};
-use super::{Case, CaseTerms, Rule, condition::MemberKind};
+use super::{Case, CaseTerms, Rule, condition::FieldType};
 
 mod budgets;
 mod trial;
@@ -126,7 +126,7 @@ impl<'a> Linter<'a> {
     fn missing_lower_bounds(&self, index: usize, case: &Case) -> Vec<String> {
         // A budget does not count negative amounts.
         let sum = case.budget.as_ref().and_then(|budget| budget.sum.as_ref());
-        let is_number = |name: &&String| self.rule.members.get(*name) == Some(&MemberKind::Number);
+        let is_number = |name: &&String| self.rule.fields.get(*name) == Some(&FieldType::Number);
         let open = case
             .when
             .reads
@@ -134,7 +134,7 @@ impl<'a> Linter<'a> {
             .filter(is_number)
             .filter(|name| sum != Some(name))
             .filter_map(|name| {
-                let variable = Variable::Member(name.clone());
+                let variable = Variable::Field(name.clone());
                 let number = |trial: &Trial| trial.value(&variable).as_f64().unwrap_or_default();
                 let numbers = self.trials.iter().map(|(trial, _)| number(trial));
                 let furthest = numbers.fold(0.0, f64::max);
@@ -215,7 +215,7 @@ fn matching_cases(rule: &Rule, trial: &Trial) -> Vec<usize> {
 /// has a budget.
 fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
     let is_unrecorded = case.terms == CaseTerms::Allow && case.budget.is_none();
-    (is_unrecorded && rule.replaces.is_some()).then(|| {
+    (is_unrecorded && rule.series_key.is_some()).then(|| {
         "the case allows operations without recording them, so they do not count as runs of the \
          series and an earlier approval can still undo them: add a budget to the case"
             .to_owned()
@@ -228,13 +228,13 @@ fn unread(rule: &Rule, case: &Case) -> Option<String> {
     if case.terms != CaseTerms::Allow || reads.is_empty() {
         return None;
     }
-    let required: BTreeSet<&String> = rule.members.keys().chain(&rule.required_context).collect();
-    let is_unread = |name: &&String| !reads.contains(*name) && !case.others.contains(name);
+    let required: BTreeSet<&String> = rule.fields.keys().chain(&rule.required_context).collect();
+    let is_unread = |name: &&String| !reads.contains(*name) && !case.extra_fields.contains(name);
     let unread: Vec<&String> = required.into_iter().filter(is_unread).collect();
     (!unread.is_empty()).then(|| {
         format!(
             "the case allows nothing, because it does not read all the fields that every \
-             request has. If they do not matter, add: others = {unread:?}"
+             request has. If they do not matter, add: extra_fields = {unread:?}"
         )
     })
 }

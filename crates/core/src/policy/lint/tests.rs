@@ -2,13 +2,13 @@ use super::*;
 use crate::policy::file;
 
 const MEMBERS: &str = "[actions.act]\napprovals_required = 3\n\
-                       members = { amount = \"number\", env = \"text\", file = \"text\", test = \"boolean\" }\n";
+                       fields = { amount = \"number\", env = \"string\", file = \"string\", test = \"boolean\" }\n";
 
 /// The warnings about cases. A case is a condition, and the approvals that it needs.
 fn lint_cases(cases: &[(&str, u32)]) -> Vec<(usize, String)> {
     let written = cases.iter().map(|(when, required)| match required {
         0 => {
-            let others = "others = [\"amount\", \"env\", \"file\", \"test\"]";
+            let others = "extra_fields = [\"amount\", \"env\", \"file\", \"test\"]";
             let others = if when.contains("context") { others } else { "" };
             format!("[[actions.act.cases]]\nwhen = \"{when}\"\nallow = true\n{others}\n")
         }
@@ -94,5 +94,8 @@ fn a_case_that_can_allow_nothing_is_found() {
     let text = format!("{MEMBERS}[[actions.act.cases]]\nwhen = \"context.test\"\nallow = true\n");
     let policy = file::parse(&text).unwrap();
     let found: Vec<_> = policy.actions().values().flat_map(warnings).collect();
-    assert!(found[0].1.contains("add: others = [\"amount\", \"env\", \"file\"]"), "{found:?}");
+    assert!(
+        found[0].1.contains("add: extra_fields = [\"amount\", \"env\", \"file\"]"),
+        "{found:?}"
+    );
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::policy::{
     Case, Rule,
-    condition::{ConditionInputs, MemberKind, Members},
+    condition::{ConditionInputs, FieldType, FieldTypes},
 };
 
 /// Maximum number of operations to try for an action.
@@ -27,7 +27,7 @@ const EXTREME_VALUE_FACTOR: f64 = 100.0;
 /// A value that a condition can read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Variable {
-    Member(String),
+    Field(String),
     Workspace,
     /// The workspace's ancestors.
     Above,
@@ -82,7 +82,7 @@ fn parts(expression: &IdedExpr, names: &mut Vec<Variable>, constants: &mut Const
         Expr::Literal(LiteralValue::String(text)) => {
             constants.texts.insert(text.inner().to_owned());
         }
-        Expr::Select(select) => names.push(Variable::Member(select.field.clone())),
+        Expr::Select(select) => names.push(Variable::Field(select.field.clone())),
         Expr::Ident(name) if name == "workspace" => names.push(Variable::Workspace),
         // `path`, or the variable of a macro over it.
         Expr::Ident(_) => names.push(Variable::Above),
@@ -129,7 +129,7 @@ pub(super) fn unlisted(constants: &Constants) -> Vec<String> {
 }
 
 /// The values to try, the lowest number first.
-fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<Value> {
+fn values(variable: &Variable, constants: &Constants, fields: &FieldTypes) -> Vec<Value> {
     let texts = || constants.texts.iter().cloned().map(Value::from);
     match variable {
         Variable::Above => {
@@ -137,10 +137,10 @@ fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<
             let one = all.iter().map(|text| json!([text]));
             one.chain([json!([]), json!(all)]).collect()
         }
-        Variable::Member(name) if members.get(name) == Some(&MemberKind::Boolean) => {
+        Variable::Field(name) if fields.get(name) == Some(&FieldType::Boolean) => {
             vec![true.into(), false.into()]
         }
-        Variable::Member(name) if members.get(name) == Some(&MemberKind::Number) => {
+        Variable::Field(name) if fields.get(name) == Some(&FieldType::Number) => {
             let mut numbers = [&constants.numbers[..], &[0.0, 1.0]].concat();
             numbers.sort_by(f64::total_cmp);
             let far = EXTREME_VALUE_FACTOR
@@ -151,7 +151,7 @@ fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<
             numbers.dedup();
             numbers.into_iter().map(Value::from).collect()
         }
-        Variable::Workspace | Variable::Member(_) => {
+        Variable::Workspace | Variable::Field(_) => {
             let near = near_misses(variable, constants).into_iter().map(Value::from);
             texts().chain(near).chain(["any".into(), "other".into()]).collect()
         }
@@ -160,13 +160,13 @@ fn values(variable: &Variable, constants: &Constants, members: &Members) -> Vec<
 
 /// Operations for an action whose conditions read these variables.
 pub(super) fn trials(rule: &Rule, mut read: Variables) -> Vec<Trial> {
-    let declared = rule.members.keys().cloned().map(Variable::Member);
+    let declared = rule.fields.keys().cloned().map(Variable::Field);
     for variable in declared.chain([Variable::Workspace, Variable::Above]) {
         read.entry(variable).or_default();
     }
     let values: Vec<(&Variable, Vec<Value>)> = read
         .iter()
-        .map(|(variable, constants)| (variable, values(variable, constants, &rule.members)))
+        .map(|(variable, constants)| (variable, values(variable, constants, &rule.fields)))
         .collect();
     let count =
         values.iter().fold(1_u64, |count, (_, some)| count.saturating_mul(some.len() as u64));
@@ -213,15 +213,15 @@ impl Trial {
         let Ok(path) = path.collect::<Result<Vec<_>, _>>() else { return false };
         let inputs =
             ConditionInputs { workspace: &path[0], path: Some(&path), context: &self.context() };
-        case.when.holds(&inputs, &rule.members) == Some(true)
+        case.when.holds(&inputs, &rule.fields) == Some(true)
     }
 
     fn context(&self) -> Map<String, Value> {
-        let members = self.0.iter().filter_map(|(variable, value)| match variable {
-            Variable::Member(name) => Some((name.clone(), value.clone())),
+        let fields = self.0.iter().filter_map(|(variable, value)| match variable {
+            Variable::Field(name) => Some((name.clone(), value.clone())),
             Variable::Workspace | Variable::Above => None,
         });
-        members.collect()
+        fields.collect()
     }
 
     /// Describes the variables that a condition reads, for a warning.

@@ -54,7 +54,7 @@ impl Covered<'_> {
 
     /// The placeholder for a hidden value.
     pub(super) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
-        let key = self.key.ok_or("has a value to hide, but proxy.hiding_key_file is not set")?;
+        let key = self.key.ok_or("has a value to hide, but proxy.redaction_key_file is not set")?;
         let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN_HASH_BYTES]);
         Ok(format!("{HIDDEN_PREFIX}{hash}"))
     }
@@ -141,7 +141,7 @@ impl Covered<'_> {
         self.fields(text, |pair| Ok(pair.to_owned()))
     }
 
-    /// Applies the route's `hide` and `ignore` to a query or a form, and `show` to all other pairs.
+    /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to all other pairs.
     fn fields(
         &self,
         text: &str,

@@ -239,7 +239,7 @@ mod fuzz_tests {
                 let (headers, body) = (&headers[..], body.as_bytes());
                 let request =
                     HttpRequest { method, target: &target, headers, body, ..Default::default() };
-                let settings = Settings { longest_body: 1_000, ..Settings::default() };
+                let settings = Settings { max_body_bytes: 1_000, ..Settings::default() };
                 let [expected, found] = [&scanned, &indexed].map(|one| one.gating(&request, &settings));
                 prop_assert_eq!(found, expected, "{} {} {} {}", method, target, other, place);
             }

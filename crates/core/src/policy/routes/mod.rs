@@ -75,9 +75,9 @@ const METHODS: [&str; 9] =
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The longest body that the proxy sends.
-    pub longest_body: usize,
+    pub max_body_bytes: usize,
     /// The HMAC key for hidden values. `None`: nothing can be hidden.
-    pub hiding_key: Option<hmac::Key>,
+    pub redaction_key: Option<hmac::Key>,
     /// The header in which the proxy names the user, in lower case.
     pub user_header: Option<String>,
 }
@@ -132,7 +132,7 @@ pub struct GateRule {
     /// The values that an approval does not cover.
     pub ignore: Vec<Source>,
     /// The values that an approval covers but that are never shown.
-    pub hide: Vec<Source>,
+    pub redact: Vec<Source>,
     /// Zero for a tool. It does not affect an approval's terms.
     pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
@@ -191,7 +191,8 @@ impl Routes {
         settings: &'a Settings,
     ) -> ParsedRequest<'a> {
         let mcp = &self.mcp_paths;
-        let (path, body) = (Path::read(request.path()), Body::read(request, settings.longest_body));
+        let (path, body) =
+            (Path::read(request.path()), Body::read(request, settings.max_body_bytes));
         let (query, destination) =
             (pairs(request.query().unwrap_or_default()), request.destination());
         let routes = self

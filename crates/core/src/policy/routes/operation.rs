@@ -43,7 +43,7 @@ impl GateRule {
     /// Whether the rule expects a value in the body.
     pub(super) fn reads_body(&self) -> bool {
         let read = self.context.values().chain([&self.workspace_id]).chain(&self.reason);
-        read.chain(&self.hide)
+        read.chain(&self.redact)
             .filter_map(Source::pointer)
             .any(|(location, _)| location == Location::Body)
     }
@@ -59,7 +59,7 @@ impl GateRule {
         call: Option<&ToolCall<'_>>,
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
-        let key = settings.hiding_key.as_ref();
+        let key = settings.redaction_key.as_ref();
         let mut named = Map::new();
         for (name, source) in &self.context {
             if let Some(value) = source.value(parts)? {
@@ -148,7 +148,7 @@ impl GateRule {
         parts: &RequestParts<'_>,
         settings: &Settings,
     ) -> Result<Map<String, Value>, String> {
-        let (request, key) = (parts.request, settings.hiding_key.as_ref());
+        let (request, key) = (parts.request, settings.redaction_key.as_ref());
         if request.transport == Transport::McpStdio {
             return Ok(Map::new());
         }
@@ -285,7 +285,7 @@ impl GateRule {
     ) -> Covered<'a> {
         let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
         let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
-        let hidden = self.hide.iter().filter_map(Source::pointer);
+        let hidden = self.redact.iter().filter_map(Source::pointer);
         Covered {
             ignored: ignored.filter_map(there).collect(),
             hidden: hidden.filter_map(there).collect(),

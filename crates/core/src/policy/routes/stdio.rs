@@ -104,7 +104,7 @@ allow = true
 
     fn treatment(policy: &str, line: &str) -> Treatment {
         let policy = file::parse(policy).expect("a policy");
-        let settings = Settings { longest_body: 200, ..Settings::default() };
+        let settings = Settings { max_body_bytes: 200, ..Settings::default() };
         policy.routes().gating(&HttpRequest::stdio(line.as_bytes()), &settings).0
     }
 

@@ -38,7 +38,7 @@ impl GateRule {
         let query = query.filter(|name| !volatile.contains(name));
 
         let user_header = settings.user_header.as_deref();
-        let covered = self.covered(Location::Header, settings.hiding_key.as_ref());
+        let covered = self.covered(Location::Header, settings.redaction_key.as_ref());
         let Ok(headers) = covered.headers(parts.request.headers, user_header) else {
             return vec!["the headers".to_owned()];
         };

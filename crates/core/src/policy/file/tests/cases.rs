@@ -14,7 +14,7 @@ const ACTION: &str = r#"
 [actions.refund]
 approvals_required = 3
 approvers_from = ["corp:finance", "corp:security"]
-members = { amount = "number", currency = "text" }
+fields = { amount = "number", currency = "string" }
 "#;
 
 /// Whether a condition holds for an amount and a currency.
@@ -61,7 +61,7 @@ proptest! {
             .collect();
         let written = cases.iter().map(|(when, _, required)| {
             let terms = match required {
-                0 => "allow = true\nothers = [\"amount\", \"currency\"]".to_owned(),
+                0 => "allow = true\nextra_fields = [\"amount\", \"currency\"]".to_owned(),
                 required => format!("approvals_required = {required}\napprovers_from = []"),
             };
             format!("\n[[actions.refund.cases]]\nwhen = {when:?}\n{terms}\n")
@@ -102,7 +102,7 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
         parse(&text).unwrap().gating(&refund(context), &Text::empty(), None).unwrap()
     };
     let small = "when = \"context.currency == 'EUR' && context.amount <= 20\"";
-    let others = format!("{small}\nothers = [\"order\"]");
+    let others = format!("{small}\nextra_fields = [\"order\"]");
     let sandbox = "when = \"workspace == 'w1'\"";
     let plain = json!({ "amount": 5, "currency": "EUR" });
     let with = |name: &str| {
@@ -144,8 +144,8 @@ fn stricter_or_contradictory_cases_are_rejected() {
             "must not read path",
         ),
         ("when = \"context.amount == 'x'\"\nallow = true".to_owned(), "the condition uses"),
-        (format!("{small}approvers_from = []\nothers = [\"a\"]"), "others requires allow = true"),
-        ("when = \"true\"\nallow = true\nothers = [\"a\"]".to_owned(), "others requires allow = true"),
+        (format!("{small}approvers_from = []\nextra_fields = [\"a\"]"), "extra_fields requires allow = true"),
+        ("when = \"true\"\nallow = true\nextra_fields = [\"a\"]".to_owned(), "extra_fields requires allow = true"),
     ] {
         let errors =
             parse(&format!("{ACTION}\n[[actions.refund.cases]]\n{case}\n")).expect_err(&case);
@@ -154,8 +154,8 @@ fn stricter_or_contradictory_cases_are_rejected() {
     for (text, why) in [
         ("[actions.a]\napprovers_from = [\"corp:a\", \"corp:b\"]", "more groups"),
         ("[actions.a]\napprovals_required = 2\napprovers_from = [\"corp:a\", \"corp:a\"]", "twice"),
-        ("[defaults]\nmembers = { a = \"text\" }", "belong to one action"),
-        ("[actions.a]\ntitle = \"{b} in {workspace}\"", "{b}, which is not in members"),
+        ("[defaults]\nfields = { a = \"string\" }", "belong to one action"),
+        ("[actions.a]\ntitle = \"{b} in {workspace}\"", "{b}, which is not in `fields`"),
         ("link_hosts = [\"https://git.example.com\"]", "host names"),
     ] {
         let errors = parse(&format!("{text}\n")).expect_err(text);
@@ -165,7 +165,7 @@ fn stricter_or_contradictory_cases_are_rejected() {
 
 #[test]
 fn a_case_lowers_the_severity() {
-    let text = ACTION.replace("members", "severity = \"high\"\nmembers");
+    let text = ACTION.replace("fields", "severity = \"high\"\nfields");
     let case = "[[actions.refund.cases]]\nwhen = \"context.amount <= 20\"\nseverity = \"normal\"\n";
     let policy = parse(&format!("{text}\n{case}")).unwrap();
     for (amount, severity) in [(20, Severity::Normal), (21, Severity::High)] {
@@ -181,7 +181,7 @@ fn a_case_lowers_the_severity() {
 }
 
 #[test]
-fn required_members_can_be_paths() {
+fn required_fields_can_be_paths() {
     let policy = parse("[actions.plan]\nrequired_context = [\"plan.summary\"]\n").unwrap();
     let lacks = |context: Value| {
         let context = Context::new(context.as_object().unwrap().clone()).unwrap();

@@ -328,17 +328,17 @@ fn incomplete_or_contradictory_route_is_rejected() {
             "reason must not overlap with query:a",
         ),
         (
-            &[DELETE, ACTION, "context = { pin = \"body:/pin\" }", "hide = [\"body:/PIN\"]"],
-            "hide must not overlap with body:/pin",
+            &[DELETE, ACTION, "context = { pin = \"body:/pin\" }", "redact = [\"body:/PIN\"]"],
+            "redact must not overlap with body:/pin",
         ),
         (
-            &[DELETE, ACTION, "reason = \"header:x-why\"", "hide = [\"header:x-why\"]"],
-            "hide must not overlap with header:x-why",
+            &[DELETE, ACTION, "reason = \"header:x-why\"", "redact = [\"header:x-why\"]"],
+            "redact must not overlap with header:x-why",
         ),
         (&[DELETE, ACTION, "ignore = [\"*\"]"], "ignore must be in the query, the headers"),
         (&[DELETE, ACTION, "ignore = [\"header:*\"]"], "can have * only after the start"),
         (&[DELETE, ACTION, "ignore = [\"header:x-*-id\"]"], "can have * only after the start"),
-        (&[DELETE, ACTION, "hide = [\"body:/keys/*\"]"], "can have * only after the start"),
+        (&[DELETE, ACTION, "redact = [\"body:/keys/*\"]"], "can have * only after the start"),
         (&[DELETE, ACTION, "reason = \"header:x-*\""], "header:x-* is a pattern"),
         (
             &[DELETE, ACTION, "context.team = \"header:x-team\"", "ignore = [\"header:X_*\"]"],
@@ -412,11 +412,27 @@ fn a_route_sets_the_context_that_its_action_requires() {
 
 #[test]
 fn a_route_can_satisfy_the_conditions_of_its_action() {
-    let text = "[actions.refund]\nmembers = { amount = \"number\" }\n[[tools]]\ntool = \"refund\"\naction = \"refund\"\n\
+    let text = "[actions.refund]\nfields = { amount = \"number\" }\n[[tools]]\ntool = \"refund\"\naction = \"refund\"\n\
                 workspace_id = \"shop\"\n";
     assert_error(text, 3, "refund requires context.amount");
     assert!(parse(&format!("{text}context.amount = \"arguments:/amount\"\n")).is_ok());
     let in_query = format!("{text}context.amount = \"query:amount\"\n");
     assert!(parse(&in_query).is_ok());
     assert_error(&in_query.replace("number", "boolean"), 3, "requires a boolean in context.amount");
+}
+
+#[test]
+fn former_keys_are_unknown() {
+    for (table, keys) in [
+        ("[actions.a]", &["members", "replaces"][..]),
+        ("[[actions.a.cases]]", &["others"][..]),
+        ("[[actions.a.cases]]\n[actions.a.cases.budget]", &["up_to", "calls", "within"][..]),
+        ("[[routes]]", &["hide"][..]),
+    ] {
+        for key in keys {
+            let line = table.lines().count() + 1;
+            assert_error(&format!("{table}\n{key} = 1\n"), line, &format!("unknown field `{key}`"));
+        }
+    }
+    assert_error("[actions.a]\nfields = { b = \"text\" }\n", 2, "`number`, `string`, `boolean`");
 }

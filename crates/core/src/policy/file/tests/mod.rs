@@ -163,7 +163,7 @@ fn every_rule_key_is_parsed() {
         escalate_after: Vec::new(),
         max_pending: 5,
         required_context: vec!["name".to_owned(), "region".to_owned()],
-        replaces: None,
+        series_key: None,
         series: None,
         require_reason: true,
         require_known_person: true,
@@ -173,7 +173,7 @@ fn every_rule_key_is_parsed() {
         highlight: vec!["DROP ".to_owned()],
         money: BTreeMap::new(),
         approvers_from: Vec::new(),
-        members: Members::new(),
+        fields: FieldTypes::new(),
         cases: Vec::new(),
     };
     assert_eq!(rule(FULL_POLICY, "deploy"), expected);

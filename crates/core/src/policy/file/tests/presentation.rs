@@ -10,19 +10,19 @@ highlight = ["DROP "]
 
 [actions.refund]
 title = "Refund {amount} in {workspace}"
-members = { amount = "number", currency = "text", fee = "number" }
+fields = { amount = "number", currency = "string", fee = "number" }
 money.amount = { currency = "currency", decimals = { eur = 2, JPY = 0 } }
 diff = ["plan.before", "plan.after"]
 
 [[actions.refund.cases]]
 when = "context.amount > 0"
 allow = true
-budget = { name = "refunds", sum = "amount", up_to = 5000, within = "24h" }
+budget = { name = "refunds", sum = "amount", max_sum = 5000, window = "24h" }
 
 [[actions.refund.cases]]
 when = "context.fee > 0"
 allow = true
-budget = { name = "fees", sum = "fee", up_to = 5000, within = "24h" }
+budget = { name = "fees", sum = "fee", max_sum = 5000, window = "24h" }
 "#;
 
 #[test]
@@ -59,8 +59,8 @@ fn each_presentation_error_is_reported() {
         ("JPY = 0", "EUR = 0", "each currency code once"),
         ("JPY = 0", "'€' = 0", "each currency code once"),
         ("JPY = 0", "JPY = 19", "at most 18 decimals"),
-        ("money.amount", "money.total", "must be a number or text field in members"),
-        ("currency = \"currency\"", "currency = \"fee\"", "must name another text field"),
+        ("money.amount", "money.total", "must be a number or string field in `fields`"),
+        ("currency = \"currency\"", "currency = \"fee\"", "must name another string field"),
         ("{amount}", "{amount} {currency}", "remove the currency from the title"),
         ("\"plan.before\", ", "", "two separate fields"),
         ("plan.before", "plan", "two separate fields"),

@@ -85,7 +85,7 @@ fn a_hidden_value_is_covered_and_not_shown() {
         r#"[[routes]]
 request = "POST /hidden/{workspace_id}"
 action = "secret_write"
-hide = ["body:/value", "query:pin"]
+redact = ["body:/value", "query:pin"]
 "#,
     );
     let bound = |line: &str, content_type: &str, body: &str| {
@@ -116,7 +116,7 @@ hide = ["body:/value", "query:pin"]
 
 #[test]
 fn a_policy_ignores_a_header_everywhere_or_binds_a_credential() {
-    let routes = ROUTES.replacen("action =", "hide = [\"header:x-api-key\"]\naction =", 1);
+    let routes = ROUTES.replacen("action =", "redact = [\"header:x-api-key\"]\naction =", 1);
     let policy = policy(&format!("ignore = [\"header:X-Attempt\"]{routes}"));
     let bound = |header| bound(&policy, ("DELETE /workspaces/w1", &[header], ""));
     assert_eq!(bound(("x-attempt", "1")), bound(("x-attempt", "2")));
@@ -237,7 +237,7 @@ fn signature_of_a_presigned_url_is_neither_covered_nor_stored() {
 #[test]
 fn final_star_ignores_or_hides_every_name_with_the_prefix() {
     let policy = with(&format!(
-        "{}ignore = ['header:X-Mesh-*', 'query:utm_*']\nhide = ['header:x-pin-*', 'query:pin*']\n",
+        "{}ignore = ['header:X-Mesh-*', 'query:utm_*']\nredact = ['header:x-pin-*', 'query:pin*']\n",
         gating("DELETE /a/{workspace_id}", "delete_workspace")
     ));
     let headers = [("x-mesh-id", "1"), ("x-meshes", "1"), ("x-pin-a", "hunter2")];
@@ -250,7 +250,7 @@ fn final_star_ignores_or_hides_every_name_with_the_prefix() {
 
 #[test]
 fn user_header_is_never_hidden() {
-    let policy = policy(&ROUTES.replacen("action =", "hide = ['header:x-auth-*']\naction =", 1));
+    let policy = policy(&ROUTES.replacen("action =", "redact = ['header:x-auth-*']\naction =", 1));
     let shown = bound(&policy, ("DELETE /workspaces/w1", &[("x-auth-user", "sam")], ""));
     assert_eq!(shown["headers"]["x-auth-user"], "sam");
 }

@@ -6,11 +6,11 @@ use crate::policy::Requirement;
 /// Refunds up to 20 need no approval.
 const REFUNDS: &str = r#"
 [actions.refund]
-members = { amount = "number" }
+fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
-others = ["currency"]
+extra_fields = ["currency"]
 
 [actions.restart]
 [[actions.restart.cases]]
@@ -153,7 +153,7 @@ fn approval_covers_a_number_as_it_was_sent_and_a_denial_covers_its_value() {
 
 #[test]
 fn values_that_keep_a_case_from_matching_are_named() {
-    let policy = policy(&REFUNDS.replace("others = [\"currency\"]", ""));
+    let policy = policy(&REFUNDS.replace("extra_fields = [\"currency\"]", ""));
     let unread = |sent| {
         let gated = gated(&policy, sent);
         let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);

@@ -71,8 +71,8 @@ fn full(policy: &Policy, (line, headers, body): Sent<'_>) -> (Treatment, Option<
         ..HttpRequest::default()
     };
     let settings = Settings {
-        longest_body: 0,
-        hiding_key: Some(hmac::Key::new(hmac::HMAC_SHA256, b"key")),
+        max_body_bytes: 0,
+        redaction_key: Some(hmac::Key::new(hmac::HMAC_SHA256, b"key")),
         user_header: Some("x-auth-user".to_owned()),
     };
     policy.routes().gating(&request, &settings)

@@ -173,7 +173,7 @@ const BRANCHES: &str = r#"
 approvals_required = 2
 [actions.delete_branch]
 approvals_required = 2
-members = { name = "text" }
+fields = { name = "string" }
 [[actions.delete_branch.cases]]
 when = "context.name.startsWith('tmp')"
 allow = true
@@ -181,7 +181,7 @@ allow = true
 when = "context.name != 'main'"
 approvals_required = 1
 [actions.deploy]
-replaces = ["name"]
+series_key = ["name"]
 
 [[routes]]
 request = "POST /branches/{name}:destroy"

@@ -28,7 +28,7 @@ request = "POST /api/repos/{owner}/{repo}/contents/{file}"
 action = "write"
 workspace_id = "git"
 context = { "the file" = "{file}" }
-hide = ["query:Secret"]
+redact = ["query:Secret"]
 
 [[backends.git.routes]]
 request = "DELETE /api/repos/{owner}/{repo}/branches/{branch}"
@@ -86,7 +86,7 @@ fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str
             ..Default::default()
         },
     };
-    backend(policy).decide(&request, &Settings { longest_body: 1_000, ..Settings::default() })
+    backend(policy).decide(&request, &Settings { max_body_bytes: 1_000, ..Settings::default() })
 }
 
 /// A request line, or `tool NAME` for a call over stdio.
@@ -318,7 +318,7 @@ fn suggestion_for_a_longer_path_keeps_the_keys_of_its_route() {
     let suggested = toml(&report(&policy, &policy, &lines));
     for expected in [
         "request = \"POST /api/repos/{owner}/{repo}/contents/{file...}\"\naction = \"write\"\n",
-        "context = { \"the file\" = \"{file}\" }\nhide = [\"query:Secret\"]\n",
+        "context = { \"the file\" = \"{file}\" }\nredact = [\"query:Secret\"]\n",
         "{branch...}\"\naction = \"write\"\nworkspace_id = \"git\"\nenforce = true\n",
     ] {
         assert!(suggested.contains(expected), "{suggested}");
