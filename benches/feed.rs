@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use approval_client::proto::{Start, watch_approvals_response::Message};
+use approval_client::proto::{WatchStart, watch_approvals_response::Message};
 use futures_util::{StreamExt, future::join_all, pin_mut};
 use tokio::{sync::Barrier, task::JoinHandle};
 
@@ -62,8 +62,9 @@ async fn memory(bench: &Bench) {
     let before = bench.server_kib();
     let mut streams = Vec::with_capacity(IDLE_SUBSCRIBERS);
     for number in 0..IDLE_SUBSCRIBERS {
-        let mut stream =
-            callers[number / STREAMS_PER_CONNECTION].watch(namespace, Start::Unspecified).await;
+        let mut stream = callers[number / STREAMS_PER_CONNECTION]
+            .watch(namespace, WatchStart::Unspecified)
+            .await;
         stream.message().await.expect("a message").expect("a bookmark");
         streams.push(stream);
     }
@@ -120,7 +121,7 @@ async fn follow(
     namespace: String,
     ready: Arc<Barrier>,
 ) -> (Vec<Duration>, Instant) {
-    let mut stream = caller.watch(&namespace, Start::Unspecified).await;
+    let mut stream = caller.watch(&namespace, WatchStart::Unspecified).await;
     stream.message().await.expect("a message").expect("a bookmark");
     ready.wait().await;
     let (mut delays, mut seen) = (Vec::with_capacity(EVENTS), 0);
@@ -148,7 +149,7 @@ async fn catch_up(bench: &Bench) {
     let copied = began.elapsed();
     let viewer = bench.caller("viewer").await;
     let began = Instant::now();
-    let mut stream = viewer.watch(namespace, Start::Oldest).await;
+    let mut stream = viewer.watch(namespace, WatchStart::Oldest).await;
     let mut seen = 0;
     while seen < CATCH_UP_EVENTS {
         let response = stream.message().await.expect("a message").expect("no end");

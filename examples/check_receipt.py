@@ -21,7 +21,7 @@ LIMITS = [
 ]
 
 
-class Fault(Exception):
+class CheckError(Exception):
     def __init__(self, code, why):
         super().__init__(why)
         self.code = code
@@ -29,7 +29,7 @@ class Fault(Exception):
 
 def must(condition, why, code=1):
     if not condition:
-        raise Fault(code, why)
+        raise CheckError(code, why)
 
 
 # Ed25519, RFC 8032. Points are (x, y).
@@ -166,7 +166,7 @@ if __name__ == "__main__":
         must(len(sys.argv) > 2, "usage: check_receipt.py FILE PUBLIC_KEY...", 2)
         with open(sys.argv[1], encoding="utf-8", newline="") as file:
             check(json.load(file, object_pairs_hook=members), sys.argv[2:])
-    except Fault as fault:
-        sys.exit(print(f"{'altered' if fault.code == 1 else 'cannot verify'}: {fault}") or fault.code)
+    except CheckError as error:
+        sys.exit(print(f"{'altered' if error.code == 1 else 'cannot verify'}: {error}") or error.code)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError, OSError) as error:
         sys.exit(print(f"cannot verify: the file is not a receipt: {error!r}") or 2)

@@ -92,7 +92,7 @@ async def main() -> None:
     if sys.argv[1:]:
         end_or_pause(await agent.run(sys.argv[1]))
     # First come the pending approvals, then a bookmark, then all events. The subscription reconnects by itself.
-    async for message, _ in gate.subscribe(proto.WatchApprovalsRequest(start=proto.START_PENDING)):
+    async for message, _ in gate.subscribe(proto.WatchApprovalsRequest(start=proto.WATCH_START_PENDING)):
         if isinstance(message, proto.Bookmark):
             # Some may have been decided while nobody was here.
             for (approval_id,) in store.execute("SELECT approval FROM paused").fetchall():

@@ -11,7 +11,7 @@ CREATE TABLE approval_authority.schema_compatibility (
     migration     integer NOT NULL,
     oldest_server text    NOT NULL,
     CONSTRAINT schema_compatibility_pkey PRIMARY KEY (migration),
-    CONSTRAINT schema_compatibility_oldest_server_is_a_version
+    CONSTRAINT schema_compatibility_oldest_server_check
         CHECK (oldest_server ~ '^[0-9]+\.[0-9]+\.[0-9]+$')
 );
 COMMENT ON TABLE approval_authority.schema_compatibility IS
@@ -46,11 +46,11 @@ CREATE TABLE approval_authority.logs (
     floor_tag      bigint NOT NULL DEFAULT 0,
     floor_time     timestamptz,
     CONSTRAINT logs_pkey PRIMARY KEY (namespace),
-    CONSTRAINT logs_namespace_is_a_name CHECK (namespace ~ '^[a-z0-9-]{1,63}$'),
-    CONSTRAINT logs_floor_is_a_revision CHECK (floor_revision >= 0)
+    CONSTRAINT logs_namespace_check CHECK (namespace ~ '^[a-z0-9-]{1,63}$'),
+    CONSTRAINT logs_floor_revision_check CHECK (floor_revision >= 0)
 );
 COMMENT ON TABLE approval_authority.logs IS 'One event log for each namespace';
-COMMENT ON COLUMN approval_authority.logs.namespace IS 'The namespace: a tenant, such as an organisation';
+COMMENT ON COLUMN approval_authority.logs.namespace IS 'The namespace: a tenant with its own approvals and event log';
 COMMENT ON COLUMN approval_authority.logs.epoch IS
     'Identifies the history. A restored database gets a new epoch, so that old cursors are refused';
 COMMENT ON COLUMN approval_authority.logs.floor_revision IS
@@ -66,7 +66,7 @@ CREATE TABLE approval_authority.log_locks (
     CONSTRAINT log_locks_pkey PRIMARY KEY (namespace),
     CONSTRAINT log_locks_log_fkey FOREIGN KEY (namespace)
         REFERENCES approval_authority.logs (namespace) ON DELETE CASCADE,
-    CONSTRAINT log_locks_lockable_is_true CHECK (lockable)
+    CONSTRAINT log_locks_lockable_check CHECK (lockable)
 );
 COMMENT ON TABLE approval_authority.log_locks IS
     'A transaction locks this row to append to the log. The row never changes: dead versions would slow the lock down';
@@ -102,7 +102,7 @@ CREATE TABLE approval_authority.approvals (
     state              text COLLATE "C" NOT NULL,
     version            integer     NOT NULL,
     verdicts           jsonb       NOT NULL DEFAULT '[]',
-    further_reasons    jsonb       NOT NULL DEFAULT '[]',
+    additional_reasons jsonb       NOT NULL DEFAULT '[]',
     expire_time        timestamptz NOT NULL,
     escalated_to       text,
     escalate_time      timestamptz,
@@ -116,37 +116,37 @@ CREATE TABLE approval_authority.approvals (
     closed_by          text,
     close_reason       text,
     close_stop_id      uuid,
-    replace_time       timestamptz,
+    stale_time         timestamptz,
     erase_time         timestamptz,
     CONSTRAINT approvals_pkey PRIMARY KEY (namespace, id),
-    CONSTRAINT approvals_names_are_bounded CHECK (
+    CONSTRAINT approvals_name_lengths_check CHECK (
         octet_length(workspace_id) BETWEEN 1 AND 512
         AND octet_length(action) BETWEEN 1 AND 64
         AND octet_length(on_behalf_of) <= 256
         AND octet_length(consumed_key) BETWEEN 1 AND 128),
-    CONSTRAINT approvals_context_is_bounded CHECK (octet_length(context) BETWEEN 2 AND 65536),
-    CONSTRAINT approvals_hashes_are_sha256 CHECK (octet_length(request_hash) = 32 AND octet_length(denial_hash) = 32),
-    CONSTRAINT approvals_somebody_is_asked CHECK (approvals_required >= 1),
-    CONSTRAINT approvals_state_is_known CHECK (state IN
+    CONSTRAINT approvals_context_length_check CHECK (octet_length(context) BETWEEN 2 AND 65536),
+    CONSTRAINT approvals_hash_lengths_check CHECK (octet_length(request_hash) = 32 AND octet_length(denial_hash) = 32),
+    CONSTRAINT approvals_quorum_check CHECK (approvals_required >= 1),
+    CONSTRAINT approvals_state_check CHECK (state IN
         ('PENDING', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')),
-    CONSTRAINT approvals_result_is_known CHECK (result IN ('SUCCEEDED', 'FAILED', 'UNKNOWN')),
-    CONSTRAINT approvals_version_counts_events CHECK (version >= 1),
-    CONSTRAINT approvals_pending_is_undecided CHECK (state <> 'PENDING' OR decide_time IS NULL),
-    CONSTRAINT approvals_decided_has_its_time CHECK (
+    CONSTRAINT approvals_result_check CHECK (result IN ('SUCCEEDED', 'FAILED', 'UNKNOWN')),
+    CONSTRAINT approvals_version_check CHECK (version >= 1),
+    CONSTRAINT approvals_pending_undecided_check CHECK (state <> 'PENDING' OR decide_time IS NULL),
+    CONSTRAINT approvals_decide_time_check CHECK (
         state NOT IN ('APPROVED', 'DENIED', 'CONSUMED', 'REVOKED') OR decide_time IS NOT NULL),
-    CONSTRAINT approvals_consumed_says_when CHECK (
+    CONSTRAINT approvals_consume_time_check CHECK (
         (state = 'CONSUMED') = (consume_time IS NOT NULL)),
-    CONSTRAINT approvals_consumed_says_by_whom CHECK (
+    CONSTRAINT approvals_consumed_by_check CHECK (
         (state = 'CONSUMED') = (consumed_by IS NOT NULL)),
-    CONSTRAINT approvals_key_is_of_a_consumption CHECK (
+    CONSTRAINT approvals_consumed_key_check CHECK (
         state = 'CONSUMED' OR consumed_key IS NULL),
-    CONSTRAINT approvals_consumed_before_it_expired CHECK (consume_time < expire_time),
-    CONSTRAINT approvals_denied_has_a_cooldown CHECK ((state = 'DENIED') = (cooldown_end IS NOT NULL)),
-    CONSTRAINT approvals_result_is_of_a_consumption CHECK (state = 'CONSUMED' OR result IS NULL),
-    CONSTRAINT approvals_open_is_not_closed CHECK (
+    CONSTRAINT approvals_consumed_before_expiry_check CHECK (consume_time < expire_time),
+    CONSTRAINT approvals_cooldown_end_check CHECK ((state = 'DENIED') = (cooldown_end IS NOT NULL)),
+    CONSTRAINT approvals_result_state_check CHECK (state = 'CONSUMED' OR result IS NULL),
+    CONSTRAINT approvals_close_state_check CHECK (
         state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
     CONSTRAINT approvals_close_stop_id_check CHECK (state = 'CANCELLED' OR close_stop_id IS NULL),
-    CONSTRAINT approvals_closing_has_a_time CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
+    CONSTRAINT approvals_close_time_check CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
 COMMENT ON TABLE approval_authority.approvals IS 'Each request for a human approval, in its current state';
 COMMENT ON COLUMN approval_authority.approvals.namespace IS 'The namespace';
@@ -186,12 +186,12 @@ COMMENT ON COLUMN approval_authority.approvals.series_hash IS
 COMMENT ON COLUMN approval_authority.approvals.first_request_time IS
     'When its operation was first requested, if it continues an earlier request of its series';
 COMMENT ON COLUMN approval_authority.approvals.budget_excess IS 'Why no budget has allowed it; null: it has none';
-COMMENT ON COLUMN approval_authority.approvals.replace_time IS 'The run of its series since which it is stale; null: it is not stale';
+COMMENT ON COLUMN approval_authority.approvals.stale_time IS 'The run of its series since which it is stale; null: it is not stale';
 COMMENT ON COLUMN approval_authority.approvals.state IS 'PENDING and APPROVED are open, all others final';
 COMMENT ON COLUMN approval_authority.approvals.version IS 'Number of its events';
 COMMENT ON COLUMN approval_authority.approvals.verdicts IS
     'The last verdict of each approver, oldest first, as in its last event';
-COMMENT ON COLUMN approval_authority.approvals.further_reasons IS
+COMMENT ON COLUMN approval_authority.approvals.additional_reasons IS
     'Up to four other reasons that the requester gave for the same request';
 COMMENT ON COLUMN approval_authority.approvals.expire_time IS 'When it expires while open';
 COMMENT ON COLUMN approval_authority.approvals.escalated_to IS 'The last ancestor workspace that was asked';
@@ -215,11 +215,11 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 -- Updates of an approval stay within its page and write no index entries (HOT), because indexes
 -- hold only immutable columns. The one exception is the idempotency key, which is written once.
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
-CREATE INDEX approvals_of_a_workspace ON approval_authority.approvals (namespace, workspace_id, id);
-COMMENT ON INDEX approval_authority.approvals_of_a_workspace IS 'Lists a workspace, newest first';
-CREATE UNIQUE INDEX approvals_one_use_per_attempt ON approval_authority.approvals
+CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
+COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
+CREATE UNIQUE INDEX approvals_idempotency_key ON approval_authority.approvals
     (namespace, requested_by, consumed_key) WHERE consumed_key IS NOT NULL;
-COMMENT ON INDEX approval_authority.approvals_one_use_per_attempt IS
+COMMENT ON INDEX approval_authority.approvals_idempotency_key IS
     'An idempotency key of a principal consumes one approval. Only its requester consumes an approval';
 
 CREATE TABLE approval_authority.open_approvals (
@@ -233,7 +233,7 @@ CREATE TABLE approval_authority.open_approvals (
     on_behalf_of text COLLATE "C" NOT NULL,
     wake_time    timestamptz NOT NULL,
     CONSTRAINT open_approvals_pkey PRIMARY KEY (namespace, approval_id),
-    CONSTRAINT open_approvals_one_per_operation UNIQUE (namespace, workspace_id, request_hash, requested_by, on_behalf_of)
+    CONSTRAINT open_approvals_operation_key UNIQUE (namespace, workspace_id, request_hash, requested_by, on_behalf_of)
 );
 COMMENT ON TABLE approval_authority.open_approvals IS
     'The approvals that are pending, or approved and unused. Triggers on approvals add and delete them, so the service can neither hide one nor open two for an operation. The rows of namespace * are samples for the planner';
@@ -247,17 +247,17 @@ COMMENT ON COLUMN approval_authority.open_approvals.requested_by IS 'As in appro
 COMMENT ON COLUMN approval_authority.open_approvals.on_behalf_of IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.wake_time IS
     'When the deadlines job looks at it. A hint: never later than the time at which it expires or escalates, but it can be earlier';
-CREATE INDEX open_approvals_behind_a_proxy ON approval_authority.open_approvals (namespace, denial_hash)
+CREATE INDEX open_approvals_denial_hash_idx ON approval_authority.open_approvals (namespace, denial_hash)
     WHERE denial_hash IS NOT NULL;
-COMMENT ON INDEX approval_authority.open_approvals_behind_a_proxy IS
+COMMENT ON INDEX approval_authority.open_approvals_denial_hash_idx IS
     'Finds the approvals that a denial revokes. The others are found by their request_hash';
-CREATE INDEX open_approvals_of_a_series ON approval_authority.open_approvals (namespace, series_hash)
+CREATE INDEX open_approvals_series_idx ON approval_authority.open_approvals (namespace, series_hash)
     WHERE series_hash IS NOT NULL;
-COMMENT ON INDEX approval_authority.open_approvals_of_a_series IS 'Finds the approvals that a run makes stale';
-CREATE INDEX open_approvals_to_wake ON approval_authority.open_approvals (namespace, wake_time);
-COMMENT ON INDEX approval_authority.open_approvals_to_wake IS 'Finds the due approvals of one namespace';
-CREATE INDEX open_approvals_due ON approval_authority.open_approvals (wake_time) WHERE namespace <> '*';
-COMMENT ON INDEX approval_authority.open_approvals_due IS 'Finds the due approvals of all namespaces';
+COMMENT ON INDEX approval_authority.open_approvals_series_idx IS 'Finds the approvals that a run makes stale';
+CREATE INDEX open_approvals_namespace_wake_time_idx ON approval_authority.open_approvals (namespace, wake_time);
+COMMENT ON INDEX approval_authority.open_approvals_namespace_wake_time_idx IS 'Finds the due approvals of one namespace';
+CREATE INDEX open_approvals_wake_time_idx ON approval_authority.open_approvals (wake_time) WHERE namespace <> '*';
+COMMENT ON INDEX approval_authority.open_approvals_wake_time_idx IS 'Finds the due approvals of all namespaces';
 
 CREATE TABLE approval_authority.denials (
     namespace    text COLLATE "C" NOT NULL,
@@ -278,10 +278,10 @@ COMMENT ON COLUMN approval_authority.denials.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.denials.action IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.denials.deny_time IS 'When it was denied';
 COMMENT ON COLUMN approval_authority.denials.cooldown_end IS 'Until then, requests with this hash are refused to everybody';
-CREATE INDEX denials_of_a_request ON approval_authority.denials (namespace, denial_hash, cooldown_end);
-COMMENT ON INDEX approval_authority.denials_of_a_request IS 'Finds the denial of a request';
-CREATE INDEX denials_of_an_action ON approval_authority.denials (namespace, workspace_id, action, deny_time);
-COMMENT ON INDEX approval_authority.denials_of_an_action IS 'Counts recent denials';
+CREATE INDEX denials_denial_hash_idx ON approval_authority.denials (namespace, denial_hash, cooldown_end);
+COMMENT ON INDEX approval_authority.denials_denial_hash_idx IS 'Finds the denial of a request';
+CREATE INDEX denials_action_idx ON approval_authority.denials (namespace, workspace_id, action, deny_time);
+COMMENT ON INDEX approval_authority.denials_action_idx IS 'Counts recent denials';
 
 CREATE TABLE approval_authority.budget_blocks (
     namespace   text COLLATE "C" NOT NULL,
@@ -349,7 +349,7 @@ CREATE TABLE approval_authority.events (
     consumed_by  text,
     cooldown_end timestamptz,
     result       text,
-    replace_time timestamptz,
+    stale_time   timestamptz,
     actor        text,
     note         text,
     event_time   timestamptz NOT NULL,
@@ -358,13 +358,13 @@ CREATE TABLE approval_authority.events (
     private_hash bytea,
     leaf_hash    bytea,
     CONSTRAINT events_pkey PRIMARY KEY (namespace, revision),
-    CONSTRAINT events_one_per_version UNIQUE (namespace, approval_id, version),
-    CONSTRAINT events_revision_counts_from_1 CHECK (revision >= 1),
-    CONSTRAINT events_type_is_known CHECK (type IN
+    CONSTRAINT events_approval_version_key UNIQUE (namespace, approval_id, version),
+    CONSTRAINT events_revision_check CHECK (revision >= 1),
+    CONSTRAINT events_type_check CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
-         'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'REPLACED',
+         'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
          'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED')),
-    CONSTRAINT events_approval_is_whole CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
+    CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
         CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED') THEN 0 ELSE 5 END)
 );
 COMMENT ON TABLE approval_authority.events IS
@@ -380,7 +380,7 @@ COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins, en
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
-COMMENT ON COLUMN approval_authority.events.replace_time IS 'As in approvals, after the change';
+COMMENT ON COLUMN approval_authority.events.stale_time IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.approval_id IS 'The approval; null in events about workspaces, stops and budgets';
 COMMENT ON COLUMN approval_authority.events.version IS 'The approval''s version after the change';
 COMMENT ON COLUMN approval_authority.events.state IS 'The approval''s state after the change';
@@ -401,8 +401,8 @@ COMMENT ON COLUMN approval_authority.events.salt IS
 COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private part, once that was erased';
 COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
 -- An index on approvals.consume_time would keep the update that sets it from being HOT.
-CREATE INDEX events_consumed ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
-COMMENT ON INDEX approval_authority.events_consumed IS 'Finds the approvals that ran in a period but were requested before it';
+CREATE INDEX events_consume_time_idx ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
+COMMENT ON INDEX approval_authority.events_consume_time_idx IS 'Finds the approvals that ran in a period but were requested before it';
 
 CREATE TABLE approval_authority.budget_uses (
     namespace    text COLLATE "C" NOT NULL,
@@ -420,8 +420,8 @@ CREATE TABLE approval_authority.budget_uses (
     total_amount numeric     NOT NULL,
     total_calls  bigint      NOT NULL,
     CONSTRAINT budget_uses_pkey PRIMARY KEY (namespace, revision),
-    CONSTRAINT budget_uses_give_nothing_back CHECK (amount >= 0),
-    CONSTRAINT budget_uses_amount_is_finite CHECK (amount - amount = 0)
+    CONSTRAINT budget_uses_amount_nonnegative_check CHECK (amount >= 0),
+    CONSTRAINT budget_uses_amount_finite_check CHECK (amount - amount = 0)
 );
 COMMENT ON TABLE approval_authority.budget_uses IS
     'The operations that budgets have allowed. A trigger on events writes them, so the service can neither forget nor remove one';
@@ -440,14 +440,14 @@ COMMENT ON COLUMN approval_authority.budget_uses.on_behalf_of IS 'The person for
 COMMENT ON COLUMN approval_authority.budget_uses.total_amount IS
     'The running total of the principal''s budget, in the order of use_time and revision. Only the difference between two rows has a meaning';
 COMMENT ON COLUMN approval_authority.budget_uses.total_calls IS 'The same for the number of uses';
-CREATE INDEX budget_uses_in_a_window ON approval_authority.budget_uses (namespace, budget, principal, use_time, revision);
-COMMENT ON INDEX approval_authority.budget_uses_in_a_window IS 'Finds the first and the last use in a window';
-CREATE UNIQUE INDEX budget_uses_one_per_attempt ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
-COMMENT ON INDEX approval_authority.budget_uses_one_per_attempt IS 'An idempotency key of a principal counts once';
-CREATE UNIQUE INDEX budget_uses_by_id ON approval_authority.budget_uses (namespace, id);
-COMMENT ON INDEX approval_authority.budget_uses_by_id IS 'Finds a use, and lists uses newest first';
-CREATE INDEX budget_uses_of_a_workspace ON approval_authority.budget_uses (namespace, workspace_id, id);
-COMMENT ON INDEX approval_authority.budget_uses_of_a_workspace IS 'Lists a workspace, newest first';
+CREATE INDEX budget_uses_window_idx ON approval_authority.budget_uses (namespace, budget, principal, use_time, revision);
+COMMENT ON INDEX approval_authority.budget_uses_window_idx IS 'Finds the first and the last use in a window';
+CREATE UNIQUE INDEX budget_uses_idempotency_key ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
+COMMENT ON INDEX approval_authority.budget_uses_idempotency_key IS 'An idempotency key of a principal counts once';
+CREATE UNIQUE INDEX budget_uses_id_key ON approval_authority.budget_uses (namespace, id);
+COMMENT ON INDEX approval_authority.budget_uses_id_key IS 'Finds a use, and lists uses newest first';
+CREATE INDEX budget_uses_workspace_idx ON approval_authority.budget_uses (namespace, workspace_id, id);
+COMMENT ON INDEX approval_authority.budget_uses_workspace_idx IS 'Lists a workspace, newest first';
 
 CREATE TABLE approval_authority.workspaces (
     namespace    text COLLATE "C" NOT NULL,
@@ -457,9 +457,9 @@ CREATE TABLE approval_authority.workspaces (
     CONSTRAINT workspaces_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT workspaces_parent_fkey FOREIGN KEY (namespace, parent_id)
         REFERENCES approval_authority.workspaces (namespace, id),
-    CONSTRAINT workspaces_id_is_bounded CHECK (octet_length(id) BETWEEN 1 AND 512),
-    CONSTRAINT workspaces_no_workspace_is_its_own_parent CHECK (parent_id <> id),
-    CONSTRAINT workspaces_display_name_is_bounded CHECK (char_length(display_name) <= 200)
+    CONSTRAINT workspaces_id_length_check CHECK (octet_length(id) BETWEEN 1 AND 512),
+    CONSTRAINT workspaces_parent_id_check CHECK (parent_id <> id),
+    CONSTRAINT workspaces_display_name_length_check CHECK (char_length(display_name) <= 200)
 );
 COMMENT ON TABLE approval_authority.workspaces IS
     'The trees of workspaces, along which approvals escalate. The rows of namespace * are samples for the planner';
@@ -468,8 +468,8 @@ COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
 COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
 
-CREATE INDEX workspaces_children ON approval_authority.workspaces (namespace, parent_id);
-COMMENT ON INDEX approval_authority.workspaces_children IS 'Finds the children of a workspace';
+CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id);
+COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace';
 
 CREATE TABLE approval_authority.passkeys (
     id              uuid        NOT NULL,
@@ -485,9 +485,9 @@ CREATE TABLE approval_authority.passkeys (
     use_time        timestamptz,
     remove_time     timestamptz,
     CONSTRAINT passkeys_pkey PRIMARY KEY (id),
-    CONSTRAINT passkeys_credential_id_is_unique UNIQUE (credential_id),
-    CONSTRAINT passkeys_invitation_hash_is_sha256 CHECK (octet_length(invitation_hash) = 32),
-    CONSTRAINT passkeys_registration_is_complete CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
+    CONSTRAINT passkeys_credential_id_key UNIQUE (credential_id),
+    CONSTRAINT passkeys_invitation_hash_check CHECK (octet_length(invitation_hash) = 32),
+    CONSTRAINT passkeys_registration_check CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
 );
 COMMENT ON TABLE approval_authority.passkeys IS
     'Invitations, and the passkeys that were registered with them. Only the schema''s owner adds or removes one';
@@ -508,7 +508,7 @@ CREATE TABLE approval_authority.passkey_announcements (
     passkey  uuid NOT NULL,
     endpoint text COLLATE "C" NOT NULL,
     CONSTRAINT passkey_announcements_pkey PRIMARY KEY (passkey, endpoint),
-    CONSTRAINT passkey_announcements_of_a_passkey FOREIGN KEY (passkey) REFERENCES approval_authority.passkeys (id)
+    CONSTRAINT passkey_announcements_passkey_fkey FOREIGN KEY (passkey) REFERENCES approval_authority.passkeys (id)
 );
 COMMENT ON TABLE approval_authority.passkey_announcements IS 'Which endpoints were notified of which new passkeys';
 COMMENT ON COLUMN approval_authority.passkey_announcements.passkey IS 'The new passkey';
@@ -544,10 +544,10 @@ CREATE TABLE approval_authority.sessions (
     create_time timestamptz NOT NULL,
     use_time    timestamptz NOT NULL,
     CONSTRAINT sessions_pkey PRIMARY KEY (key_hash),
-    CONSTRAINT sessions_key_hash_is_sha256 CHECK (octet_length(key_hash) = 32),
-    CONSTRAINT sessions_of_passkeys_name_their_key CHECK ((passkey IS NOT NULL) = starts_with(principal, 'passkeys:')),
+    CONSTRAINT sessions_key_hash_check CHECK (octet_length(key_hash) = 32),
+    CONSTRAINT sessions_passkey_check CHECK ((passkey IS NOT NULL) = starts_with(principal, 'passkeys:')),
     -- Otherwise a forged session could stand in for the passkey prompt of confirm = "login".
-    CONSTRAINT sessions_of_passkeys_confirm_nothing CHECK (passkey IS NULL OR login_time IS NULL)
+    CONSTRAINT sessions_passkey_login_time_check CHECK (passkey IS NULL OR login_time IS NULL)
 );
 COMMENT ON TABLE approval_authority.sessions IS 'People who are signed in to the inbox page';
 COMMENT ON COLUMN approval_authority.sessions.key_hash IS 'SHA-256 of the key in the browser''s cookie';
@@ -598,11 +598,11 @@ CREATE TABLE approval_authority.trees (
     size        bigint NOT NULL,
     root        bytea  NOT NULL,
     signed_size bigint NOT NULL DEFAULT 0,
-    signed_head text,
+    checkpoint  text,
     CONSTRAINT trees_pkey PRIMARY KEY (namespace, epoch),
     CONSTRAINT trees_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace),
-    CONSTRAINT trees_root_is_sha256 CHECK (octet_length(root) = 32),
-    CONSTRAINT trees_signed_is_stored CHECK (signed_size <= size)
+    CONSTRAINT trees_root_check CHECK (octet_length(root) = 32),
+    CONSTRAINT trees_signed_size_check CHECK (signed_size <= size)
 );
 COMMENT ON TABLE approval_authority.trees IS
     'The Merkle tree over each history of a log. The leaf of revision 1 is the first; an event without a leaf counts as an empty one';
@@ -610,8 +610,8 @@ COMMENT ON COLUMN approval_authority.trees.namespace IS 'The log';
 COMMENT ON COLUMN approval_authority.trees.epoch IS 'The log''s history';
 COMMENT ON COLUMN approval_authority.trees.size IS 'The last revision in the tree';
 COMMENT ON COLUMN approval_authority.trees.root IS 'The root of the tree of this size. It is stored before it is signed';
-COMMENT ON COLUMN approval_authority.trees.signed_size IS 'The size in signed_head; 0: nothing is signed yet';
-COMMENT ON COLUMN approval_authority.trees.signed_head IS 'The last checkpoint, as in C2SP tlog-checkpoint';
+COMMENT ON COLUMN approval_authority.trees.signed_size IS 'The size in checkpoint; 0: nothing is signed yet';
+COMMENT ON COLUMN approval_authority.trees.checkpoint IS 'The last checkpoint, as in C2SP tlog-checkpoint';
 
 CREATE TABLE approval_authority.tree_tiles (
     namespace text COLLATE "C" NOT NULL,
@@ -621,7 +621,7 @@ CREATE TABLE approval_authority.tree_tiles (
     hashes    bytea   NOT NULL,
     CONSTRAINT tree_tiles_pkey PRIMARY KEY (namespace, epoch, level, position),
     CONSTRAINT tree_tiles_tree_fkey FOREIGN KEY (namespace, epoch) REFERENCES approval_authority.trees (namespace, epoch),
-    CONSTRAINT tree_tiles_hashes_are_sha256 CHECK (octet_length(hashes) % 32 = 0)
+    CONSTRAINT tree_tiles_hashes_check CHECK (octet_length(hashes) % 32 = 0)
 );
 COMMENT ON TABLE approval_authority.tree_tiles IS
     'The hashes of each tree, as in C2SP tlog-tiles. They stay when retention deletes the events';
@@ -652,13 +652,13 @@ CREATE TABLE approval_authority.request_groups (
     action        text        NOT NULL,
     target        text        NOT NULL,
     names         jsonb       NOT NULL,
-    request_count bigint      NOT NULL CONSTRAINT request_groups_count CHECK (request_count > 0),
+    request_count bigint      NOT NULL CONSTRAINT request_groups_request_count_check CHECK (request_count > 0),
     first_time    timestamptz NOT NULL,
     last_time     timestamptz NOT NULL,
     CONSTRAINT request_groups_pkey PRIMARY KEY (namespace, backend, key)
 );
 -- For retention.
-CREATE INDEX request_groups_by_time ON approval_authority.request_groups (last_time);
+CREATE INDEX request_groups_last_time_idx ON approval_authority.request_groups (last_time);
 COMMENT ON TABLE approval_authority.request_groups IS
     'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. No decision depends on them';
 COMMENT ON COLUMN approval_authority.request_groups.namespace IS 'The namespace of the backend';
@@ -702,8 +702,8 @@ COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When it began. It ends 
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
 COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
 COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
-CREATE INDEX stops_with_effect ON approval_authority.stops (namespace) WHERE NOT is_over;
-COMMENT ON INDEX approval_authority.stops_with_effect IS 'Finds the few stops that matter';
+CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE NOT is_over;
+COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
 
 -- Functions and triggers.
 
@@ -756,7 +756,7 @@ COMMENT ON FUNCTION approval_authority.tag(uuid) IS
 -- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait
 -- for it: inserting a row references its log, which FOR NO KEY UPDATE allows, and an approval that
 -- is locked is not deleted.
-CREATE FUNCTION approval_authority.cut_log(namespace_ text, age_ms bigint, chunk integer) RETURNS bigint
+CREATE FUNCTION approval_authority.prune_log(namespace_ text, age_ms bigint, chunk integer) RETURNS bigint
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -821,12 +821,12 @@ BEGIN
     RETURN cut;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.cut_log(text, bigint, integer) IS
+COMMENT ON FUNCTION approval_authority.prune_log(text, bigint, integer) IS
     'Deletes at most a chunk of the events older than an age from the start of a log, each approval with its last event; returns how many events';
 
 -- The triggers that maintain budget_uses and open_approvals.
 
-CREATE FUNCTION approval_authority.remember_use() RETURNS trigger
+CREATE FUNCTION approval_authority.record_budget_use() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -854,14 +854,14 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.remember_use() IS 'Adds the use of a budget to budget_uses, with its running totals';
+COMMENT ON FUNCTION approval_authority.record_budget_use() IS 'Adds the use of a budget to budget_uses, with its running totals';
 CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
-    FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.remember_use();
+    FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.record_budget_use();
 
 -- Retention usually deletes the oldest uses, which leaves the totals valid. But after a window was
 -- shortened, an older use can outlast newer ones. Raising its totals closes the gap, and does not
 -- touch the last row, which a batch may be adding to.
-CREATE FUNCTION approval_authority.forget_uses() RETURNS trigger
+CREATE FUNCTION approval_authority.adjust_budget_totals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -886,10 +886,10 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.forget_uses() IS 'Keeps the running totals right when uses of a budget are deleted';
+COMMENT ON FUNCTION approval_authority.adjust_budget_totals() IS 'Keeps the running totals right when uses of a budget are deleted';
 CREATE TRIGGER budget_uses_deleted AFTER DELETE ON approval_authority.budget_uses
     REFERENCING OLD TABLE AS deleted_uses
-    FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.forget_uses();
+    FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.adjust_budget_totals();
 
 CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -927,7 +927,7 @@ CREATE TRIGGER approvals_closed AFTER UPDATE ON approval_authority.approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.delete_open_approvals();
 
 -- An approval often expires later than its next escalation would have been. Then the hint stays as it is.
-CREATE FUNCTION approval_authority.wake_earlier() RETURNS trigger
+CREATE FUNCTION approval_authority.advance_wake_time() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -936,10 +936,10 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.wake_earlier() IS 'Moves the time at which the deadlines job looks at an approval';
+COMMENT ON FUNCTION approval_authority.advance_wake_time() IS 'Moves the time at which the deadlines job looks at an approval';
 CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
-    EXECUTE FUNCTION approval_authority.wake_earlier();
+    EXECUTE FUNCTION approval_authority.advance_wake_time();
 
 -- Guards against an attacker who has the service's password.
 --
@@ -963,7 +963,7 @@ COMMENT ON FUNCTION approval_authority.refuse_change() IS 'Refuses to change an 
 CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
-        OR NEW.verdicts = OLD.verdicts AND NEW.further_reasons = OLD.further_reasons AND (
+        OR NEW.verdicts = OLD.verdicts AND NEW.additional_reasons = OLD.additional_reasons AND (
             OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
                 OR NEW.state = 'CONSUMED' AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time)
             OR OLD.state = 'CONSUMED' AND NEW.state = 'CONSUMED'
@@ -977,7 +977,7 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     ) IS NOT TRUE)
     EXECUTE FUNCTION approval_authority.refuse_change();
 
-CREATE FUNCTION approval_authority.remember_denial() RETURNS trigger
+CREATE FUNCTION approval_authority.record_denial() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
@@ -989,11 +989,11 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.remember_denial() IS
+COMMENT ON FUNCTION approval_authority.record_denial() IS
     'Adds a denial to denials, and deletes those of its namespace that no longer matter';
 CREATE TRIGGER approvals_denied AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (NEW.state = 'DENIED' AND OLD.state <> 'DENIED')
-    EXECUTE FUNCTION approval_authority.remember_denial();
+    EXECUTE FUNCTION approval_authority.record_denial();
 
 CREATE FUNCTION approval_authority.lift_denial() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -1018,7 +1018,7 @@ DECLARE
 BEGIN
     SELECT n.id INTO id_ FROM new_approvals AS n WHERE (
         SELECT e.verdicts = n.verdicts AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
-            AND e.replace_time IS NOT DISTINCT FROM n.replace_time AND e.stop_id IS NOT DISTINCT FROM n.close_stop_id
+            AND e.stale_time IS NOT DISTINCT FROM n.stale_time AND e.stop_id IS NOT DISTINCT FROM n.close_stop_id
             AND (n.state <> 'APPROVED' OR e.type = 'APPROVED' AND n.approvals_required <=
                 jsonb_array_length(jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")')))
         FROM approval_authority.events AS e
@@ -1041,7 +1041,7 @@ CREATE FUNCTION approval_authority.check_reasons() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF NEW.further_reasons <> OLD.further_reasons || (
+    IF NEW.additional_reasons <> OLD.additional_reasons || (
         SELECT coalesce(jsonb_agg(e.note ORDER BY e.version), '[]') FROM approval_authority.events AS e
         WHERE e.namespace = NEW.namespace AND e.approval_id = NEW.id AND e.version > OLD.version AND e.version <= NEW.version
             AND e.type = 'REASON_ADDED'
@@ -1051,9 +1051,9 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_reasons() IS 'Checks that events show each further reason';
+COMMENT ON FUNCTION approval_authority.check_reasons() IS 'Checks that events show each additional reason';
 CREATE TRIGGER approvals_reasons AFTER UPDATE ON approval_authority.approvals
-    FOR EACH ROW WHEN (OLD.state = 'PENDING' AND NEW.further_reasons <> OLD.further_reasons)
+    FOR EACH ROW WHEN (OLD.state = 'PENDING' AND NEW.additional_reasons <> OLD.additional_reasons)
     EXECUTE FUNCTION approval_authority.check_reasons();
 
 CREATE FUNCTION approval_authority.check_revisions() RETURNS trigger

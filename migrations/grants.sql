@@ -24,9 +24,9 @@ GRANT SELECT,
     INSERT (namespace, id, workspace_id, action, context, request_hash, requested_by, requester_alias,
         on_behalf_of, reason, approvals_required, self_approval, approved_ttl_ms, deny_cooldown_ms, escalate_after_ms,
         policy_digest, recent_denials, create_time, approvers_from, condition, state, version, expire_time, escalated_to, escalate_time, denial_hash,
-        series_hash, first_request_time, budget_excess, replace_time),
-    UPDATE (state, version, verdicts, further_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
-        cooldown_end, result, close_time, closed_by, close_reason, close_stop_id, escalated_to, escalate_time, replace_time)
+        series_hash, first_request_time, budget_excess, stale_time),
+    UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
+        cooldown_end, result, close_time, closed_by, close_reason, close_stop_id, escalated_to, escalate_time, stale_time)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;
@@ -60,9 +60,9 @@ GRANT SELECT, INSERT, UPDATE (holder, lease_end) ON approval_authority.endpoints
 GRANT SELECT, INSERT, UPDATE (revision, tag) ON approval_authority.endpoint_cursors TO approval_authority_service;
 
 -- An attacker with the password can corrupt a tree, but cannot sign a different checkpoint.
-GRANT SELECT, INSERT, UPDATE (size, root, signed_size, signed_head) ON approval_authority.trees TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (size, root, signed_size, checkpoint) ON approval_authority.trees TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (hashes) ON approval_authority.tree_tiles TO approval_authority_service;
 
 -- The clock, and retention, which deletes only old events and closed approvals.
 GRANT EXECUTE ON FUNCTION approval_authority.clock() TO approval_authority_service;
-GRANT EXECUTE ON FUNCTION approval_authority.cut_log(text, bigint, integer) TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer) TO approval_authority_service;

@@ -17,7 +17,7 @@ use approval_authority::{
 };
 use approval_client::proto::{
     DecideRequest, Decision, GetPolicyRequest, ListApprovalsRequest, RequireApprovalRequest,
-    RequireApprovalResponse, Start, WatchApprovalsRequest, WatchApprovalsResponse,
+    RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     approval_service_client::ApprovalServiceClient,
 };
 use approval_core::policy::file::BUILT_IN;
@@ -363,7 +363,11 @@ impl Caller {
         self.0.clone().list_approvals(request).await.expect("a page");
     }
 
-    pub async fn watch(&self, namespace: &str, start: Start) -> Streaming<WatchApprovalsResponse> {
+    pub async fn watch(
+        &self,
+        namespace: &str,
+        start: WatchStart,
+    ) -> Streaming<WatchApprovalsResponse> {
         let request = WatchApprovalsRequest {
             namespace: namespace.to_owned(),
             start: start.into(),

@@ -41,7 +41,7 @@ func (a approver) decide(id string, decision pb.Decision) {
 	}
 }
 
-func (a approver) result(id string) pb.Result {
+func (a approver) result(id string) pb.OperationResult {
 	a.Helper()
 	answer := &pb.GetApprovalResponse{}
 	if err := a.Call(ctx, &pb.GetApprovalRequest{ApprovalId: id}, answer); err != nil {
@@ -108,7 +108,7 @@ func TestReadmeExampleRuns(t *testing.T) {
 		t.Fatal(asked)
 	}
 	approver.decide(id, pb.Decision_DECISION_APPROVE)
-	if done := output(); done != "deleted w1" || approver.result(id) != pb.Result_RESULT_SUCCEEDED {
+	if done := output(); done != "deleted w1" || approver.result(id) != pb.OperationResult_OPERATION_RESULT_SUCCEEDED {
 		t.Fatal(done)
 	}
 	another, _, _ := strings.Cut(output(), " ")
@@ -151,7 +151,7 @@ func TestOtherReadmeSnippetsRun(t *testing.T) {
 
 func TestErrorReportsUnknownUnlessAResultWasReported(t *testing.T) {
 	gate, approver, broken := backend(t), newApprover(t), errors.New("broken")
-	for knows, expected := range map[bool]pb.Result{false: pb.Result_RESULT_UNKNOWN, true: pb.Result_RESULT_FAILED} {
+	for knows, expected := range map[bool]pb.OperationResult{false: pb.OperationResult_OPERATION_RESULT_UNKNOWN, true: pb.OperationResult_OPERATION_RESULT_FAILED} {
 		id := pendingID(t, gate, "go-2")
 		approver.decide(id, pb.Decision_DECISION_APPROVE)
 		permit, err := gate.Require(ctx, operation("go-2"))
@@ -191,16 +191,16 @@ func event(t *testing.T, subscription *approvals.Subscription) (*pb.Event, strin
 
 func TestGateWaitsForTheDecisionAndSubscriptionResumesFromItsCursor(t *testing.T) {
 	approver := newApprover(t)
-	patient := gateWith(t, approvals.Config{
+	longWait := gateWith(t, approvals.Config{
 		Endpoints: []string{run.Authority}, TokenFile: run.Tokens.Backend, Wait: 30 * time.Second, Deadline: 40 * time.Second,
 	})
 	waiting := make(chan error)
 	go func() {
-		_, err := patient.Require(ctx, operation("go-3"))
+		_, err := longWait.Require(ctx, operation("go-3"))
 		waiting <- err
 	}()
 	workspaces := []string{"go-3"}
-	first := approver.Subscribe(&pb.WatchApprovalsRequest{Start: pb.Start_START_OLDEST, WorkspaceIds: workspaces})
+	first := approver.Subscribe(&pb.WatchApprovalsRequest{Start: pb.WatchStart_WATCH_START_OLDEST, WorkspaceIds: workspaces})
 	defer first.Close()
 	requested, cursor := event(t, first)
 	approver.decide(requested.GetApproval().GetId(), pb.Decision_DECISION_APPROVE)

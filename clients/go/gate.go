@@ -117,15 +117,15 @@ type Permit struct {
 }
 
 // OperationResult is the result of an operation.
-type OperationResult pb.Result
+type OperationResult pb.OperationResult
 
 const (
 	// Succeeded means that the operation succeeded.
-	Succeeded = OperationResult(pb.Result_RESULT_SUCCEEDED)
+	Succeeded = OperationResult(pb.OperationResult_OPERATION_RESULT_SUCCEEDED)
 	// Failed means that the operation failed.
-	Failed = OperationResult(pb.Result_RESULT_FAILED)
+	Failed = OperationResult(pb.OperationResult_OPERATION_RESULT_FAILED)
 	// Unknown means that the result is unknown.
-	Unknown = OperationResult(pb.Result_RESULT_UNKNOWN)
+	Unknown = OperationResult(pb.OperationResult_OPERATION_RESULT_UNKNOWN)
 )
 
 // Run executes the operation and reports that it succeeded. It returns the error of execute. After
@@ -148,7 +148,7 @@ func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 		return nil
 	}
 	report := &pb.ReportResultRequest{
-		Namespace: p.Approval.GetNamespace(), ApprovalId: p.Approval.GetId(), Result: pb.Result(result),
+		Namespace: p.Approval.GetNamespace(), ApprovalId: p.Approval.GetId(), Result: pb.OperationResult(result),
 	}
 	return p.gate.Call(ctx, report, &pb.ReportResultResponse{})
 }

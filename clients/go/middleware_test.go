@@ -86,9 +86,9 @@ func TestMiddleware(t *testing.T) {
 
 func TestMiddlewareReportsTheResult(t *testing.T) {
 	gate, approver := backend(t), newApprover(t)
-	for code, expected := range map[int]pb.Result{
-		204: pb.Result_RESULT_SUCCEEDED, 303: pb.Result_RESULT_SUCCEEDED, 409: pb.Result_RESULT_FAILED, 307: pb.Result_RESULT_UNKNOWN,
-		502: pb.Result_RESULT_UNKNOWN,
+	for code, expected := range map[int]pb.OperationResult{
+		204: pb.OperationResult_OPERATION_RESULT_SUCCEEDED, 303: pb.OperationResult_OPERATION_RESULT_SUCCEEDED, 409: pb.OperationResult_OPERATION_RESULT_FAILED, 307: pb.OperationResult_OPERATION_RESULT_UNKNOWN,
+		502: pb.OperationResult_OPERATION_RESULT_UNKNOWN,
 	} {
 		id := pendingID(t, gate, "go-6")
 		approver.decide(id, pb.Decision_DECISION_APPROVE)
@@ -96,8 +96,8 @@ func TestMiddlewareReportsTheResult(t *testing.T) {
 		gated := approvals.Middleware(gate, func(*http.Request) (approvals.Operation, error) { return operation("go-6"), nil })(handler)
 		gated.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("DELETE", "/", nil))
 		// The response does not wait for the report.
-		result := pb.Result_RESULT_UNSPECIFIED
-		for result == pb.Result_RESULT_UNSPECIFIED {
+		result := pb.OperationResult_OPERATION_RESULT_UNSPECIFIED
+		for result == pb.OperationResult_OPERATION_RESULT_UNSPECIFIED {
 			result = approver.result(id)
 		}
 		if result != expected {

@@ -21,7 +21,7 @@ const idleTimeout = time.Minute
 // all other errors.
 type SubscriptionError struct {
 	// Reason is the authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again
-	// with START_PENDING.
+	// with WATCH_START_PENDING.
 	Reason  string
 	message string
 }
@@ -78,7 +78,7 @@ func (s *Subscription) Next(ctx context.Context) (*pb.WatchApprovalsResponse, er
 		}
 		s.backoff = retryBackoff{}
 		if cursor := response.GetCursor(); cursor != "" {
-			s.request.AfterCursor, s.request.Start = cursor, pb.Start_START_UNSPECIFIED
+			s.request.AfterCursor, s.request.Start = cursor, pb.WatchStart_WATCH_START_UNSPECIFIED
 		}
 		return response, nil
 	}
@@ -115,7 +115,7 @@ func (s *Subscription) open() (err error) {
 		return err
 	}
 	s.attempts++
-	if s.request.GetStart() == pb.Start_START_PENDING {
+	if s.request.GetStart() == pb.WatchStart_WATCH_START_PENDING {
 		s.SnapshotCount++
 	}
 	// The stream outlives the call that opens it.

@@ -67,7 +67,7 @@ async fn cut(
 ) -> Result<RemainingWork, StoreError> {
     let (mut events, mut remaining) = (0, RemainingWork::More);
     for _ in 0..MAX_CHUNKS_PER_LOG {
-        match store.cut_log(namespace, age).await? {
+        match store.prune_log(namespace, age).await? {
             0 => {
                 remaining = RemainingWork::Nothing;
                 break;

@@ -103,7 +103,7 @@ pub struct StopSubject<'a> {
 impl StopSubject<'_> {
     /// Whether a stop applies to it, ignoring the workspace.
     pub fn is_stopped_by(&self, stop: &Stop) -> bool {
-        stop.concerns(&self.requester, self.on_behalf_of, self.people)
+        stop.applies_to(&self.requester, self.on_behalf_of, self.people)
     }
 }
 
@@ -120,7 +120,7 @@ impl Stops {
     }
 
     /// The active stops. Fails with [`Error::StoreUnavailable`] if the cache is too stale.
-    pub async fn in_force(&self) -> Result<Arc<[Stop]>, Error> {
+    pub async fn active(&self) -> Result<Arc<[Stop]>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
         }
@@ -167,7 +167,7 @@ impl Stops {
     ) -> Result<(), Error> {
         let ignores_case = operation.may_ignore_case;
         loop {
-            let stops = self.in_force().await?;
+            let stops = self.active().await?;
             let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
                 .iter()
                 .filter(|stop| stop.namespace == *namespace && subject.is_stopped_by(stop))
@@ -182,7 +182,7 @@ impl Stops {
                 }
             }
             // Reading the tree may have been slow, and there may be a new stop by now.
-            if self.in_force().await? == stops {
+            if self.active().await? == stops {
                 return Ok(());
             }
         }
@@ -217,8 +217,8 @@ impl Stops {
     pub async fn read(&self) -> Result<Vec<Stop>, StoreError> {
         let read = uptime();
         let stops = self.store.for_background().stops().await?;
-        let in_force = stops.iter().map(|(stop, _)| stop).filter(|stop| !stop.is_lifted).cloned();
-        let newer = StopCache { stops: in_force.collect(), read };
+        let active = stops.iter().map(|(stop, _)| stop).filter(|stop| !stop.is_resumed).cloned();
+        let newer = StopCache { stops: active.collect(), read };
         self.cache.send_if_modified(|cache| {
             let is_newer = newer.read > cache.read;
             if is_newer {
@@ -276,6 +276,6 @@ pub(crate) async fn open_approvals(
     let states = vec![State::Pending, State::Approved];
     let filter = Filter { workspaces, states, ..Filter::default() };
     let mut page = store.approvals(&stop.namespace, &filter, before, size).await?;
-    page.approvals.retain(|approval| stop.concerns_request(approval, people));
+    page.approvals.retain(|approval| stop.applies_to_request(approval, people));
     Ok((page.approvals, page.rest))
 }

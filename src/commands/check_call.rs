@@ -73,7 +73,7 @@ impl ConsumedApproval {
     pub(super) async fn report(
         &self,
         authority: &Authority,
-        result: proto::Result,
+        result: proto::OperationResult,
         detail: &str,
     ) -> Result<(), Error> {
         let request = ReportResultRequest {

@@ -48,7 +48,7 @@ impl Compare {
         let authority = self.connection.open().await?;
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {
-            since_time: Some(convert::timestamp(oldest.max(Timestamp::UNIX_EPOCH))),
+            start_time: Some(convert::timestamp(oldest.max(Timestamp::UNIX_EPOCH))),
             budget_uses: BudgetUses::Included.into(),
             ..Default::default()
         };

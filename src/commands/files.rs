@@ -57,7 +57,7 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
     // Before the first read, so that no signal is missed.
     let mut hangups = signal(SignalKind::hangup())?;
     let files = AccessFiles::of(config)?;
-    let (in_force, access) = watch::channel(Arc::new(files.read()?));
+    let (active, access) = watch::channel(Arc::new(files.read()?));
     tokio::spawn(async move {
         // A signal that arrives during a reload causes another one.
         while hangups.recv().await.is_some() {
@@ -67,7 +67,7 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
             let is_good = matches!(read, Ok(Ok(_)));
             failing("policy_reload").set((!is_good).into());
             match read {
-                Ok(Ok(access)) => replace(&in_force, access).await,
+                Ok(Ok(access)) => replace(&active, access).await,
                 Ok(Err(FileErrors(errors))) => {
                     for error in errors {
                         tracing::error!("{error}");
@@ -82,9 +82,9 @@ pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
 }
 
 /// Activates the new files. When this returns, no commit relies on the old ones any more.
-async fn replace(in_force: &watch::Sender<Arc<Access>>, access: Access) {
+async fn replace(active: &watch::Sender<Arc<Access>>, access: Access) {
     let policy = access.policy.clone();
-    let old = in_force.send_replace(Arc::new(access));
+    let old = active.send_replace(Arc::new(access));
     old.commits.close().await;
     tracing::info!(policy_digest = policy.digest(), "reloaded the policy and the tokens");
 }

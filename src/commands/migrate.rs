@@ -139,7 +139,7 @@ pub(super) async fn begin_histories(config: &Config, store: &Store, stopped: boo
             "Passkeys that were removed since the backup work again: check `passkeys list`. Open invitations were cancelled."
         );
     }
-    print_line!("{}", owner_stops::list(&store.stops_in_force().await?));
+    print_line!("{}", owner_stops::list(&store.active_stops().await?));
     if stopped {
         print_line!("A namespace that is not listed here is not stopped.");
     } else {

@@ -44,7 +44,7 @@ pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let database = open_as_owner(&Config::load(&config).map_err(|why| anyhow!(why))?).await?;
     let store = &database.store;
     let owner = owner(store).await?;
-    let stops = store.stops_in_force().await?;
+    let stops = store.active_stops().await?;
     let mut matching = stops.iter().filter(|stop| {
         let id = stop.id.to_string();
         wanted == id || wanted == short(&id)
@@ -68,7 +68,7 @@ pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> R
         reason: Text::parse("the database was restored from a backup").map_err(Error::msg)?,
         stopped_by: owner(store).await?,
         stop_time: Timestamp::now(),
-        is_lifted: false,
+        is_resumed: false,
     };
     store.stop(stop, &[]).await?;
     Ok(())

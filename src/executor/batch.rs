@@ -162,8 +162,8 @@ async fn attempt(
             };
             // Once for each namespace, regardless of which others share the batch.
             let answered = jobs.iter().filter(|job| job.needs_commit());
-            let organisations: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
-            found.inc_by(organisations.len() as u64);
+            let namespaces: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
+            found.inc_by(namespaces.len() as u64);
             outcome?;
         }
         committed => committed?,

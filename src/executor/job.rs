@@ -27,9 +27,9 @@ pub(super) struct Job {
     pub(super) rights: CommitRights,
     /// The approvals that a call to the gate found in its lookup. Its batch locks these.
     pub(super) found: Vec<ApprovalKey>,
-    /// Whether the batch must read the facts for a new request, even though the lookup found an
+    /// Whether the batch must read the counts for a new request, even though the lookup found an
     /// approval.
-    pub(super) needs_facts: bool,
+    pub(super) needs_counts: bool,
     pub(super) was_looked_up: bool,
     /// How often a batch has sent the call back to a lookup.
     pub(super) retries: u32,
@@ -112,7 +112,7 @@ impl Job {
     /// Whether a call to the gate may make a new request. A call that has found an approval nearly
     /// always uses it.
     pub(super) fn may_be_new(&self) -> bool {
-        self.found.is_empty() || self.needs_facts
+        self.found.is_empty() || self.needs_counts
     }
 
     /// The approval that the command names, if it does.
@@ -190,7 +190,7 @@ impl Job {
             (Task::Require(_, reply), Answer::Gate(result)) => reply.prepare(result),
             (Task::Require(..), Answer::NeedsCounts) => {
                 // The approval from its lookup cannot be used any more.
-                self.needs_facts = true;
+                self.needs_counts = true;
                 self.effect = Effect::LookUpAgain;
                 self.rights.call.roll_back();
             }

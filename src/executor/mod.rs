@@ -160,7 +160,7 @@ fn job(
         task,
         rights,
         found: Vec::new(),
-        needs_facts: false,
+        needs_counts: false,
         was_looked_up: false,
         retries: 0,
         trace,

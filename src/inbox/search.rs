@@ -2,7 +2,7 @@
 
 use approval_api::{display::groups::fields, escape::exact, names::Text};
 use approval_core::{
-    approval::{Approval, Operation, budget::AllowedEvent},
+    approval::{Approval, Operation, budget::BudgetUseEvent},
     policy::{Policy, routes::without_hidden_values},
 };
 
@@ -11,12 +11,12 @@ use crate::proto::convert;
 /// Whether each word occurs, ignoring case, in the title, the workspace, the requester, the reasons
 /// or the parameters. Hidden values never match.
 pub(super) fn matches(approval: &Approval, policy: &Policy, words: &str) -> bool {
-    let reasons = [&approval.request.reason].into_iter().chain(&approval.status.further_reasons);
+    let reasons = [&approval.request.reason].into_iter().chain(&approval.status.additional_reasons);
     words.is_empty() || operation_matches(&approval.request.operation, reasons, policy, words)
 }
 
 /// The same for the use of a budget.
-pub(super) fn matches_use(event: &AllowedEvent, policy: &Policy, words: &str) -> bool {
+pub(super) fn matches_use(event: &BudgetUseEvent, policy: &Policy, words: &str) -> bool {
     words.is_empty()
         || operation_matches(&event.operation(), [&event.reason].into_iter(), policy, words)
 }

@@ -236,7 +236,7 @@ impl EndpointWorker {
         let policy = self.access.borrow().policy.clone();
         // An unsent message must have the warning.
         let is_outdated =
-            event.kind == EventKind::Replaced && digest.notices.contains_key(&approval.id());
+            event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
         if !self.endpoint.subscribes_to(event, logged) && !is_outdated {
             if was_announced {
                 // If the queue is full, the chat is not notified of this decision.

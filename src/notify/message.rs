@@ -347,12 +347,12 @@ impl Message {
             true => ("Resumed", "Operations resumed"),
             false => ("Stopped", "Operations are stopped"),
         };
-        let organisation = match *namespace == Namespace::default_namespace() {
+        let namespace_name = match *namespace == Namespace::default_namespace() {
             true => String::new(),
             false => escape(namespace.as_str()),
         };
         let details = vec![
-            ("Namespace", organisation),
+            ("Namespace", namespace_name),
             ("By", escape(event.actor.as_str())),
             ("Why", escape_lines(event.reason.as_str())),
         ];

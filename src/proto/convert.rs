@@ -10,7 +10,7 @@ use approval_core::{
     approval::{
         Approval, Decision, Entry, EntryKind, EventKind, Operation, OperationResult, State,
         Verdict,
-        budget::{AllowedEvent, Excess, Limit},
+        budget::{BudgetUseEvent, Excess, Limit},
         gate::{Allowance, Permission},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
@@ -73,7 +73,7 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         decide_time: status.decide_time.map(timestamp),
         consume_time: status.consumption.as_ref().map(|c| timestamp(c.time)),
         consumed_by: name(status.consumption.as_ref().map(|c| &c.by)),
-        result: status.result.map_or(proto::Result::Unspecified, result).into(),
+        result: status.result.map_or(proto::OperationResult::Unspecified, result).into(),
         policy_digest: request.policy_digest.to_string(),
         recent_denials: request.recent_denials.cast_signed(),
         version: status.version.cast_signed(),
@@ -83,12 +83,12 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
         close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
         cancellation: cancellation(approval),
-        further_reasons: status.further_reasons.iter().map(ToString::to_string).collect(),
+        additional_reasons: status.additional_reasons.iter().map(ToString::to_string).collect(),
         cooldown_end_time: status.cooldown_end.map(timestamp),
         approvers_from: names(&request.approvers_from),
         condition: name(request.condition.as_ref()),
         high_severity: policy.severity(request) == Severity::High,
-        replace_time: status.replace_time.map(timestamp),
+        stale_time: status.stale_time.map(timestamp),
         series_key: request
             .series
             .and_then(|_| policy.actions().get(&operation.action)?.series_key.clone())
@@ -120,7 +120,7 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
         title: run.title.clone().unwrap_or_default(),
         time: Some(timestamp(run.time)),
         approval_id: name(run.approval_id.as_ref()),
-        result: run.result.map_or(proto::Result::Unspecified, result).into(),
+        result: run.result.map_or(proto::OperationResult::Unspecified, result).into(),
         same_operation: run.operation == shown_with.request_hash,
     }
 }
@@ -238,7 +238,7 @@ pub fn stop_of_event(namespace: &Namespace, event: &StopEvent) -> proto::Stop {
 }
 
 /// Converts the use of a budget. Fails if its stored context is not JSON, which would be a bug.
-pub fn budget_use(event: &AllowedEvent, policy: &Policy) -> Result<proto::BudgetUse, Error> {
+pub fn budget_use(event: &BudgetUseEvent, policy: &Policy) -> Result<proto::BudgetUse, Error> {
     let (used, amount) = (&event.used, event.used.amount.to_string());
     let unit = policy.budget_unit(&used.action, &used.context, &used.budget);
     Ok(proto::BudgetUse {
@@ -280,7 +280,7 @@ pub fn excess(excess: &Excess, unit: Option<&Unit>) -> proto::BudgetExcess {
         used: excess.used.to_string(),
         max_total,
         amount,
-        since_time: excess.since.map(timestamp),
+        start_time: excess.since.map(timestamp),
     }
 }
 
@@ -332,7 +332,7 @@ pub fn event_type(kind: EventKind) -> proto::EventType {
         EventKind::ResultReported => proto::EventType::ResultReported,
         EventKind::ReasonAdded => proto::EventType::ReasonAdded,
         EventKind::DenialLifted => proto::EventType::DenialLifted,
-        EventKind::Replaced => proto::EventType::Replaced,
+        EventKind::MarkedStale => proto::EventType::MarkedStale,
     }
 }
 
@@ -359,11 +359,11 @@ fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
     })
 }
 
-fn result(result: OperationResult) -> proto::Result {
+fn result(result: OperationResult) -> proto::OperationResult {
     match result {
-        OperationResult::Succeeded => proto::Result::Succeeded,
-        OperationResult::Failed => proto::Result::Failed,
-        OperationResult::Unknown => proto::Result::Unknown,
+        OperationResult::Succeeded => proto::OperationResult::Succeeded,
+        OperationResult::Failed => proto::OperationResult::Failed,
+        OperationResult::Unknown => proto::OperationResult::Unknown,
     }
 }
 

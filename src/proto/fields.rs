@@ -101,12 +101,12 @@ impl FieldParser {
     }
 
     pub fn result(&mut self, result: i32) -> Option<OperationResult> {
-        let result = match proto::Result::try_from(result) {
-            Ok(proto::Result::Succeeded) => Ok(OperationResult::Succeeded),
-            Ok(proto::Result::Failed) => Ok(OperationResult::Failed),
-            Ok(proto::Result::Unknown) => Ok(OperationResult::Unknown),
-            Ok(proto::Result::Unspecified) | Err(_) => {
-                Err("must be RESULT_SUCCEEDED, RESULT_FAILED or RESULT_UNKNOWN".to_owned())
+        let result = match proto::OperationResult::try_from(result) {
+            Ok(proto::OperationResult::Succeeded) => Ok(OperationResult::Succeeded),
+            Ok(proto::OperationResult::Failed) => Ok(OperationResult::Failed),
+            Ok(proto::OperationResult::Unknown) => Ok(OperationResult::Unknown),
+            Ok(proto::OperationResult::Unspecified) | Err(_) => {
+                Err("must be OPERATION_RESULT_SUCCEEDED, OPERATION_RESULT_FAILED or OPERATION_RESULT_UNKNOWN".to_owned())
             }
         };
         self.check("result", result)
@@ -146,7 +146,7 @@ impl FieldParser {
         self.check("states", parsed)
     }
 
-    /// The fields `since_time` and `until_time`. Each is unset, or in the years 1 to 9999.
+    /// The fields `start_time` and `end_time`. Each is unset, or in the years 1 to 9999.
     pub fn period(
         &mut self,
         since: Option<ProtoTimestamp>,
@@ -160,9 +160,9 @@ impl FieldParser {
             let time = is_valid.then(|| jiff::Timestamp::new(seconds, nanos).ok()).flatten();
             time.ok_or_else(|| "is not a valid timestamp".to_owned())
         };
-        let since = self.check("since_time", since.map(parse).transpose());
-        let until = self.check("until_time", until.map(parse).transpose());
-        self.check("until_time", Period::new(since?, until?))
+        let since = self.check("start_time", since.map(parse).transpose());
+        let until = self.check("end_time", until.map(parse).transpose());
+        self.check("end_time", Period::new(since?, until?))
     }
 
     /// Refuses a list of enums with more than `MAX_ENUM_VALUES` values.

@@ -195,7 +195,7 @@ impl AuthorizationService {
     ) -> Result<Decided, Error> {
         let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
         self.approvals.store.use_aliases(&caller.actor());
-        let stops = self.approvals.stops.in_force().await;
+        let stops = self.approvals.stops.active().await;
         let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
         // The body can be large, and the database slow.
         drop(check);

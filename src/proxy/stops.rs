@@ -36,13 +36,13 @@ impl AuthorizationService {
             // The sender cannot be identified.
             return stops;
         };
-        let concerns = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
+        let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
             let (requester, people) = (caller.actor(), caller.policy.people());
             StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
         };
         stops.retain(|stop| match names.is_empty() {
-            true => concerns(stop, None),
-            false => names.iter().any(|name| concerns(stop, Some(name))),
+            true => applies_to(stop, None),
+            false => names.iter().any(|name| applies_to(stop, Some(name))),
         });
         stops
     }

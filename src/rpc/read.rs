@@ -120,7 +120,7 @@ impl ApprovalService {
         let parse = |name: &str| Action::parse(name);
         let actions = fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
         let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
-        let period = fields.period(request.since_time, request.until_time);
+        let period = fields.period(request.start_time, request.end_time);
         let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
             Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
             Ok(proto::BudgetUses::Included) => Ok(BudgetUses::Included),

@@ -28,7 +28,7 @@ impl ApprovalService {
         let namespace = fields.namespace(&request.namespace);
         let workspaces =
             fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-        let period = fields.period(request.since_time, request.until_time);
+        let period = fields.period(request.start_time, request.end_time);
         let (Some(namespace), Some(workspaces), Some(period)) = (namespace, workspaces, period)
         else {
             return Err(fields.into_error());
@@ -36,7 +36,7 @@ impl ApprovalService {
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let period = stats::period(period.since, period.until, store.clock().await?)
-            .map_err(|why| Error::invalid("since_time", why))?;
+            .map_err(|why| Error::invalid("start_time", why))?;
         let selection =
             select(&store, &namespace, &scope, &workspaces, request.include_descendants).await?;
         let counted = store.stats(&namespace, &selection, period, COUNT_TIMEOUT).await?;
@@ -59,8 +59,8 @@ fn response(counted: Counted) -> proto::GetStatsResponse {
         stats: Some(figures(tally)),
     });
     proto::GetStatsResponse {
-        since_time: Some(timestamp(period.start)),
-        until_time: Some(timestamp(period.end)),
+        start_time: Some(timestamp(period.start)),
+        end_time: Some(timestamp(period.end)),
         total: Some(figures(total)),
         days: days.collect(),
         actions: actions.collect(),

@@ -62,8 +62,8 @@ impl ApprovalService {
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
         let (reader, mut stops) = (caller.calling(Rpc::ListStops), Vec::new());
-        let in_force = self.store.stops_in_force().await?;
-        for stop in in_force.into_iter().filter(|stop| stop.namespace == *namespace) {
+        let active = self.store.active_stops().await?;
+        for stop in active.into_iter().filter(|stop| stop.namespace == *namespace) {
             // A refused call reveals the same information: who stopped it, and why.
             if self.refuses_requests(&stop, caller).await? {
                 stops.push(convert::stop(&stop));
@@ -78,7 +78,7 @@ impl ApprovalService {
     async fn refuses_requests(&self, stop: &Stop, caller: &Caller) -> Result<bool, Error> {
         let (store, namespace) = (&self.store, &stop.namespace);
         let scope = caller.calling(Rpc::RequireApproval).scope(namespace);
-        let is_target = stop.concerns(&caller.actor(), None, caller.policy.people());
+        let is_target = stop.applies_to(&caller.actor(), None, caller.policy.people());
         let Some(scope) = scope.filter(|_| is_target) else { return Ok(false) };
         if stop.is_everywhere() {
             return Ok(true);

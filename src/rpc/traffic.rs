@@ -86,7 +86,7 @@ fn traffic(backend: &Backend, report: Report) -> proto::BackendTraffic {
         refusals: report.refusals.into_iter().map(group).collect(),
         actions: report.actions.into_iter().map(action).collect(),
         wildcard_writes: without_advice(report.wildcard_writes),
-        unreached_routes: report.unreached,
+        unmatched_routes: report.unmatched,
         other_groups: without_advice(report.other_groups),
     }
 }
@@ -112,7 +112,7 @@ fn group((group, count, advice): (Group, Count, Advice)) -> proto::RequestGroup 
 fn action((action, count): (String, ActionCount)) -> proto::ActionTraffic {
     proto::ActionTraffic {
         action,
-        asked_count: int64(count.asked),
+        held_count: int64(count.held),
         budget_count: int64(count.on_budget),
         exempt_count: int64(count.exempt),
         approved_count: int64(count.approved),

@@ -113,7 +113,7 @@ SELECT u.revision, u.principal, u.on_behalf_of,
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
-const LIFT: &str = "-- lift_stop()
+const RESUME: &str = "-- resume_stop()
 UPDATE approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
 
 const SWEPT: &str = "-- stop_is_swept(): all older approvals have ended
@@ -134,9 +134,9 @@ impl Store {
     }
 
     /// The stops that have not been resumed, oldest first.
-    pub async fn stops_in_force(&self) -> Result<Vec<Stop>, StoreError> {
+    pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
         let stops = self.stops().await?.into_iter().map(|(stop, _)| stop);
-        Ok(stops.filter(|stop| !stop.is_lifted).collect())
+        Ok(stops.filter(|stop| !stop.is_resumed).collect())
     }
 
     /// Stops operations. The stop gets the time of the database, and is active from the commit
@@ -173,7 +173,7 @@ impl Store {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let (tx, time) = (&log.tx, log.now);
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
-        if tx.with_timeout(tx.execute(LIFT, &parameters)).await? == 0 {
+        if tx.with_timeout(tx.execute(RESUME, &parameters)).await? == 0 {
             log.tx.rollback().await?;
             return Err(Error::StopNotFound);
         }
@@ -356,7 +356,7 @@ pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {
         reason: columns.name(Text::parse)?,
         stopped_by: columns.name(Principal::parse)?,
         stop_time: columns.next()?,
-        is_lifted: columns.next()?,
+        is_resumed: columns.next()?,
         users: {
             let users: Vec<&str> = columns.next()?;
             let users: Result<_, String> = users.into_iter().map(Principal::parse).collect();

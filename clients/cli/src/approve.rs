@@ -125,7 +125,7 @@ async fn decide(
         let found = verdict.find(target).await?;
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
-            Some(_) if decision == Decision::Approve && found.replace_time.is_some() => {
+            Some(_) if decision == Decision::Approve && found.stale_time.is_some() => {
                 let why = "this request is stale, because another operation of its series ran: \
                            approve it on the page, or without --request-hash";
                 return Err(CommandFailure::new(Exit::StateChanged, why));

@@ -2,8 +2,8 @@
 //! `report-result`.
 
 use approval_client::proto::{
-    Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, ReportResultRequest,
-    Result as OperationResult, RevokeApprovalRequest, WithdrawApprovalRequest,
+    Approval, ApprovalState, GetApprovalResponse, LiftDenialRequest, OperationResult,
+    ReportResultRequest, RevokeApprovalRequest, WithdrawApprovalRequest,
 };
 use clap::{Args, Subcommand, ValueEnum};
 

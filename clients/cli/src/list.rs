@@ -206,8 +206,8 @@ impl List {
             person: self.person,
             before_id: self.before,
             page_token: self.page_token,
-            since_time: self.since.map(time),
-            until_time: self.until.map(time),
+            start_time: self.since.map(time),
+            end_time: self.until.map(time),
             budget_uses: budget_uses(&self.states).into(),
             ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
         };

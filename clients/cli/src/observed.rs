@@ -11,8 +11,8 @@ use super::{
     output::{self, Output, describe::after, times},
 };
 
-/// Maximum number of unreached routes to print. A drafted policy has hundreds.
-const MAX_UNREACHED_LINES: usize = 20;
+/// Maximum number of unmatched routes to print. A drafted policy has hundreds.
+const MAX_UNMATCHED_LINES: usize = 20;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -113,10 +113,10 @@ fn describe(backend: &BackendTraffic) -> String {
         comment(&format!("  {}, by {}: {}", request(group), group.route, frequency(group)))
     });
     text += &section("Writes that only a wildcard allowed", writes);
-    let unreached = &backend.unreached_routes;
+    let unmatched = &backend.unmatched_routes;
     let lines =
-        unreached.iter().take(MAX_UNREACHED_LINES).map(|route| comment(&format!("  {route}")));
-    let more = unreached.len().checked_sub(MAX_UNREACHED_LINES).filter(|more| *more > 0);
+        unmatched.iter().take(MAX_UNMATCHED_LINES).map(|route| comment(&format!("  {route}")));
+    let more = unmatched.len().checked_sub(MAX_UNMATCHED_LINES).filter(|more| *more > 0);
     let more = more.map(|more| comment(&format!("  and {more} more; see --output json")));
     text + &section("Gated routes and tools that nothing reached", lines.chain(more))
 }
@@ -148,7 +148,7 @@ fn action(action: &ActionTraffic) -> String {
     let others: Vec<String> = others.map(|(count, what)| format!("{count} {what}")).collect();
     comment(&format!(
         "{:>7}  {}{}",
-        action.asked_count,
+        action.held_count,
         action.action,
         after("; ", &others.join(", "))
     ))

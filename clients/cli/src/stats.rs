@@ -48,8 +48,8 @@ impl Stats {
             namespace: authority.namespace.clone(),
             workspace_ids,
             include_descendants,
-            since_time: self.since.map(time),
-            until_time: self.until.map(time),
+            start_time: self.since.map(time),
+            end_time: self.until.map(time),
         };
         let stats = authority.call(request, async |mut api, it| api.get_stats(it).await).await?;
         output.print(&stats, || describe(&stats))?;

@@ -8,8 +8,8 @@ use approval_api::{
 };
 use approval_client::{
     proto::{
-        Approval, BudgetUse, Event, EventType, Start, Stop, WatchApprovalsRequest,
-        WatchApprovalsResponse, Workspace, event::Subject,
+        Approval, BudgetUse, Event, EventType, Stop, WatchApprovalsRequest, WatchApprovalsResponse,
+        WatchStart, Workspace, event::Subject,
     },
     subscribe::{Message, SubscriptionError},
 };
@@ -68,9 +68,9 @@ impl Watch {
         let authority = connection.open().await?;
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
         let start = match (&self.after, self.from) {
-            (Some(_), _) | (None, StartFrom::Now) => Start::Unspecified,
-            (None, StartFrom::Pending) => Start::Pending,
-            (None, StartFrom::Oldest) => Start::Oldest,
+            (Some(_), _) | (None, StartFrom::Now) => WatchStart::Unspecified,
+            (None, StartFrom::Pending) => WatchStart::Pending,
+            (None, StartFrom::Oldest) => WatchStart::Oldest,
         };
         let mut subscription = authority.gate.subscribe(WatchApprovalsRequest {
             namespace: authority.namespace.clone(),
@@ -185,7 +185,7 @@ fn approval_line(event: &Event, approval: &Approval) -> String {
     };
     let kind = match event.r#type() {
         EventType::Consumed => display::state_word(approval.state()).to_owned(),
-        EventType::Replaced => "now stale".to_owned(),
+        EventType::MarkedStale => "now stale".to_owned(),
         kind => {
             kind.as_str_name().trim_start_matches("EVENT_TYPE_").replace('_', " ").to_lowercase()
         }

@@ -31,7 +31,7 @@ class Approver(Gate):
         self.call(proto.DecideRequest(approval_id=newest.id, decision=decision, reason="as discussed"))
 
     def until_event(self, workspace, event_type):
-        follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[workspace])
+        follow = proto.WatchApprovalsRequest(start=proto.WATCH_START_OLDEST, workspace_ids=[workspace])
         next(None for event, _ in self.subscribe(follow) if getattr(event, "type", 0) == event_type)
 
     def cancel(self, workspace):

@@ -31,7 +31,7 @@ async def main() -> None:
     approver = Approver()
     approver.decide("w1")
     await paste(resume)
-    print("\nresult", proto.Result.Name(approver.results("w1")[0]), flush=True)
+    print("\nresult", proto.OperationResult.Name(approver.results("w1")[0]), flush=True)
 
 
 asyncio.run(main())

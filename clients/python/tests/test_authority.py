@@ -40,7 +40,7 @@ def test_readme_example_runs(approver, capsys):
     assert output() == asked
     decide(approver, approval_id, proto.DECISION_APPROVE)
     assert output() == "deleted w1"
-    assert result(approver, approval_id) == proto.RESULT_SUCCEEDED
+    assert result(approver, approval_id) == proto.OPERATION_RESULT_SUCCEEDED
 
     another = output().split()[0]
     assert another != approval_id
@@ -65,7 +65,7 @@ def test_exception_reports_unknown_unless_a_result_was_reported(run, approver):
             raise KeyError
 
     for attempt in (fail, lambda knows: asyncio.run(fail_later(knows))):
-        for knows, expected in ((False, proto.RESULT_UNKNOWN), (True, proto.RESULT_FAILED)):
+        for knows, expected in ((False, proto.OPERATION_RESULT_UNKNOWN), (True, proto.OPERATION_RESULT_FAILED)):
             approval_id = pending(gate, "python-2")
             decide(approver, approval_id, proto.DECISION_APPROVE)
             with pytest.raises(KeyError):
@@ -97,7 +97,7 @@ def is_approval_event(message: object) -> bool:
 
 def test_gate_waits_for_the_decision_and_subscription_resumes_from_its_cursor(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"], wait=30, deadline=40)
-    request = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=["python-3"])
+    request = proto.WatchApprovalsRequest(start=proto.WATCH_START_OLDEST, workspace_ids=["python-3"])
     with ThreadPoolExecutor() as threads:
         waiting = threads.submit(gate.require, operation("python-3"))
         events = (item for item in approver.subscribe(request) if is_approval_event(item[0]))
@@ -115,7 +115,7 @@ def test_tool_waits_for_the_decision_within_the_call(run, approver):
     tool = gated(gate, operation)(lambda workspace_id: f"deleted {workspace_id}")
     with ThreadPoolExecutor() as threads:
         called = threads.submit(tool, "python-7")
-        request = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=["python-7"])
+        request = proto.WatchApprovalsRequest(start=proto.WATCH_START_OLDEST, workspace_ids=["python-7"])
         events = (item for item, _ in approver.subscribe(request) if is_approval_event(item))
         decide(approver, next(events).approval.id, proto.DECISION_APPROVE)
         assert called.result() == "deleted python-7"

@@ -49,5 +49,5 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
 
     # From the database alone.
     assert set(subprocess.run(command, timeout=120, check=True, **options).stdout.splitlines()) == ends
-    assert approver.results(approved) == approver.results(catch) == [proto.RESULT_SUCCEEDED]
-    assert approver.results(denied) == approver.results(crash) == [proto.RESULT_UNSPECIFIED]
+    assert approver.results(approved) == approver.results(catch) == [proto.OPERATION_RESULT_SUCCEEDED]
+    assert approver.results(denied) == approver.results(crash) == [proto.OPERATION_RESULT_UNSPECIFIED]

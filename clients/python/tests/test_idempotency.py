@@ -39,7 +39,7 @@ def test_approved_operation_runs_once_with_the_same_key(run, approver, package):
         approver.decide(workspace)
         assert [client.post(f"/{workspace}").json() for _ in range(2)] == ["deleted", "deleted"]
     assert executed == [workspace]
-    assert approver.results(workspace) == [proto.RESULT_SUCCEEDED], "the replay requests no approval"
+    assert approver.results(workspace) == [proto.OPERATION_RESULT_SUCCEEDED], "the replay requests no approval"
 
 
 def test_authority_is_not_asked_after_the_response(run, approver):

@@ -25,7 +25,7 @@ from fastapi.testclient import TestClient
 def test_framework_snippets_run(heading, framework, forks, tmp_path):
     code = "".join(pages.snippets(pages.FRAMEWORKS, heading))
     with forks(framework).start(code, tmp_path, Path(__file__).with_name("snippets.py"), heading, framework) as lines:
-        assert "result RESULT_SUCCEEDED" in lines
+        assert "result OPERATION_RESULT_SUCCEEDED" in lines
 
 
 def readme(heading):

@@ -359,9 +359,9 @@ impl Permit {
     pub async fn report(self, result: OperationResult) -> Result<(), Error> {
         let Some(approval) = self.approval else { return Ok(()) };
         let result = match result {
-            OperationResult::Succeeded => proto::Result::Succeeded,
-            OperationResult::Failed => proto::Result::Failed,
-            OperationResult::Unknown => proto::Result::Unknown,
+            OperationResult::Succeeded => proto::OperationResult::Succeeded,
+            OperationResult::Failed => proto::OperationResult::Failed,
+            OperationResult::Unknown => proto::OperationResult::Unknown,
         };
         let message = |_| ReportResultRequest {
             namespace: approval.namespace.clone(),

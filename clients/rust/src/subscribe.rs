@@ -6,12 +6,12 @@
 //! #     stored: Option<String>,
 //! #     store: impl Fn(String),
 //! # ) -> Result<(), Box<dyn std::error::Error>> {
-//! use approval_client::subscribe::{Message, Start, WatchApprovalsRequest};
+//! use approval_client::subscribe::{Message, WatchStart, WatchApprovalsRequest};
 //!
 //! // An empty cursor would start now, without the pending approvals.
 //! let from = match stored.filter(|cursor| !cursor.is_empty()) {
 //!     Some(after_cursor) => WatchApprovalsRequest { after_cursor, ..Default::default() },
-//!     None => WatchApprovalsRequest { start: Start::Pending.into(), ..Default::default() },
+//!     None => WatchApprovalsRequest { start: WatchStart::Pending.into(), ..Default::default() },
 //! };
 //! let mut subscription = gate.subscribe(from);
 //! loop {
@@ -38,7 +38,7 @@ use super::{
     servers::{Backoff, Servers, server_retry_delay},
 };
 pub use crate::proto::{
-    Bookmark, Event, EventType, Start, WatchApprovalsRequest, event::Subject,
+    Bookmark, Event, EventType, WatchApprovalsRequest, WatchStart, event::Subject,
     watch_approvals_response::Message,
 };
 use crate::proto::{WatchApprovalsResponse, approval_service_client::ApprovalServiceClient};
@@ -52,11 +52,11 @@ pub enum SubscriptionError {
     /// The cursor belongs to another namespace.
     #[error("the cursor does not belong to this namespace")]
     CursorInvalid,
-    /// The events after the cursor have been deleted. Start again with [`Start::Pending`].
+    /// The events after the cursor have been deleted. Start again with [`WatchStart::Pending`].
     #[error("the cursor has expired; restart from the pending approvals")]
     CursorExpired,
     /// The log was replaced, for example after a database was restored. Start again with
-    /// [`Start::Pending`].
+    /// [`WatchStart::Pending`].
     #[error("the log's history has changed; restart from the pending approvals")]
     HistoryChanged,
     /// The authority refuses this request permanently.
@@ -152,7 +152,7 @@ impl Subscription {
                     self.backoff = Backoff::default();
                     if !cursor.is_empty() {
                         self.request.after_cursor.clone_from(&cursor);
-                        self.request.start = Start::Unspecified.into();
+                        self.request.start = WatchStart::Unspecified.into();
                     }
                     return Ok(Ok((message, cursor)));
                 }
@@ -180,7 +180,7 @@ impl Subscription {
             match &mut self.stream {
                 StreamState::Closed => {
                     let (servers, request) = (self.servers.clone(), self.request.clone());
-                    if request.start() == Start::Pending {
+                    if request.start() == WatchStart::Pending {
                         self.snapshot_count += 1;
                     }
                     self.stream =

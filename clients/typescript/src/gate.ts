@@ -9,14 +9,14 @@ import {
   type Approval,
   type ApprovalService,
   type RequestApprovalResponse,
-  Result,
+  OperationResult,
   type WatchApprovalsRequestSchema,
 } from "./gen/approvals/v1/approvals_pb.js";
 import { type Operation, requestFor } from "./operation.js";
 import { Servers, type GateOptions } from "./servers.js";
 import { Subscription } from "./subscription.js";
 
-const RESULTS = { succeeded: Result.SUCCEEDED, failed: Result.FAILED, unknown: Result.UNKNOWN };
+const RESULTS = { succeeded: OperationResult.SUCCEEDED, failed: OperationResult.FAILED, unknown: OperationResult.UNKNOWN };
 
 /** Permission to execute one operation, once. */
 export class Permit {

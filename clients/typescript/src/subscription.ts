@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { Start, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./gen/approvals/v1/approvals_pb.js";
+import { WatchStart, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./gen/approvals/v1/approvals_pb.js";
 import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
 
@@ -20,7 +20,7 @@ export class SubscriptionError extends Error {
   constructor(
     /**
      * The authority's `ErrorReason`. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with
-     * `Start.PENDING`.
+     * `WatchStart.PENDING`.
      */
     readonly reason: string,
     message: string,
@@ -65,7 +65,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   async *[Symbol.asyncIterator](): AsyncGenerator<SubscriptionItem, never, void> {
     let backoff = new Backoff();
     for (let server = 0; ; server++) {
-      if (this.#request.start === Start.PENDING) this.snapshotCount++;
+      if (this.#request.start === WatchStart.PENDING) this.snapshotCount++;
       const { approvals, close } = this.#servers.connect(server);
       const idleTimer = setTimeout(close, IDLE_TIMEOUT_MS);
       let retryAfter = 0;
@@ -78,7 +78,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
           backoff = new Backoff();
           if (cursor !== "") {
             this.#request.afterCursor = cursor;
-            this.#request.start = Start.UNSPECIFIED;
+            this.#request.start = WatchStart.UNSPECIFIED;
           }
           yield { message, cursor };
         }

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { Decision, EventType, Gate, NOBODY, Pending, Result, Start } from "approval-client";
+import { Decision, EventType, Gate, NOBODY, Pending, OperationResult, WatchStart } from "approval-client";
 import { run } from "./run.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
@@ -32,7 +32,7 @@ test("the README example runs", async () => {
   assert.equal(output(), asked);
   await decide(id, Decision.APPROVE);
   assert.equal(output(), "deleted w1");
-  assert.equal(await result(id), Result.SUCCEEDED);
+  assert.equal(await result(id), OperationResult.SUCCEEDED);
 
   const [another] = output().split(" ");
   assert.notEqual(another, id);
@@ -41,7 +41,7 @@ test("the README example runs", async () => {
 });
 
 test("an exception reports unknown unless a result was reported", async () => {
-  for (const [knows, expected] of [[false, Result.UNKNOWN], [true, Result.FAILED]]) {
+  for (const [knows, expected] of [[false, OperationResult.UNKNOWN], [true, OperationResult.FAILED]]) {
     const id = await pending("typescript-2");
     await decide(id, Decision.APPROVE);
     const permit = await gate.require(operation("typescript-2"));
@@ -63,10 +63,10 @@ async function event(messages) {
 }
 
 test("a gate waits for the decision, and a subscription resumes from its cursor", async () => {
-  const patient = new Gate(run.authority, run.tokens.backend, { wait: 30, deadline: 40 });
-  const waiting = patient.require(operation("typescript-3"));
+  const longWait = new Gate(run.authority, run.tokens.backend, { wait: 30, deadline: 40 });
+  const waiting = longWait.require(operation("typescript-3"));
   const workspaceIds = ["typescript-3"];
-  const first = approver.subscribe({ start: Start.OLDEST, workspaceIds })[Symbol.asyncIterator]();
+  const first = approver.subscribe({ start: WatchStart.OLDEST, workspaceIds })[Symbol.asyncIterator]();
   const requested = await event(first);
   await first.return();
   await decide(requested.event.subject.value.id, Decision.APPROVE);

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { Gate, NOBODY, Result } from "approval-client";
+import { Gate, NOBODY, OperationResult } from "approval-client";
 import * as forExpress from "approval-client/express";
 import * as forFastify from "approval-client/fastify";
 import express from "express";
@@ -113,7 +113,7 @@ for (const [name, start] of Object.entries(frameworks)) {
     await expectEarlyResponse(t, start, gate, () => deletion(workspace), (send) => (respond = send));
     let result;
     while (!result) [[result]] = await results(workspace);
-    assert.equal(result, Result.FAILED);
+    assert.equal(result, OperationResult.FAILED);
   });
 }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
-import { Decision, Gate, NOBODY, Pending, Result } from "approval-client";
+import { Decision, Gate, NOBODY, Pending, OperationResult } from "approval-client";
 import * as forExpress from "approval-client/express";
 import * as forFastify from "approval-client/fastify";
 import express from "express";
@@ -68,7 +68,7 @@ for (const [name, start] of Object.entries(applications)) {
     const gate = new Gate(run.authority, run.tokens.backend);
     const approver = new Gate(run.authority, run.tokens.approver);
     const operation = () => ({ workspaceId: name, action: "delete_workspace", onBehalfOf: NOBODY });
-    for (const [status, result] of [[204, Result.SUCCEEDED], [409, Result.FAILED], [304, Result.UNKNOWN]]) {
+    for (const [status, result] of [[204, OperationResult.SUCCEEDED], [409, OperationResult.FAILED], [304, OperationResult.UNKNOWN]]) {
       const held = await gate.require(operation()).catch((held) => held);
       assert.ok(held instanceof Pending, held);
       const approvalId = held.approval.id;
@@ -77,8 +77,8 @@ for (const [name, start] of Object.entries(applications)) {
       assert.equal((await fetch(`${app.url}/x`, { method: "DELETE" })).status, status);
       app.close();
       // The response does not wait for the report.
-      for (let reported = Result.UNSPECIFIED; reported !== result; ) {
-        assert.equal(reported, Result.UNSPECIFIED);
+      for (let reported = OperationResult.UNSPECIFIED; reported !== result; ) {
+        assert.equal(reported, OperationResult.UNSPECIFIED);
         const answer = await approver.call((approvals, options) => approvals.getApproval({ approvalId }, options));
         reported = answer.approval.result;
       }

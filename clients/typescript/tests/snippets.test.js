@@ -7,7 +7,7 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { Result } from "approval-client";
+import { OperationResult } from "approval-client";
 import { run } from "./run.js";
 import { approver, cancel, decide, results, step } from "./steps.js";
 
@@ -37,7 +37,7 @@ test("the AI SDK: parallel calls are decided separately and survive restarts", a
   assert.deepEqual(outputs(ended), [`deleted ${first}`, `deleted ${second}`], "the messages to store have the results");
   assert.equal(outputs(twice).filter((text) => /was not executed again/.test(text)).length, 2);
   assert.deepEqual(step("ai", "resume", ended), [ended], "a late webhook does not start the model again");
-  assert.deepEqual(await results(first, second), [[Result.SUCCEEDED], [Result.SUCCEEDED]]);
+  assert.deepEqual(await results(first, second), [[OperationResult.SUCCEEDED], [OperationResult.SUCCEEDED]]);
 });
 
 test("the AI SDK: a cancelled call does not block the approved one beside it", async () => {
@@ -47,7 +47,7 @@ test("the AI SDK: a cancelled call does not block the approved one beside it", a
   await cancel(cancelled);
   const [ended] = step("ai", "resume", paused);
   assert.match(outputs(ended)[0], /its approval was cancelled/);
-  assert.deepEqual(await results(cancelled, approved), [[Result.UNSPECIFIED], [Result.SUCCEEDED]]);
+  assert.deepEqual(await results(cancelled, approved), [[OperationResult.UNSPECIFIED], [OperationResult.SUCCEEDED]]);
 });
 
 test("following approvals", async () => {

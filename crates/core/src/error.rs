@@ -146,10 +146,10 @@ errors! {
     #[error("after_cursor is not a valid cursor for this namespace")]
     CursorInvalid => InvalidArgument, "CURSOR_INVALID";
     /// The log no longer reaches back to the cursor.
-    #[error("after_cursor has expired; start again with START_PENDING")]
+    #[error("after_cursor has expired; start again with WATCH_START_PENDING")]
     CursorExpired => OutOfRange, "CURSOR_EXPIRED";
     /// The cursor belongs to another log, or is ahead of this one.
-    #[error("after_cursor belongs to a different history of the log; start again with START_PENDING")]
+    #[error("after_cursor belongs to a different history of the log; start again with WATCH_START_PENDING")]
     HistoryChanged => FailedPrecondition, "HISTORY_CHANGED";
     /// No such workspace.
     #[error("no such workspace")]

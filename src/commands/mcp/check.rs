@@ -109,7 +109,7 @@ impl Checker {
     pub(super) async fn report(
         &self,
         approval: ConsumedApproval,
-        result: proto::Result,
+        result: proto::OperationResult,
         detail: &str,
     ) {
         if let Err(error) = approval.report(&self.authority, result, detail).await {

@@ -27,7 +27,7 @@ const KEPT_FIELDS: [&str; 5] = ["code", "isError", "resultType", "task", "tools"
 pub(super) struct Response {
     pub(super) id: Value,
     /// The result of the operation, if the request was a tool call.
-    pub(super) result: proto::Result,
+    pub(super) result: proto::OperationResult,
     /// The tools, if the request was `tools/list`.
     pub(super) tools: Vec<Tool>,
 }
@@ -48,13 +48,13 @@ impl Message {
     fn response(self) -> Option<Response> {
         let result = match (&self.result, &self.error) {
             (None, None) => return None,
-            _ if !self.is_complete => proto::Result::Unknown,
+            _ if !self.is_complete => proto::OperationResult::Unknown,
             (_, Some(Fields::Object(error))) => match field(error, "code") {
-                Some(Ok(code)) if REFUSAL_CODES.contains(&code) => proto::Result::Failed,
-                _ => proto::Result::Unknown,
+                Some(Ok(code)) if REFUSAL_CODES.contains(&code) => proto::OperationResult::Failed,
+                _ => proto::OperationResult::Unknown,
             },
             (Some(Fields::Object(result)), None | Some(Fields::Null)) => tool_result(result),
-            _ => proto::Result::Unknown,
+            _ => proto::OperationResult::Unknown,
         };
         let tools = match &self.result {
             Some(Fields::Object(result)) => result.get("tools").and_then(|all| json::items(all)),
@@ -66,15 +66,15 @@ impl Message {
     }
 }
 
-fn tool_result(result: &Object) -> proto::Result {
+fn tool_result(result: &Object) -> proto::OperationResult {
     // A task continues in the background (MCP 2025-11-25). With the type `input_required`, the tool
     // has not finished (MCP 2026-07-28).
     let is_final = !result.contains_key("task")
         && field::<String>(result, "resultType").is_none_or(|r| r.is_ok_and(|r| r == "complete"));
     match field(result, "isError") {
-        Some(Ok(true)) if is_final => proto::Result::Failed,
-        Some(Ok(false)) | None if is_final => proto::Result::Succeeded,
-        _ => proto::Result::Unknown,
+        Some(Ok(true)) if is_final => proto::OperationResult::Failed,
+        Some(Ok(false)) | None if is_final => proto::OperationResult::Succeeded,
+        _ => proto::OperationResult::Unknown,
     }
 }
 
@@ -210,7 +210,7 @@ impl<R: BufRead, W: Write> Read for CopiedLine<R, W> {
 mod tests {
     use std::io::Seek;
 
-    use proto::Result::{Failed, Succeeded, Unknown};
+    use proto::OperationResult::{Failed, Succeeded, Unknown};
 
     use super::*;
 

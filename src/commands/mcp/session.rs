@@ -71,7 +71,7 @@ struct State {
 struct OpenCall {
     cancelled: CancellationToken,
     /// Set once an approved call is forwarded.
-    result: Option<oneshot::Sender<proto::Result>>,
+    result: Option<oneshot::Sender<proto::OperationResult>>,
 }
 
 struct Call {
@@ -283,7 +283,11 @@ impl Session {
 
     /// Forwards a call whose approval is consumed. Returns its result, and the detail for the
     /// report.
-    async fn execute(&self, call: &Call, to_server: ToServer) -> (proto::Result, &'static str) {
+    async fn execute(
+        &self,
+        call: &Call,
+        to_server: ToServer,
+    ) -> (proto::OperationResult, &'static str) {
         let (sender, result) = oneshot::channel();
         if let Some(open) = self.state().calls.get_mut(&key(&call.id)) {
             open.result = Some(sender);
@@ -297,14 +301,17 @@ impl Session {
             sleep(CANCEL_GRACE).await;
         };
         let unanswered = match is_forwarded {
-            false => (proto::Result::Failed, "the call was cancelled before it reached the server"),
+            false => (
+                proto::OperationResult::Failed,
+                "the call was cancelled before it reached the server",
+            ),
             true => tokio::select! {
                 biased;
                 Ok(result) = result => return (result, ""),
                 () = self.server_gone.cancelled() => {
-                    (proto::Result::Unknown, "the server exited without a response")
+                    (proto::OperationResult::Unknown, "the server exited without a response")
                 }
-                () = cancelled => (proto::Result::Unknown, "the client cancelled the running call"),
+                () = cancelled => (proto::OperationResult::Unknown, "the client cancelled the running call"),
             },
         };
         self.state().calls.remove(&key(&call.id));

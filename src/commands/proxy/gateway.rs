@@ -244,18 +244,20 @@ fn reject(mut record: Record, rejection: Rejection) -> Reply {
 fn report(
     sent: Result<StatusCode, &Failure>,
     is_exclusive: bool,
-) -> Option<(proto::Result, String)> {
+) -> Option<(proto::OperationResult, String)> {
     Some(match sent {
-        Ok(status) if status.is_success() => (proto::Result::Succeeded, format!("HTTP {status}")),
+        Ok(status) if status.is_success() => {
+            (proto::OperationResult::Succeeded, format!("HTTP {status}"))
+        }
         Ok(status) if status.is_client_error() && is_exclusive => {
-            (proto::Result::Failed, format!("HTTP {status}"))
+            (proto::OperationResult::Failed, format!("HTTP {status}"))
         }
         // A backend can fail or redirect after it has done the work. It also refuses a request
         // while another one with its key runs, whose success can replace only an unknown result.
-        Ok(status) => (proto::Result::Unknown, format!("HTTP {status}")),
-        Err(Failure::NoResponse) => (proto::Result::Unknown, "no response".to_owned()),
+        Ok(status) => (proto::OperationResult::Unknown, format!("HTTP {status}")),
+        Err(Failure::NoResponse) => (proto::OperationResult::Unknown, "no response".to_owned()),
         Err(Failure::NotSent(why)) if is_exclusive => {
-            (proto::Result::Failed, format!("not sent: {why}"))
+            (proto::OperationResult::Failed, format!("not sent: {why}"))
         }
         // Another request with the same key may have run, or still can.
         Err(Failure::NotSent(_)) => return None,

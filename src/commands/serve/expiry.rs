@@ -17,8 +17,8 @@ pub(super) const REMINDER_INTERVAL: Duration = Duration::from_hours(24);
 /// Tracks the expiry of the current tokens.
 pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
     loop {
-        let now_in_force = access.borrow_and_update().clone();
-        let ends = now_in_force.tokens.expiry_times();
+        let now_active = access.borrow_and_update().clone();
+        let ends = now_active.tokens.expiry_times();
         report("token", ends.map(|(principal, end)| (principal.as_str(), end)));
         if let Ok(Err(_)) = timeout(REMINDER_INTERVAL, access.changed()).await {
             return;

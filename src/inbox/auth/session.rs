@@ -136,7 +136,7 @@ impl CurrentUser {
     }
 
     /// Like `deciding_on`, for resuming stops.
-    pub(in crate::inbox) fn lifting_stops(&self) -> Caller {
+    pub(in crate::inbox) fn resuming_stops(&self) -> Caller {
         self.logged_in_for(|page| page == link("/stop", &self.namespace, &[]))
     }
 
@@ -201,7 +201,7 @@ impl CurrentUser {
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
         // If the database is down, the page itself reports the error.
-        let stops = inbox.service.stops.in_force().await.unwrap_or_default();
+        let stops = inbox.service.stops.active().await.unwrap_or_default();
         let seen = inbox.service.visible_stops(&caller.calling(Rpc::ListStops), &stops).await;
         Ok(Self {
             caller,

@@ -7,7 +7,7 @@ use approval_api::{
     names::{Action, OnBehalfOf, WorkspaceId},
 };
 use approval_core::{
-    approval::{State as ApprovalState, budget::AllowedEvent, period::Period},
+    approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
     error::Error,
     policy::Policy,
 };
@@ -153,7 +153,7 @@ pub(in crate::inbox) async fn page(
             &[&fields[..], &[("words", words), ("before", last.as_str())]].concat(),
         )
     });
-    let states = STATES.iter().map(|state| state.as_str()).chain([AllowedEvent::TYPE_NAME]);
+    let states = STATES.iter().map(|state| state.as_str()).chain([BudgetUseEvent::TYPE_NAME]);
     let page = HistoryPage {
         layout: user.layout("History", "/history"),
         namespace: user.namespace.to_string(),
@@ -179,7 +179,7 @@ pub(super) fn search_by_state(
 ) -> Result<(ApprovalQuery, Option<Uuid>), Error> {
     let (states, budget_uses) = match query.get("state") {
         "" => (default_states.to_vec(), BudgetUses::Included),
-        AllowedEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
+        BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
         state => {
             let state = ApprovalState::parse(state).map_err(|why| Error::invalid("state", why))?;
             (vec![state], BudgetUses::Excluded)

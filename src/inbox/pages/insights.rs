@@ -74,8 +74,8 @@ pub(in crate::inbox) async fn page(
         namespace: user.namespace.to_string(),
         workspace_ids: Vec::from_iter((!workspace.is_empty()).then(|| workspace.to_owned())),
         include_descendants: true,
-        since_time: midnight(&query, "from", 0).map_err(problem)?,
-        until_time: midnight(&query, "to", 1).map_err(problem)?,
+        start_time: midnight(&query, "from", 0).map_err(problem)?,
+        end_time: midnight(&query, "to", 1).map_err(problem)?,
     };
     let caller = user.caller.calling(Rpc::GetStats);
     let stats = inbox.service.clone().stats(caller, request).await.map_err(problem)?;

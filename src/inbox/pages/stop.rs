@@ -139,7 +139,7 @@ pub(in crate::inbox) async fn resume(
         stop_id: fields.get("stop").to_owned(),
         reason: fields.get("reason").to_owned(),
     };
-    let caller = user.lifting_stops().calling(Rpc::Resume);
+    let caller = user.resuming_stops().calling(Rpc::Resume);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
         Ok(caller) => caller,
         Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
@@ -177,7 +177,7 @@ async fn render_form(
     let layout = user.layout("Stop", "/stop");
     let caller = user.caller.calling(Rpc::Stop);
     let impact = inbox.service.active_stop_impact(&caller, fields.get(STOPPED_FIELD)).await;
-    let impact = impact.map(|reach| display::reached(reach.ended, reach.warning));
+    let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
         let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
@@ -193,7 +193,7 @@ async fn render_form(
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
         }
     };
-    let must_confirm = user.lifting_stops().confirm_all(Timestamp::now()).is_err();
+    let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
         layout,
@@ -229,7 +229,7 @@ async fn render_confirmation(
             ending = impact.open.iter().map(card).collect();
             // Approved requests come first, because closing them is more surprising.
             ending.sort_by_key(|card| card.is_pending);
-            Ok(display::reached(impact.ended, impact.warning))
+            Ok(display::reached(impact.cancelled, impact.warning))
         }
         Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),

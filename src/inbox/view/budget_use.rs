@@ -5,7 +5,7 @@ use approval_api::{
     escape::Sentence,
     names::Namespace,
 };
-use approval_core::{approval::budget::AllowedEvent, error::Error, policy::Policy};
+use approval_core::{approval::budget::BudgetUseEvent, error::Error, policy::Policy};
 
 use super::text::{self, Html};
 use crate::proto::{convert, links::link};
@@ -24,7 +24,7 @@ pub(in crate::inbox) struct BudgetUseRow {
 
 impl BudgetUseRow {
     pub(in crate::inbox) fn new(
-        event: &AllowedEvent,
+        event: &BudgetUseEvent,
         namespace: &Namespace,
         policy: &Policy,
         has_receipt: bool,

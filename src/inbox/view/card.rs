@@ -122,7 +122,7 @@ impl Card {
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
             notices: notices(&summary),
-            is_stale: summary.replace_time.is_some(),
+            is_stale: summary.stale_time.is_some(),
             last_run_id: summary.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
             approvals: display::approvals(&summary).collect(),
@@ -186,7 +186,7 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let limit = summary.budget_excess.as_ref().map(proto::BudgetExcess::limit);
     let is_repeated = summary.last_run.as_ref().is_some_and(|run| run.same_operation);
     let flags = [
-        summary.replace_time.map(|_| "Stale".to_owned()),
+        summary.stale_time.map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
         summary.restore_time.map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)

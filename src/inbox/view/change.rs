@@ -138,8 +138,11 @@ pub(in crate::inbox) async fn call(
                 .map(drop)
         }
         "failed" | "succeeded" => {
-            let result =
-                if button == "failed" { proto::Result::Failed } else { proto::Result::Succeeded };
+            let result = if button == "failed" {
+                proto::OperationResult::Failed
+            } else {
+                proto::OperationResult::Succeeded
+            };
             let result = result.into();
             let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
             service.report(caller.calling(ApprovalChange::Report.rpc()), request).await.map(drop)

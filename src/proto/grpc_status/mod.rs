@@ -34,9 +34,9 @@ pub fn to_status(error: Error) -> Status {
 /// The error message for clients. An internal error is logged, and clients get only the trace id,
 /// or a new id if there is no trace.
 pub(crate) fn message(error: &Error) -> String {
-    let Error::Internal(fault) = error else { return error.to_string() };
+    let Error::Internal(cause) = error else { return error.to_string() };
     let trace_id = traces::id().unwrap_or_else(|| Uuid::new_v4().to_string());
-    tracing::error!(%trace_id, %fault, "internal error");
+    tracing::error!(%trace_id, %cause, "internal error");
     format!("internal error {trace_id}; nothing was allowed")
 }
 

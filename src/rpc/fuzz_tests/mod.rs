@@ -268,7 +268,7 @@ fn valid_request(method: &str) -> Vec<u8> {
             .encode_to_vec(),
         "ReportResult" => proto::ReportResultRequest {
             approval_id,
-            result: proto::Result::Failed.into(),
+            result: proto::OperationResult::Failed.into(),
             ..Default::default()
         }
         .encode_to_vec(),

@@ -31,7 +31,7 @@ const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an appro
 pub(crate) struct Impact {
     /// How many requests and unused approvals it closes, [`MAX_COUNTED_APPROVALS`] at most. `None`
     /// if they could not be counted in time.
-    pub(crate) ended: Option<u32>,
+    pub(crate) cancelled: Option<u32>,
     /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
     pub(crate) warning: &'static str,
     /// Those that are still open.
@@ -56,23 +56,23 @@ impl ApprovalService {
         if let Some(name) = &stop.requester {
             stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
-        let (mut ended, mut all_open, mut before) = (BTreeSet::new(), Vec::new(), None);
+        let (mut cancelled, mut all_open, mut before) = (BTreeSet::new(), Vec::new(), None);
         loop {
             let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
-            ended.extend(open.iter().map(Approval::id));
+            cancelled.extend(open.iter().map(Approval::id));
             all_open.extend(open);
-            if rest.is_none() || ended.len() >= MAX_COUNTED_APPROVALS as usize {
+            if rest.is_none() || cancelled.len() >= MAX_COUNTED_APPROVALS as usize {
                 break;
             }
             before = rest;
         }
         // Read the closed approvals last, because servers keep closing them while we count.
-        ended.extend(store.ended_since(&stop).await?.iter().map(Approval::id));
-        let is_known = !ended.is_empty() || self.is_known(&stop, people).await?;
-        let ended = u32::try_from(ended.len())
-            .map_or(MAX_COUNTED_APPROVALS, |ended| ended.min(MAX_COUNTED_APPROVALS));
+        cancelled.extend(store.ended_since(&stop).await?.iter().map(Approval::id));
+        let is_known = !cancelled.is_empty() || self.is_known(&stop, people).await?;
+        let cancelled = u32::try_from(cancelled.len())
+            .map_or(MAX_COUNTED_APPROVALS, |cancelled| cancelled.min(MAX_COUNTED_APPROVALS));
         Ok(Impact {
-            ended: Some(ended),
+            cancelled: Some(cancelled),
             warning: if is_known { "" } else { UNKNOWN_NAME_WARNING },
             open: all_open,
         })

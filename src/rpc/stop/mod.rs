@@ -49,7 +49,7 @@ impl ApprovalService {
         let impact = self.impact(stop.clone(), people).await;
         Ok(proto::StopResponse {
             stop: Some(convert::stop(&stop)),
-            ended_count: impact.ended,
+            cancelled_count: impact.cancelled,
             warning: impact.warning.to_owned(),
         })
     }
@@ -70,7 +70,7 @@ impl ApprovalService {
 
     /// The impact of an active stop, if the caller may create it.
     pub(crate) async fn active_stop_impact(&self, caller: &Caller, id: &str) -> Option<Impact> {
-        let stops = self.stops.in_force().await.ok()?;
+        let stops = self.stops.active().await.ok()?;
         let stop = stops.iter().find(|stop| stop.id.to_string() == id)?;
         self.check_scope(caller, stop).await.ok()?;
         Some(self.impact(stop.clone(), caller.policy.people()).await)
@@ -92,7 +92,7 @@ impl ApprovalService {
         if caller.policy.people().distrusted.contains(&caller.principal) {
             return Err(Error::RoleMissing);
         }
-        let stops = self.store.stops_in_force().await?.into_iter();
+        let stops = self.store.active_stops().await?.into_iter();
         let mut stops = stops.filter(|stop| stop.namespace == namespace);
         // A caller who may not resume any stop must not learn which ones exist.
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
@@ -127,7 +127,7 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let mut stops = self.store.stops_in_force().await?;
+        let mut stops = self.store.active_stops().await?;
         stops.retain(|stop| stop.namespace == namespace);
         let stops = self.visible_stops(&caller, &stops).await?;
         Ok(proto::ListStopsResponse { stops })
@@ -221,6 +221,6 @@ fn parse_stop(
         reason: Text::empty(),
         stopped_by: caller.principal.clone(),
         stop_time: Timestamp::now(),
-        is_lifted: false,
+        is_resumed: false,
     })
 }

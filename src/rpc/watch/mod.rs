@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     proto::{
-        self, EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse, event::Subject,
+        self, EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart, event::Subject,
         watch_approvals_response::Message,
     },
 };
@@ -133,13 +133,13 @@ struct EventFilter {
 
 impl EventFilter {
     fn matches(&self, logged: &LoggedEvent) -> bool {
-        let concerns_all = match &logged.entry {
+        let applies_to_all = match &logged.entry {
             Entry::Stop(event) => is_everywhere(&event.workspace_id),
             Entry::Approval(_) | Entry::Workspace(_) | Entry::Allowed(_) => false,
         };
         let has_type =
             self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
-        if concerns_all {
+        if applies_to_all {
             return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
         }
         let addressed = if self.workspaces.is_empty() {
@@ -218,11 +218,12 @@ pub(crate) async fn start(
     let workspaces =
         fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
     let types = event_types(&mut fields, &request.event_types);
-    let from = Start::try_from(request.start);
+    let from = WatchStart::try_from(request.start);
     if from.is_err() {
-        fields.refuse("start", "is not a valid Start");
+        fields.refuse("start", "is not a valid WatchStart");
     }
-    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != Start::Unspecified) {
+    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != WatchStart::Unspecified)
+    {
         fields.refuse("start", "must be unset with after_cursor");
         return Err(fields.into_error());
     }
@@ -247,13 +248,15 @@ pub(crate) async fn start(
                 }
             })?
         }
-        Start::Unspecified => Cursor::at_end(&namespace, &store.confirmed_log(&namespace).await?),
-        Start::Oldest => {
+        WatchStart::Unspecified => {
+            Cursor::at_end(&namespace, &store.confirmed_log(&namespace).await?)
+        }
+        WatchStart::Oldest => {
             let log = store.log(&namespace).await?;
             let (revision, tag) = (log.floor, log.floor_tag);
             Cursor { namespace, epoch: log.epoch, revision, tag }
         }
-        Start::Pending => {
+        WatchStart::Pending => {
             let ReadScope { scope, requested_by } = &filter.read_scope;
             let addressed = Selection::of(&filter.workspaces, include_descendants);
             let visible = (&selection(scope), requested_by.as_ref());

@@ -46,9 +46,9 @@ macro_rules! request {
 macro_rules! status {
     ($table:literal) => {
         $crate::store::approvals::columns::list!($table:
-            state version verdicts further_reasons expire_time decide_time consume_time consumed_by
+            state version verdicts additional_reasons expire_time decide_time consume_time consumed_by
             consumed_key cooldown_end result close_time closed_by close_reason close_stop_id
-            escalated_to escalate_time replace_time)
+            escalated_to escalate_time stale_time)
     };
 }
 
@@ -61,16 +61,16 @@ macro_rules! status {
 /// the time of erasure, which applies to all events.
 macro_rules! status_after_event {
     () => {
-        concat!("e.state, e.version, e.verdicts, a.further_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
+        concat!("e.state, e.version, e.verdicts, a.additional_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
     NULL::text AS consumed_key, e.cooldown_end, e.result,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.event_time END AS close_time,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.actor END AS closed_by,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.note END AS close_reason,
     e.stop_id AS close_stop_id,
-    NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.replace_time, ",
+    NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.stale_time, ",
             $crate::store::approvals::columns::last_run_column!(
                 "e.state",
-                " AND (e.replace_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
+                " AND (e.stale_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
             ), ", a.erase_time")
     };
 }
@@ -99,7 +99,7 @@ macro_rules! beside_event {
     () => {
         concat!(
             $crate::store::approvals::columns::request!("a."),
-            ", a.further_reasons, a.erase_time"
+            ", a.additional_reasons, a.erase_time"
         )
     };
 }
@@ -108,7 +108,7 @@ macro_rules! beside_event {
 /// them.
 macro_rules! text_bytes {
     () => {
-        "octet_length(a.context) + octet_length(a.reason) + octet_length(a.further_reasons::text)"
+        "octet_length(a.context) + octet_length(a.reason) + octet_length(a.additional_reasons::text)"
     };
 }
 
@@ -116,7 +116,7 @@ macro_rules! text_bytes {
 macro_rules! erased {
     () => {
         "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL, series_hash = NULL, budget_excess = NULL,
-    requested_by = 'erased:erased', requester_alias = NULL, on_behalf_of = '', reason = '', further_reasons = '[]', consumed_key = NULL, close_reason = NULL,
+    requested_by = 'erased:erased', requester_alias = NULL, on_behalf_of = '', reason = '', additional_reasons = '[]', consumed_key = NULL, close_reason = NULL,
     consumed_by = CASE WHEN a.consumed_by IS NOT NULL THEN 'erased:erased' END,
     closed_by = CASE WHEN a.closed_by IS NOT NULL THEN 'erased:erased' END"
     };
@@ -132,7 +132,7 @@ macro_rules! new {
     () => {
         concat!(
             request!(""),
-            ", state, version, expire_time, escalated_to, escalate_time, replace_time"
+            ", state, version, expire_time, escalated_to, escalate_time, stale_time"
         )
     };
 }
@@ -221,7 +221,7 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
         request_hash,
         denial_hash: denial_hash.unwrap_or(request_hash),
         // It needed an approval.
-        is_named_whole: false,
+        is_fully_declared: false,
         is_ambiguous: false,
         other_workspaces: Vec::new(),
         may_ignore_case: false,
@@ -238,7 +238,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
     let state = columns.name(State::parse)?;
     let version = columns.count()?;
     let Json(verdicts): Json<Vec<Verdict>> = columns.next()?;
-    let Json(further_reasons): Json<Vec<Text>> = columns.next()?;
+    let Json(additional_reasons): Json<Vec<Text>> = columns.next()?;
     let expire_time = columns.next()?;
     let decide_time = columns.next()?;
     let consume_time: Option<Timestamp> = columns.next()?;
@@ -264,7 +264,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
         state,
         version,
         verdicts,
-        further_reasons,
+        additional_reasons,
         expire_time,
         decide_time,
         consumption,
@@ -273,7 +273,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
         closing: close_time.map(|time| Box::new(Closing { time, by, reason, stop_id })),
         escalated_to: columns.optional_name(WorkspaceId::parse)?,
         escalate_time: columns.next()?,
-        replace_time: columns.next()?,
+        stale_time: columns.next()?,
     })
 }
 
@@ -356,7 +356,7 @@ pub(in crate::store) async fn insert(
         &column(&statuses, |s| s.expire_time),
         &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
         &column(&statuses, |s| s.escalate_time),
-        &column(&statuses, |s| s.replace_time),
+        &column(&statuses, |s| s.stale_time),
     ];
     connection.execute(statement, &parameters).await?;
     Ok(())
@@ -383,7 +383,7 @@ pub(in crate::store) async fn update(
         &column(&statuses, |s| s.state.as_str()),
         &column(&statuses, |s| s.version.cast_signed()),
         &column(&statuses, |s| Json(&s.verdicts)),
-        &column(&statuses, |s| Json(&s.further_reasons)),
+        &column(&statuses, |s| Json(&s.additional_reasons)),
         &column(&statuses, |s| s.expire_time),
         &column(&statuses, |s| s.decide_time),
         &column(&consumptions, |c| c.map(|c| c.time)),
@@ -397,7 +397,7 @@ pub(in crate::store) async fn update(
         &column(&closings, |c| c.and_then(|c| c.stop_id)),
         &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
         &column(&statuses, |s| s.escalate_time),
-        &column(&statuses, |s| s.replace_time),
+        &column(&statuses, |s| s.stale_time),
     ];
     connection.execute(statement, &parameters).await?;
     Ok(())
@@ -422,7 +422,7 @@ mod tests {
     /// Otherwise an old event would show a new column with its current value, or with none.
     #[test]
     fn each_column_is_copied_into_events_or_left_out_on_purpose() {
-        let not_copied = "further_reasons consumed_key close_time closed_by close_reason \
+        let not_copied = "additional_reasons consumed_key close_time closed_by close_reason \
             close_stop_id escalated_to escalate_time";
         for column in status!("").split(", ") {
             assert!(

@@ -7,7 +7,7 @@ use std::{
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
-    Approval, ApprovalKey, State, budget::AllowedEvent, case_fold::fold, period::Period,
+    Approval, ApprovalKey, State, budget::BudgetUseEvent, case_fold::fold, period::Period,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -70,7 +70,7 @@ pub struct Page {
     /// `rest`.
     pub approvals: Vec<Approval>,
     /// The budget uses in the same range of ids, newest first.
-    pub uses: Vec<AllowedEvent>,
+    pub uses: Vec<BudgetUseEvent>,
     /// The list continues with ids below this one. `None` on the last page.
     pub rest: Option<Uuid>,
     /// The log at the time of reading. Later changes are after its head.

@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
-use approval_core::approval::budget::AllowedEvent;
+use approval_core::approval::budget::BudgetUseEvent;
 use tokio_postgres::{
     Row,
     types::{Json, ToSql},
@@ -74,7 +74,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         id: Uuid,
-    ) -> Result<Option<AllowedEvent>, StoreError> {
+    ) -> Result<Option<BudgetUseEvent>, StoreError> {
         let lease = self.reading_connection().await?;
         Ok(find(&lease, namespace, &[id]).await?.pop())
     }
@@ -110,16 +110,16 @@ pub(super) async fn find(
     on: &Lease,
     namespace: &Namespace,
     ids: &[Uuid],
-) -> Result<Vec<AllowedEvent>, StoreError> {
+) -> Result<Vec<BudgetUseEvent>, StoreError> {
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    on.rows(READ, &[&namespace.as_str(), &ids]).await?.iter().map(allowed_event).collect()
+    on.rows(READ, &[&namespace.as_str(), &ids]).await?.iter().map(budget_use_event).collect()
 }
 
-fn allowed_event(row: &Row) -> Result<AllowedEvent, StoreError> {
+fn budget_use_event(row: &Row) -> Result<BudgetUseEvent, StoreError> {
     let mut columns = Columns::of(row);
-    Ok(AllowedEvent {
+    Ok(BudgetUseEvent {
         workspace_id: columns.name(WorkspaceId::parse)?,
         actor: columns.name(Principal::parse)?,
         on_behalf_of: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),

@@ -73,7 +73,7 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 /// calls for the same pair share it. It stops at a thousand denials.
 ///
 /// The states are read only if so many approvals are open that the limit may be reached.
-pub(super) const FACTS: &str = "-- facts(): what bears on new requests
+pub(super) const REQUEST_COUNTS: &str = "-- request_counts(): what bears on new requests
 SELECT q.ordinal, (
         SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
     ), (
@@ -205,12 +205,12 @@ pub(super) async fn add_other_spellings(
     Ok(())
 }
 
-/// Runs `FACTS`. The facts of each call, in order.
-pub(super) async fn facts(
+/// Runs `REQUEST_COUNTS`. The counts of each call, in order.
+pub(super) async fn request_counts(
     connection: &Connection,
     statement: &Statement,
     calls: &[&Require],
-) -> Result<Vec<Facts>, StoreError> {
+) -> Result<Vec<RequestCounts>, StoreError> {
     let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
     let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
     // For each kind: the largest and the smallest limit.
@@ -243,47 +243,44 @@ pub(super) async fn facts(
     let parameters: [&(dyn ToSql + Sync); 5] =
         [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>()];
     let rows = connection.query(statement, &parameters).await?;
-    let mut facts = vec![None; kinds.len()];
+    let mut counts = vec![None; kinds.len()];
     for row in &rows {
         let mut columns = Columns::of(row);
         let index = ordinal_to_index(columns.next()?, kinds.len())?;
-        facts[index] = Some(Facts {
+        counts[index] = Some(RequestCounts {
             parent: columns.optional_name(WorkspaceId::parse)?,
             pending: count(columns.next()?)?,
             recent_denials: count(columns.next()?)?,
         });
     }
-    let facts = indexes.into_iter().map(|index| facts[index].clone());
-    facts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its facts"))
+    let counts = indexes.into_iter().map(|index| counts[index].clone());
+    counts.collect::<Option<_>>().ok_or_else(|| StoreError::corrupt("a call without its counts"))
 }
 
 /// The counts that determine whether a new request is accepted.
 #[derive(Clone)]
-pub(in crate::store) struct Facts {
+pub(in crate::store) struct RequestCounts {
     parent: Option<WorkspaceId>,
     pending: u32,
     recent_denials: u32,
 }
 
-/// The inputs of some calls. `facts` are those of all calls but the ones at the indexes in `using`.
+/// The inputs of some calls. `counts` covers all calls except those at the indexes in `using`.
 pub(in crate::store) fn inputs(
     looked_up: &[Row],
     stops: Vec<(usize, Stop)>,
-    facts: Vec<Facts>,
+    counts: Vec<RequestCounts>,
     calls: usize,
     using: &BTreeSet<usize>,
 ) -> Result<Vec<RequireInputs>, StoreError> {
-    let mut facts = facts.into_iter();
+    let mut counts = counts.into_iter();
     let mut found = Vec::with_capacity(calls);
     for index in 0..calls {
-        let facts = if using.contains(&index) { None } else { facts.next() };
-        let facts = facts.map(|Facts { parent, pending, recent_denials }| RequireInputs {
-            parent,
-            pending,
-            recent_denials,
-            ..RequireInputs::default()
+        let counts = if using.contains(&index) { None } else { counts.next() };
+        let counts = counts.map(|RequestCounts { parent, pending, recent_denials }| {
+            RequireInputs { parent, pending, recent_denials, ..RequireInputs::default() }
         });
-        found.push(facts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
+        found.push(counts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
     }
     for row in looked_up {
         let index = call_index(row, found.len())?;

@@ -54,7 +54,7 @@ pub struct Subjects<'a> {
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Vec<&'a Require>,
-    /// The indexes of those among them that will probably use an approval. The facts for new
+    /// The indexes of those among them that will probably use an approval. The counts for new
     /// requests are not read for them.
     pub using: BTreeSet<usize>,
     /// The approvals that their lookups have found.
@@ -188,11 +188,11 @@ impl Store {
         };
         let [lock_approvals, lock_logs, heads] =
             prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
-        let [lookup, facts] = prepare(&tx, [lookup::LOOKUP, lookup::FACTS]).await?;
+        let [lookup, counts] = prepare(&tx, [lookup::LOOKUP, lookup::REQUEST_COUNTS]).await?;
         let new = subjects.calls.iter().enumerate();
         let new = new.filter(|(index, _)| !subjects.using.contains(index));
         let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
-        // Read the time last: an approval that the facts count as pending must not have expired
+        // Read the time last: an approval that was counted as pending must not have expired
         // before it.
         let pipeline = async {
             tokio::try_join!(
@@ -201,11 +201,11 @@ impl Store {
                 approvals::read(&tx, &lock_approvals, to_lock),
                 log::lock_for_batch(&tx, &lock_logs, &namespaces),
                 lookup::look_up(&tx, &lookup, &subjects.calls),
-                lookup::facts(&tx, &facts, &new),
+                lookup::request_counts(&tx, &counts, &new),
                 log::heads_and_time(&tx, &heads, &namespaces),
             )
         };
-        let ((), approvals, locked_logs, looked_up, facts, (mut heads, now, is_stopped)) =
+        let ((), approvals, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
             tx.pipelined(pipeline).await?;
         let has_lock = locks == Locks::Free || locked_logs.len() == namespaces.len();
         if heads.len() < namespaces.len() || !has_lock {
@@ -218,7 +218,7 @@ impl Store {
             false => Vec::new(),
         };
         let (calls, using) = (subjects.calls.len(), &subjects.using);
-        let inputs = lookup::inputs(&looked_up, stops, facts, calls, using)?;
+        let inputs = lookup::inputs(&looked_up, stops, counts, calls, using)?;
         let mut snapshot =
             Snapshot { approvals, series: BTreeMap::new(), stops: BTreeMap::new(), now };
         if is_stopped {

@@ -54,7 +54,7 @@ pub struct TreeRoot {
 }
 
 const TREES: &str = "-- trees(): how far each log has come, and its tree
-SELECT l.namespace, l.epoch, coalesce(t.size, 0), t.signed_head,
+SELECT l.namespace, l.epoch, coalesce(t.size, 0), t.checkpoint,
     coalesce(e.revision, l.floor_revision)
 FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = n.namespace
@@ -93,7 +93,7 @@ const GROW: &str = "-- grow_tree(): only from the size that was read
 UPDATE approval_authority.trees SET size = $3, root = $4 WHERE namespace = $1 AND epoch = $2 AND size = $5";
 
 const PUBLISH: &str = "-- publish_head(): unless a later one is there
-UPDATE approval_authority.trees SET signed_size = $3, signed_head = $4
+UPDATE approval_authority.trees SET signed_size = $3, checkpoint = $4
 WHERE namespace = $1 AND epoch = $2 AND signed_size <= $3";
 
 impl Store {

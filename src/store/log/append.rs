@@ -28,7 +28,7 @@ macro_rules! event {
     () => {
         "namespace, revision, type, workspace_id, actor, note, event_time, salt, leaf_hash,
     approval_id, version, state, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result,
-    replace_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases"
+    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases"
     };
 }
 
@@ -121,7 +121,7 @@ impl<'a> NewEvents<'a> {
             &column(&consumptions, |c| c.map(|c| c.by.as_str())),
             &column(&statuses, |s| s.and_then(|s| s.cooldown_end)),
             &column(&statuses, |s| s.and_then(|s| s.result).map(OperationResult::as_str)),
-            &column(&statuses, |s| s.and_then(|s| s.replace_time)),
+            &column(&statuses, |s| s.and_then(|s| s.stale_time)),
             &column(&plain, |event| event.parent_id),
             &column(&plain, |event| event.moved_from),
             &column(&plain, |event| event.stop_id),

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
-        Entry, Event, EventKind, budget::AllowedEvent, stop::StopEvent, workspace::WorkspaceEvent,
+        Entry, Event, EventKind, budget::BudgetUseEvent, stop::StopEvent, workspace::WorkspaceEvent,
     },
     error::Error,
 };
@@ -255,7 +255,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
     let budget_use: Option<Json<_>> = columns.next()?;
     let aliases: Option<Json<_>> = columns.next()?;
-    let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::lifts(event_type)) {
+    let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::resumes(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
                 return Err(StoreError::corrupt("a stop without its id or its actor"));
@@ -284,13 +284,13 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 time,
             })
         }
-        (None, None) if event_type == AllowedEvent::TYPE_NAME => {
+        (None, None) if event_type == BudgetUseEvent::TYPE_NAME => {
             let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
                 return Err(StoreError::corrupt("ALLOWED without its use or its actor"));
             };
             let on_behalf_of = requester.map(OnBehalfOf::stored);
             let reason = note.unwrap_or_else(Text::empty);
-            Entry::Allowed(AllowedEvent { workspace_id, actor, on_behalf_of, reason, time, used })
+            Entry::Allowed(BudgetUseEvent { workspace_id, actor, on_behalf_of, reason, time, used })
         }
         (None, None) => {
             let kind = EventKind::parse(event_type).map_err(StoreError::corrupt)?;

@@ -25,8 +25,8 @@ CROSS JOIN LATERAL (
 WHERE e.event_time < $1";
 
 /// The service can delete events and approvals through this function only.
-const CUT_LOG: &str = "-- cut_log(): the oldest events, and the approvals that end there
-SELECT approval_authority.cut_log($1, $2, $3)";
+const PRUNE_LOG: &str = "-- prune_log(): the oldest events, and the approvals that end there
+SELECT approval_authority.prune_log($1, $2, $3)";
 
 impl Store {
     /// Namespaces whose logs hold events older than `age`.
@@ -40,14 +40,14 @@ impl Store {
     /// Deletes a chunk of events older than `age` from the beginning of a log, and the approvals
     /// whose last events are among them. Stops before the first event of an open approval, or of a
     /// denial in its cooldown. Returns the number of events.
-    pub async fn cut_log(
+    pub async fn prune_log(
         &self,
         namespace: &Namespace,
         age: SignedDuration,
     ) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
         let (name, age) = (namespace.as_str(), milliseconds(age));
-        let row = tx.with_timeout(tx.query_one(CUT_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
+        let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
         let cut: i64 = Columns::of(&row).next()?;
         if cut > 0 {
             tx.commit().await?;

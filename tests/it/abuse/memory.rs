@@ -4,7 +4,8 @@
 use std::{future::Future, time::Duration};
 
 use approval_client::proto::{
-    ApprovalState, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest, Start, Struct,
+    ApprovalState, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest, Struct,
+    WatchStart,
 };
 use futures_util::future::join_all;
 use prost::Message;
@@ -133,7 +134,7 @@ async fn server_with_256_mib_survives_worst_case_callers() {
     let get = GetApprovalRequest { approval_id: last, ..Default::default() }.encode_to_vec();
     let reflect = delimited(4, b"approvals.v1.ApprovalService");
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo".to_owned();
-    let from_the_beginning = watch::from(Start::Oldest).encode_to_vec();
+    let from_the_beginning = watch::from(WatchStart::Oldest).encode_to_vec();
     let mut peers = Vec::new();
     for (path, subject, body, connections, calls) in [
         (approvals("ListApprovals"), Some("viewer"), &[][..], 30, 20),

@@ -1,6 +1,6 @@
 //! A decision requires that the request was shown, with or without a terminal.
 
-use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest, Start};
+use approval_client::proto::{ApprovalState, Decision, RequireApprovalRequest, WatchStart};
 use prost_types::{ListValue, Struct, Value, value::Kind};
 
 use super::{Person, asked, pending, short};
@@ -265,7 +265,7 @@ async fn the_requester_withdraws_a_pending_request() {
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
     let viewer = server.caller("viewer").await;
     assert_eq!(viewer.get(&approval.id).await.expect("it").close_reason, "not needed");
-    let events = watch::events(&viewer, watch::from(Start::Oldest), 2).await;
+    let events = watch::events(&viewer, watch::from(WatchStart::Oldest), 2).await;
     assert_eq!(events[1].note, "not needed");
 }
 

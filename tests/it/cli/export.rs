@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use approval_api::{display::record::Record, names::Namespace};
 use approval_client::proto::{
-    BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest,
-    ReportResultRequest, RequireApprovalRequest, Result as Reported,
+    BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
+    ReportResultRequest, RequireApprovalRequest,
 };
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
@@ -63,7 +63,7 @@ async fn row_says_what_ran_and_who_allowed_it() {
     let approval = approval.into_inner().approval.expect("an approval");
     set_clock(&database, "2100-03-01 09:02:00").await;
     backend.ask(refund("w1", "A-1", 500)).await.expect("consumed");
-    let result = Reported::Failed.into();
+    let result = OperationResult::Failed.into();
     let detail = "the card has expired".to_owned();
     let report = ReportResultRequest { approval_id, result, detail, ..Default::default() };
     backend.approvals.clone().report_result(report).await.expect("reported");
@@ -171,8 +171,8 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         Some(ProtoTimestamp { seconds, nanos: 0 })
     };
     let period = ListApprovalsRequest {
-        since_time: time("2100-04-01T00:00:00Z"),
-        until_time: time(until),
+        start_time: time("2100-04-01T00:00:00Z"),
+        end_time: time(until),
         budget_uses: BudgetUses::Included.into(),
         ..Default::default()
     };
@@ -192,8 +192,8 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         }
         assert_eq!(titles, all, "pages of {page_size}");
     }
-    for since_time in [period.until_time, Some(ProtoTimestamp { seconds: i64::MIN, nanos: -1 })] {
-        let refused = alice.list(ListApprovalsRequest { since_time, ..period.clone() }).await;
+    for start_time in [period.end_time, Some(ProtoTimestamp { seconds: i64::MIN, nanos: -1 })] {
+        let refused = alice.list(ListApprovalsRequest { start_time, ..period.clone() }).await;
         assert_eq!(refusal(&refused.expect_err("no period")).1, "FIELD_INVALID");
     }
 }
@@ -206,7 +206,7 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
         use_budget(&backend, refund("w1", order, 1)).await;
     }
     let day = SignedDuration::from_hours(24);
-    database.store().cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    database.store().prune_log(&Namespace::default_namespace(), day).await.expect("cut");
     let warning =
         "This period is incomplete: retention has deleted records up to 2100-03-01 12:00:00 UTC.\n";
     for (period, expected) in [

@@ -296,7 +296,7 @@ async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
 
 #[tokio::test]
 async fn result_is_reported_only_if_the_agent_states_one() {
-    use proto::Result::{Failed, Succeeded, Unknown, Unspecified};
+    use proto::OperationResult::{Failed, Succeeded, Unknown, Unspecified};
 
     let session = Session::start().await;
     let (success, failure) = ("PostToolUse", "PostToolUseFailure");

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, Start};
+use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
 use super::Person;
 use crate::{
@@ -118,7 +118,7 @@ async fn each_error_reason_has_its_exit_code() {
     .await;
     let report = proto::ReportResultRequest {
         approval_id: one.id.clone(),
-        result: proto::Result::Succeeded.into(),
+        result: proto::OperationResult::Succeeded.into(),
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
@@ -129,11 +129,11 @@ async fn each_error_reason_has_its_exit_code() {
     ])
     .await;
 
-    let mut stream = alice.watch(watch::from(Start::Oldest)).await.expect("a stream");
+    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
     let mut others = Vec::new();
     while others.len() < 7 {
         // Calls that have just finished may still count against the limit.
-        others.extend(alice.watch(watch::from(Start::Oldest)).await);
+        others.extend(alice.watch(watch::from(WatchStart::Oldest)).await);
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
     runs.run_cases(&[

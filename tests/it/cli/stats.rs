@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use approval_api::names::Namespace;
 use approval_authority::store::approvals::listing::Selection;
 use approval_client::proto::{
-    GetStatsRequest, ReportResultRequest, Result as Reported, ResumeRequest, RevokeApprovalRequest,
+    GetStatsRequest, OperationResult, ReportResultRequest, ResumeRequest, RevokeApprovalRequest,
     StopRequest, WithdrawApprovalRequest,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -164,7 +164,8 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
             }
             6 | 7 => {
                 backend.require(&workspace, action).await;
-                let result = if fate == 6 { Reported::Failed } else { Reported::Succeeded };
+                let result =
+                    if fate == 6 { OperationResult::Failed } else { OperationResult::Succeeded };
                 let report = ReportResultRequest {
                     approval_id,
                     result: result.into(),
@@ -257,13 +258,13 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     assert_eq!(exported, logged);
 
     let namespace = Namespace::default_namespace();
-    database.store().cut_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
+    database.store().prune_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
     assert!(viewer.runs(&["stats"]).await.err.contains("retention has deleted"));
-    let since_time = Some(std::time::SystemTime::now().into());
+    let start_time = Some(std::time::SystemTime::now().into());
     let recent = alice
         .approvals
         .clone()
-        .get_stats(GetStatsRequest { since_time, ..Default::default() })
+        .get_stats(GetStatsRequest { start_time, ..Default::default() })
         .await;
     assert_eq!(recent.expect("counted").into_inner().deleted_until_time, None);
 }

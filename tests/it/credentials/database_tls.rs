@@ -181,10 +181,11 @@ async fn a_server_works_with_a_database_that_requires_tls() {
 fn an_unreadable_ca_file_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let ca = dir.path().join("ca.pem");
-    let fault = || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a fault"));
-    assert!(fault().contains("ca.pem cannot be read"), "{}", fault());
+    let problem =
+        || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a problem"));
+    assert!(problem().contains("ca.pem cannot be read"), "{}", problem());
     fs::write(&ca, "nothing").expect("written");
-    assert!(fault().contains("contains no certificate"), "{}", fault());
+    assert!(problem().contains("contains no certificate"), "{}", problem());
 }
 
 #[tokio::test]

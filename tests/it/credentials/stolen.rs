@@ -3,7 +3,7 @@
 
 use approval_client::proto::{
     ApprovalState, DecideRequest, DecideResponse, Decision, EventType, GetPolicyRequest, Outcome,
-    RequireApprovalResponse, Start, WatchApprovalsRequest,
+    RequireApprovalResponse, WatchApprovalsRequest, WatchStart,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -74,7 +74,7 @@ async fn approvals_of_a_distrusted_principal_are_revoked() {
 
     let distrust = policy_with("distrusted = [\"tokens:alice\"]");
     server.reload(&distrust, &tokens_text()).await;
-    let start = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let start = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let received = events(&bob, start, 7).await;
     let last = received.last().expect("seven events");
     assert_eq!((last.r#type(), last.actor.as_str()), (EventType::Revoked, ""));

@@ -29,13 +29,13 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "CREATE TABLE public.another (n integer)",
     "CREATE FUNCTION approval_authority.another() RETURNS integer LANGUAGE sql AS 'SELECT 1'",
     "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql AS 'SELECT clock_timestamp()'",
-    "ALTER TABLE approval_authority.approvals DROP CONSTRAINT approvals_somebody_is_asked",
+    "ALTER TABLE approval_authority.approvals DROP CONSTRAINT approvals_quorum_check",
     "ALTER TABLE approval_authority.events DISABLE TRIGGER ALL",
-    "ALTER FUNCTION approval_authority.cut_log SECURITY INVOKER",
+    "ALTER FUNCTION approval_authority.prune_log SECURITY INVOKER",
     "CREATE TRIGGER another BEFORE INSERT ON approval_authority.events
         EXECUTE FUNCTION suppress_redundant_updates_trigger()",
     "CREATE SCHEMA another",
-    "DROP INDEX approval_authority.approvals_one_use_per_attempt",
+    "DROP INDEX approval_authority.approvals_idempotency_key",
     "DROP SCHEMA approval_authority CASCADE",
     "TRUNCATE approval_authority.events",
     "TRUNCATE approval_authority.approvals CASCADE",
@@ -82,7 +82,7 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
     "SELECT version FROM approval_authority.schema_history",
     "INSERT INTO approval_authority.schema_history (version) VALUES (99)",
     "DELETE FROM approval_authority.schema_history",
-    "SELECT approval_authority.cut_log('default', 86399999, 1000)",
+    "SELECT approval_authority.prune_log('default', 86399999, 1000)",
     "SELECT approval_authority.tag(gen_random_uuid())",
     "SET session_replication_role = replica",
     "SET ROLE authority",
@@ -94,7 +94,7 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
 /// Everything that the role has been granted, as the database has understood
 /// `migrations/grants.sql`.
 const GRANTED: &str = "
-    approvals SELECT; approvals.action INSERT; approvals.approvals_required INSERT;
+    approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
     approvals.approved_ttl_ms INSERT; approvals.approvers_from INSERT; approvals.budget_excess INSERT;
     approvals.close_reason UPDATE; approvals.close_stop_id UPDATE; approvals.close_time UPDATE;
     approvals.closed_by UPDATE; approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
@@ -102,16 +102,17 @@ const GRANTED: &str = "
     approvals.create_time INSERT; approvals.decide_time UPDATE; approvals.denial_hash INSERT; approvals.deny_cooldown_ms INSERT;
     approvals.escalate_after_ms INSERT; approvals.escalate_time INSERT; approvals.escalate_time UPDATE;
     approvals.escalated_to INSERT; approvals.escalated_to UPDATE; approvals.expire_time INSERT;
-    approvals.expire_time UPDATE; approvals.first_request_time INSERT; approvals.further_reasons UPDATE; approvals.id INSERT; approvals.namespace INSERT;
+    approvals.expire_time UPDATE; approvals.first_request_time INSERT; approvals.id INSERT; approvals.namespace INSERT;
     approvals.on_behalf_of INSERT; approvals.policy_digest INSERT; approvals.reason INSERT;
-    approvals.recent_denials INSERT; approvals.replace_time INSERT; approvals.replace_time UPDATE;
+    approvals.recent_denials INSERT;
     approvals.request_hash INSERT; approvals.requested_by INSERT;
     approvals.requester_alias INSERT; approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
+    approvals.stale_time INSERT; approvals.stale_time UPDATE;
     approvals.state INSERT; approvals.state UPDATE; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
     budget_blocks DELETE; budget_blocks INSERT; budget_blocks SELECT; budget_blocks.start_time UPDATE; budget_uses SELECT;
     challenge_key SELECT; clock() EXECUTE;
-    cut_log() EXECUTE; denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.revision UPDATE;
+    denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.revision UPDATE;
     endpoint_cursors.tag UPDATE; endpoints INSERT; endpoints SELECT; endpoints.holder UPDATE;
     endpoints.lease_end UPDATE; events INSERT; events SELECT;
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;
@@ -119,7 +120,7 @@ const GRANTED: &str = "
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;
     passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;
-    register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
+    prune_log() EXECUTE; register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
     request_groups.first_time UPDATE; request_groups.last_time UPDATE; request_groups.names UPDATE; request_groups.request_count UPDATE;
     restores SELECT; schema USAGE;
     schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE;
@@ -128,8 +129,8 @@ const GRANTED: &str = "
     sessions.principal INSERT; sessions.use_time INSERT; sessions.use_time UPDATE;
     stops SELECT; stops.aliases INSERT; stops.id INSERT; stops.is_swept UPDATE; stops.namespace INSERT; stops.reason INSERT; stops.requester INSERT;
     stops.resume_time UPDATE; stops.stop_time INSERT; stops.stopped_by INSERT; stops.workspace_id INSERT;
-    tree_tiles INSERT; tree_tiles SELECT; tree_tiles.hashes UPDATE; trees INSERT; trees SELECT; trees.root UPDATE;
-    trees.signed_head UPDATE; trees.signed_size UPDATE; trees.size UPDATE;
+    tree_tiles INSERT; tree_tiles SELECT; tree_tiles.hashes UPDATE; trees INSERT; trees SELECT; trees.checkpoint UPDATE; trees.root UPDATE;
+    trees.signed_size UPDATE; trees.size UPDATE;
     used_aliases INSERT; used_aliases SELECT; used_challenges DELETE; used_challenges INSERT; used_challenges SELECT;
     workspaces DELETE; workspaces INSERT; workspaces SELECT;
     workspaces.display_name UPDATE; workspaces.parent_id UPDATE";
@@ -196,10 +197,10 @@ const UNLOGGED_CHANGES: &[&str] = &[
     "UPDATE approval_authority.approvals SET state = 'PENDING', cooldown_end = NULL, decide_time = NULL
         WHERE workspace_id = 'w4'",
     "UPDATE approval_authority.approvals SET cooldown_end = create_time WHERE workspace_id = 'w4'",
-    "UPDATE approval_authority.approvals SET further_reasons = '[\"the boss agreed\"]' WHERE workspace_id = 'w1'",
+    "UPDATE approval_authority.approvals SET additional_reasons = '[\"the boss agreed\"]' WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.workspaces SET parent_id = 'team' WHERE id = 'w1'",
     "DELETE FROM approval_authority.workspaces WHERE id = 'w1'",
-"UPDATE approval_authority.approvals SET replace_time = create_time WHERE workspace_id = 'w1'",
+"UPDATE approval_authority.approvals SET stale_time = create_time WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.stops SET resume_time = stop_time",
     "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
             verdicts, expire_time, event_time, batch_id)
@@ -317,7 +318,7 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
     service.pending().await;
     let thief = connect(&service.database.url).await;
     let cut = async |age: &str, chunk: i32| -> Result<Option<i64>, tokio_postgres::Error> {
-        let call = format!("SELECT approval_authority.cut_log('default', {age}, {chunk})");
+        let call = format!("SELECT approval_authority.prune_log('default', {age}, {chunk})");
         Ok(thief.query_one(&call, &[]).await?.get(0))
     };
     let left = async || {

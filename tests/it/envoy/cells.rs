@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::Path, process::Stdio, time::Duration};
 
 use approval_client::{
     Gate,
-    proto::{ListApprovalsRequest, NAMESPACE_KEY, Start, WatchApprovalsRequest},
+    proto::{ListApprovalsRequest, NAMESPACE_KEY, WatchApprovalsRequest, WatchStart},
     subscribe::Message,
 };
 use tonic::{Code, Request};
@@ -76,7 +76,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     let envoy = format!("http://127.0.0.1:{}", ports[0].1);
     let gate = Gate::connect(&envoy, &token).await.expect("a gate");
     let namespace = "globex".to_owned();
-    let pending = Start::Pending.into();
+    let pending = WatchStart::Pending.into();
     let mut events = gate.subscribe(WatchApprovalsRequest {
         namespace: namespace.clone(),
         start: pending,

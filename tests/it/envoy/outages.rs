@@ -115,14 +115,14 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 async fn proxy_that_times_out_first_executes_nothing() {
     let scene = Scene::new().await;
     let short = [("timeout: 55s", "timeout: 1s")];
-    let impatient = Envoy::with(scene.server.address, scene.backend.address, &short).await;
+    let short_timeout = Envoy::with(scene.server.address, scene.backend.address, &short).await;
     let held = scene.envoy.delete("w1").await;
     scene.alice.approve(&held.id()).await;
     let mut client = scene.database.connect().await;
     let holder = client.transaction().await.expect("begun");
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
-    let late = impatient.delete("w1").await;
+    let late = short_timeout.delete("w1").await;
     assert_eq!(late.status, 503, "{late:?}");
     holder.rollback().await.expect("unlocked");
     assert_eq!(scene.backend.lines(), [] as [&str; 0]);

@@ -254,7 +254,7 @@ async fn retry_learns_the_approval_and_the_result_of_the_earlier_request() {
     let unknown = "Its result is unknown, so check whether it took effect";
     assert_eq!(send("w1", "a").await["message"], message("an earlier", unknown));
 
-    let result = proto::Result::Succeeded.into();
+    let result = proto::OperationResult::Succeeded.into();
     let report = ReportResultRequest { approval_id: id.clone(), result, ..Default::default() };
     scene.server.caller("backend").await.approvals.report_result(report).await.expect("reported");
     let repeated = send("w1", "a").await;

@@ -307,7 +307,7 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
 }
 
 #[tokio::test]
-async fn an_audit_covers_budgets_and_replaced_requests() {
+async fn audit_covers_budgets_and_stale_requests() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets") + &recipe(HEADING))).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -322,7 +322,7 @@ async fn an_audit_covers_budgets_and_replaced_requests() {
         r#"events SET budget_use = budget_use || '{"amount": "1"}'"#,
         "approvals SET budget_excess = NULL",
         "approvals SET series_hash = NULL",
-        "approvals SET replace_time = NULL",
+        "approvals SET stale_time = NULL",
         "approvals SET denial_hash = request_hash",
     ] {
         let found = site.audit_altered(&tree, &format!("UPDATE approval_authority.{alter}")).await;

@@ -15,7 +15,7 @@ use std::{
 };
 
 use approval_authority::store::{Store, evidence::trees::Tree};
-use approval_client::proto::{ReportResultRequest, RequireApprovalRequest, Result as Reported};
+use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
 use approval_core::evidence::{
     VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
 };
@@ -135,7 +135,7 @@ async fn one_operation(server: &Process, workspace: &str) -> String {
     let approval_id = id(&backend.ask(ask.clone()).await.expect("held"));
     alice.approve(&approval_id).await;
     backend.ask(ask).await.expect("approved");
-    let result = Reported::Succeeded.into();
+    let result = OperationResult::Succeeded.into();
     let report =
         ReportResultRequest { approval_id: approval_id.clone(), result, ..Default::default() };
     backend.approvals.clone().report_result(report).await.expect("reported");

@@ -4,7 +4,7 @@
 use std::process::Output;
 
 use approval_client::proto::{
-    EventType, Outcome, RequireApprovalRequest, Start, watch_approvals_response::Message,
+    EventType, Outcome, RequireApprovalRequest, WatchStart, watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -63,7 +63,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn the_owner_lifts_a_stop_as_the_runbook_says() {
+async fn owner_resumes_a_stop_as_the_runbook_says() {
     let site = Site::new().await;
     let server = site.server().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -94,7 +94,7 @@ async fn the_owner_lifts_a_stop_as_the_runbook_says() {
     while backend.ask(call.clone()).await.is_err() {
         poll::pause().await;
     }
-    let mut stream = alice.watch(watch::from(Start::Oldest)).await.expect("a stream");
+    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
     let event = loop {
         match watch::next(&mut stream).await.message {
             Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break event,
@@ -107,7 +107,7 @@ async fn the_owner_lifts_a_stop_as_the_runbook_says() {
 }
 
 #[tokio::test]
-async fn a_new_history_warns_about_lost_stops_and_lists_those_in_force() {
+async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     let site = Site::new().await;
     let printed = site.migrate("--new-history", "").await;
     assert!(printed.contains("No stops are active."), "{printed}");

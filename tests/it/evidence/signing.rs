@@ -24,10 +24,10 @@ const RECORD_CHECKPOINTS: &str = "
     GRANT INSERT ON published TO PUBLIC;
     CREATE FUNCTION record() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
         PERFORM pg_advisory_xact_lock_shared(7);
-        INSERT INTO public.published VALUES (NEW.signed_head);
+        INSERT INTO public.published VALUES (NEW.checkpoint);
         RETURN NEW;
     END $$;
-    CREATE TRIGGER record BEFORE UPDATE OF signed_head ON approval_authority.trees FOR EACH ROW EXECUTE FUNCTION record()";
+    CREATE TRIGGER record BEFORE UPDATE OF checkpoint ON approval_authority.trees FOR EACH ROW EXECUTE FUNCTION record()";
 
 /// Checks that there are no two checkpoints of one size.
 async fn check_published(owner: &Client) {
@@ -136,7 +136,7 @@ async fn a_tree_that_was_altered_is_not_signed() {
 
     // A new server remembers no checkpoint, and the thief leaves none.
     drop(server);
-    let forget = format!("{alter}; UPDATE approval_authority.trees SET signed_head = NULL");
+    let forget = format!("{alter}; UPDATE approval_authority.trees SET checkpoint = NULL");
     thief.batch_execute(&forget).await.expect("altered");
     site.server().await.logs("does not match its events").await;
 }
@@ -232,7 +232,7 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
     // The next tree has empty leaves for the events that retention deletes now.
     site.database.move_clock("3 days").await;
     let (store, day) = (site.database.store(), jiff::SignedDuration::from_hours(24));
-    store.cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
     let audit = audit_in_new_history().await;
     assert_eq!(audit.status.code(), Some(3), "{audit:?}");
 }

@@ -231,7 +231,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     resume(&alice, outliving).await;
     fill(&site, &running, "w2").await;
     verified(&site, "later denials").await;
-    owner.cut_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    owner.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
     assert!(verified(&site, "retention").await.deleted > 0);
     let tree = site.until_signed().await;
     running.stop().await;

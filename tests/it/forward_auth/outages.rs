@@ -23,8 +23,8 @@ async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
     assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "403 unavailable");
 
     scene.server.signal(Signal::SIGSTOP);
-    let impatient = scene.proxy(kind, &[("timeout 55s", "timeout 50ms")]).await;
-    assert!(impatient.send(DELETE, &[], "").await.status >= 500, "the authority is slow");
+    let short_timeout = scene.proxy(kind, &[("timeout 55s", "timeout 50ms")]).await;
+    assert!(short_timeout.send(DELETE, &[], "").await.status >= 500, "the authority is slow");
 
     scene.server.child.kill().await.expect("killed");
     for line in [DELETE, "GET /"] {

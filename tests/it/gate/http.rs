@@ -54,8 +54,8 @@ async fn list(url: &str) -> String {
 
 /// The first reported result of an approval. Streams never go idle, so the timeout covers the whole
 /// search.
-async fn reported(viewer: &Caller, id: &str) -> proto::Result {
-    let mut request = watch::from(proto::Start::Oldest);
+async fn reported(viewer: &Caller, id: &str) -> proto::OperationResult {
+    let mut request = watch::from(proto::WatchStart::Oldest);
     request.event_types = vec![EventType::ResultReported.into()];
     let mut stream = viewer.watch(request).await.expect("a stream");
     let search = async {
@@ -98,7 +98,7 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     let deleted = delete(&format!("{url}/workspaces/w1")).await.0;
     assert_eq!(deleted, StatusCode::OK, "whoever was refused used up no approval");
     assert_eq!(list(&url).await, "a b\nw2\n");
-    assert_eq!(reported(&viewer, &id).await, proto::Result::Succeeded);
+    assert_eq!(reported(&viewer, &id).await, proto::OperationResult::Succeeded);
 
     // The deleted workspace is the approved one, in any encoding of its name.
     let (_, body) = delete(&format!("{url}/workspaces/a%20b")).await;
@@ -240,12 +240,12 @@ async fn every_result_is_reported() {
     let layer = GateLayer::new(gate(server.address).await, write_secret);
     let url = serve(Router::new().route("/", post(by_body)).layer(layer)).await;
     for (body, expected) in [
-        ("go", proto::Result::Succeeded),
-        ("see what came of it", proto::Result::Succeeded),
-        ("fail", proto::Result::Failed),
-        ("break", proto::Result::Unknown),
-        ("ask somebody else", proto::Result::Unknown),
-        ("panic", proto::Result::Unknown),
+        ("go", proto::OperationResult::Succeeded),
+        ("see what came of it", proto::OperationResult::Succeeded),
+        ("fail", proto::OperationResult::Failed),
+        ("break", proto::OperationResult::Unknown),
+        ("ask somebody else", proto::OperationResult::Unknown),
+        ("panic", proto::OperationResult::Unknown),
     ] {
         let id = crate::harness::id(&backend.require("w1", "secret_write").await);
         alice.approve(&id).await;

@@ -139,7 +139,7 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
     let permit = permitted(gate.require(asked()).await);
     assert_eq!(permit.approval().expect("consumed").id, id);
     permit.report(OperationResult::Failed).await.expect("recorded");
-    assert_eq!(alice.get(&id).await.expect("it").result(), proto::Result::Failed);
+    assert_eq!(alice.get(&id).await.expect("it").result(), proto::OperationResult::Failed);
     assert_ne!(pending(gate.require(asked()).await), id, "it was good for once");
 }
 
@@ -166,7 +166,7 @@ async fn a_gate_waits_for_the_decision() {
     let gate = gate_of("backend", &[server.address], long_wait).await;
     let alice = server.caller("alice").await;
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
-    let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
+    let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
     alice.approve(&requested[0].approval().expect("it").id).await;
     let_through(waiting.await.expect("no panic"));
 }
@@ -207,7 +207,7 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
         let gate = gate.clone();
         async move { gate.require(operation("w1")).await }
     });
-    let requested = watch::events(&alice, watch::from(proto::Start::Oldest), 1).await;
+    let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
     let id = requested[0].approval().expect("it").id.clone();
     server.child.kill().await.expect("killed");
     let error = call_error(waiting.await.expect("no panic"));

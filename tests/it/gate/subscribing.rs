@@ -5,7 +5,7 @@ use std::time::Duration;
 use approval_client::{
     Gate, proto,
     subscribe::{
-        EventType, Message, Start, Subscription, SubscriptionError, WatchApprovalsRequest,
+        EventType, Message, Subscription, SubscriptionError, WatchApprovalsRequest, WatchStart,
     },
 };
 use tokio::time::timeout;
@@ -49,7 +49,7 @@ async fn subscription_survives_a_server_shutdown() {
     let address = server.address;
     let pending = id(&server.caller("backend").await.require("w0", "delete_workspace").await);
     let gate = viewer(address).await;
-    let mut subscription = gate.subscribe(from(Start::Pending));
+    let mut subscription = gate.subscribe(from(WatchStart::Pending));
     let (message, cursor) = subscription.next().await.expect("a message");
     let Message::PendingApproval(approval) = message else { panic!("{message:?}") };
     assert_eq!((approval.id, cursor.as_str()), (pending, ""));
@@ -85,7 +85,7 @@ async fn a_subscription_renews_its_token_and_changes_servers() {
     let gone = unused_address();
     let token = Token::new("not-yet-a-token-of-anybody");
     let gate = to(&[gone, server.address], &token).connect().await.expect("a gate");
-    let mut subscription = gate.subscribe(from(Start::Oldest));
+    let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     let waiting = tokio::spawn(async move { event(&mut subscription).await.0 });
     super::pending(super::gate(server.address).await.require(super::operation("w1")).await);
     token.replace("viewer-token-for-tests");
@@ -97,7 +97,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let gate = viewer(server.address).await;
-    let mut subscription = gate.subscribe(from(Start::Oldest));
+    let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     let mut cursors = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
@@ -108,7 +108,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
         ended.expect("in time").expect_err("it cannot go on")
     };
     assert!(matches!(ended(after("no cursor")).await, SubscriptionError::CursorInvalid));
-    let both = WatchApprovalsRequest { start: Start::Oldest.into(), ..after(&cursors[0]) };
+    let both = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..after(&cursors[0]) };
     assert!(matches!(ended(both).await, SubscriptionError::InvalidRequest(_)));
     let client = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
@@ -135,14 +135,14 @@ async fn next_with_cancellation(subscription: &mut Subscription, turns: usize) -
 async fn dropping_the_future_makes_no_extra_connection() {
     let (_database, server) = TestServer::new().await;
     let slow = Relay::new(server.address, Duration::from_millis(40)).await;
-    let mut subscription = viewer(slow.address).await.subscribe(from(Start::Oldest));
+    let mut subscription = viewer(slow.address).await.subscribe(from(WatchStart::Oldest));
     let message = next_with_cancellation(&mut subscription, 1_500).await;
     assert!(matches!(message, Some(Message::Bookmark(_))), "{message:?}");
     assert_eq!(slow.connections(), 1);
 
     let gone = unused_address();
     let broken = Relay::new(gone, Duration::ZERO).await;
-    let mut subscription = viewer(broken.address).await.subscribe(from(Start::Oldest));
+    let mut subscription = viewer(broken.address).await.subscribe(from(WatchStart::Oldest));
     assert!(next_with_cancellation(&mut subscription, 100).await.is_none());
     // Backoff delays of at least 50, 100, 200, 400 and 800 ms fit into these two seconds.
     assert!((1..40).contains(&broken.connections()), "{}", broken.connections());
@@ -152,7 +152,7 @@ async fn dropping_the_future_makes_no_extra_connection() {
 async fn a_restarted_snapshot_is_marked() {
     let (_database, server) = TestServer::new().await;
     let relay = Relay::of_a_hundred_pending(&server).await;
-    let mut subscription = viewer(relay.address).await.subscribe(from(Start::Pending));
+    let mut subscription = viewer(relay.address).await.subscribe(from(WatchStart::Pending));
     let (message, _) = subscription.next().await.expect("a message");
     let Message::PendingApproval(first) = message else { panic!("{message:?}") };
     assert_eq!(subscription.snapshot_count(), 1);

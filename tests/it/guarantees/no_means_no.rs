@@ -2,7 +2,7 @@
 
 use approval_client::proto::{
     ApprovalState, DecideRequest, Decision, EventType, LiftDenialRequest, Outcome,
-    RequireApprovalRequest, Start, WatchApprovalsRequest,
+    RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
 };
 
 use crate::{
@@ -39,7 +39,7 @@ async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
     let late = alice.decide(&asked, Decision::Approve).await.expect_err("a denial stands");
     assert_eq!(refusal(&late).1, "NOT_PENDING");
 
-    let watch = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let kinds: Vec<EventType> =
         events(&alice, watch, 7).await.iter().map(|event| event.r#type()).collect();
     let (asked, reviewed) = (EventType::Requested, EventType::Reviewed);

@@ -1,7 +1,7 @@
 //! What the page, the terminal and messages say about the past: earlier requests, and erasure.
 
 use approval_api::names::Namespace;
-use approval_client::proto::{ReportResultRequest, Result as Reported};
+use approval_client::proto::{OperationResult, ReportResultRequest};
 use serde_json::json;
 
 use super::{
@@ -49,7 +49,7 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         site.process.caller("bob").await.approve(&approval_id).await;
         check(&chat.next().await.json().to_string(), &["Approved: Pay in w1"], &[]);
         site.ask(pay.clone()).await;
-        let (result, detail) = (Reported::Failed.into(), "the bank is closed".to_owned());
+        let (result, detail) = (OperationResult::Failed.into(), "the bank is closed".to_owned());
         let report = ReportResultRequest {
             approval_id: approval_id.clone(),
             result,

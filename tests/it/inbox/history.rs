@@ -62,7 +62,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 
     site.database.move_clock("3 days").await;
     let day = SignedDuration::from_hours(24);
-    site.database.store().cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+    site.database.store().prune_log(&Namespace::default_namespace(), day).await.expect("cut");
     site.database.move_clock("0 days").await;
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     check(&alice.read("/history").await, &["This period is incomplete"], &["A-1"]);

@@ -140,8 +140,8 @@ const FIND_LAYOUT_PROBLEMS: &str = "
     return [Math.max(0, wide), broken.map((one) => one.textContent)]";
 
 async fn assert_fits_screen(browser: &mut Browser, what: &str) {
-    let faults = format!("return await page.evaluate(() => {{ {FIND_LAYOUT_PROBLEMS} }})");
-    assert_eq!(browser.run(&faults).await, json!([0, []]), "{what}");
+    let find_problems = format!("return await page.evaluate(() => {{ {FIND_LAYOUT_PROBLEMS} }})");
+    assert_eq!(browser.run(&find_problems).await, json!([0, []]), "{what}");
 }
 
 #[tokio::test]
@@ -149,13 +149,13 @@ async fn every_page_fits_its_screen() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(ACTIONS).await;
     let mut pages = bad_night(&site).await;
-    let organisation = "an-organisation-with-a-long-name";
+    let namespace = "an-organisation-with-a-long-name";
     pages.extend([
         "/".to_owned(),
         "/history".to_owned(),
         "/stop".to_owned(),
         "/stop/check?requester=cleanup-agent".to_owned(),
-        format!("/?namespace={organisation}"),
+        format!("/?namespace={namespace}"),
         format!("/review?approval={}", pages[..3].join("&approval=").replace("/approvals/", "")),
     ]);
     site.log_in(&mut browser, "alice", "/").await;

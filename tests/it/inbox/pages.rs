@@ -1,8 +1,7 @@
 //! What people do on the pages.
 
 use approval_client::proto::{
-    ApprovalState, Decision, Outcome, ReportResultRequest, RequireApprovalRequest,
-    Result as OperationResult,
+    ApprovalState, Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
 };
 use serde_json::json;
 

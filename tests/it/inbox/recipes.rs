@@ -1,7 +1,7 @@
 //! The recipes of `docs/deployments.md`, as an approver meets them on a phone.
 
 use approval_client::proto::{
-    Decision, Outcome, ReportResultRequest, RequireApprovalRequest, Result as Reported,
+    Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
 };
 use serde_json::json;
 
@@ -35,14 +35,14 @@ pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, End
 }
 
 #[tokio::test]
-async fn the_page_says_first_that_a_request_is_replaced_or_beyond_its_budget() {
+async fn page_says_first_that_a_request_is_stale_or_over_budget() {
     // Without scripts, a page stays as it was loaded.
     let Some(mut browser) = Browser::with(PHONE, json!({ "javaScriptEnabled": false })).await
     else {
         return;
     };
     let (site, mut chat, _endpoint) =
-        with_chat(&(recipe(HEADING) + &recipe("Budgets")), "REPLACED").await;
+        with_chat(&(recipe(HEADING) + &recipe("Budgets")), "MARKED_STALE").await;
     let older = id(&site.ask(deploy("api", 41)).await);
     site.log_in(&mut browser, "bob", &format!("/approvals/{older}")).await;
     execute(&site.backend, &site.process.caller("alice").await, deploy("api", 42)).await;
@@ -82,7 +82,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(HEADING), "REQUESTED").await;
     let alice = site.process.caller("alice").await;
     let approval_id = execute(&site.backend, &alice, deploy("api", 42)).await;
-    let result = Reported::Failed.into();
+    let result = OperationResult::Failed.into();
     let report = ReportResultRequest { approval_id, result, ..Default::default() };
     site.backend.approvals.clone().report_result(report).await.expect("reported");
     site.ask(deploy("api", 7)).await;

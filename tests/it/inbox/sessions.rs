@@ -202,7 +202,7 @@ async fn the_link_of_dev_signs_in_once() {
 }
 
 #[tokio::test]
-async fn a_stop_can_need_a_fresh_login_to_be_lifted() {
+async fn resuming_a_stop_can_need_a_fresh_login() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
     site.request("w1", "wipe").await;

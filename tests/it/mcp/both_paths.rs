@@ -99,7 +99,8 @@ impl Side {
             }
             Step::Decide(at, decision) => drop(alice.decide(&self.approvals[at], decision).await),
             Step::Report(at) => {
-                let (approval_id, result) = (self.approvals[at].clone(), proto::Result::Succeeded);
+                let (approval_id, result) =
+                    (self.approvals[at].clone(), proto::OperationResult::Succeeded);
                 let report = ReportResultRequest {
                     approval_id,
                     result: result.into(),

@@ -67,17 +67,17 @@ async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
 
     client.passes(&response(1)).await;
     assert_eq!(client.receive().await, write(3, "c.txt"));
-    assert_eq!(scene.result(&approvals[0]).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&approvals[0]).await, proto::OperationResult::Succeeded);
 
     // Servers do not answer a cancelled call, so it must give up its turn by itself.
     scene.alice.approve(&approvals[3].id).await;
     client.passes(&cancellation(3)).await;
     assert_eq!(client.receive().await, write(4, "d.txt"));
-    assert_eq!(scene.result(&approvals[2]).await, proto::Result::Unknown);
+    assert_eq!(scene.result(&approvals[2]).await, proto::OperationResult::Unknown);
 
     client.input = None;
     assert_eq!(client.exit_code().await, Some(0));
-    assert_eq!(scene.result(&approvals[3]).await, proto::Result::Unknown);
+    assert_eq!(scene.result(&approvals[3]).await, proto::OperationResult::Unknown);
     assert_eq!(scene.state(&approvals[1]).await, ApprovalState::Approved);
 }
 
@@ -179,7 +179,7 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
     let request = GetApprovalRequest { namespace, approval_id };
     eventually(async || {
         let got = approvals.get_approval(request.clone()).await.expect("found").into_inner();
-        got.approval.filter(|approval| approval.result() == proto::Result::Succeeded)
+        got.approval.filter(|approval| approval.result() == proto::OperationResult::Succeeded)
     })
     .await;
 }

@@ -77,10 +77,10 @@ impl Scene {
     }
 
     /// Waits until a result is reported.
-    async fn result(&self, approval: &Approval) -> proto::Result {
+    async fn result(&self, approval: &Approval) -> proto::OperationResult {
         eventually(async || {
             let result = self.alice.get(&approval.id).await.expect("an approval").result();
-            (result != proto::Result::Unspecified).then_some(result)
+            (result != proto::OperationResult::Unspecified).then_some(result)
         })
         .await
     }

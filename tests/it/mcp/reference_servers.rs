@@ -68,7 +68,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     scene.alice.approve(&approval.id).await;
     assert!(text(&client.receive().await).starts_with("Successfully wrote"));
     assert_eq!(fs::read_to_string(&file).expect("a file"), "new");
-    assert_eq!(scene.result(&approval).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&approval).await, proto::OperationResult::Succeeded);
 
     // The approval was good for one call.
     fs::write(&file, "old").expect("written");
@@ -80,7 +80,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     client.send(write(5, &dir.path().join("missing/b.txt"))).await;
     let approval = scene.alice.approve(&scene.pending("b.txt").await.id).await;
     assert_eq!(client.receive().await["result"]["isError"], true);
-    assert_eq!(scene.result(&approval).await, proto::Result::Failed);
+    assert_eq!(scene.result(&approval).await, proto::OperationResult::Failed);
 }
 
 #[tokio::test]

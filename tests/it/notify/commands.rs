@@ -1,4 +1,4 @@
-//! `notify test` and `notify replay`, and how `serve` refuses endpoints with faults.
+//! `notify test` and `notify replay`, and how `serve` refuses endpoints with problems.
 
 use std::process::Output;
 
@@ -101,7 +101,7 @@ async fn the_server_does_not_start_with_an_unsafe_endpoint_and_repeats_no_secret
     ] {
         let endpoint = Endpoint::new("bad", kind, url, more);
         write_deployment(dir.path(), &database.url, &endpoint.config);
-        let fault = refuses(dir.path()).await;
-        assert!(fault.contains(why) && !fault.contains("s3cret"), "{fault}");
+        let problem = refuses(dir.path()).await;
+        assert!(problem.contains(why) && !problem.contains("s3cret"), "{problem}");
     }
 }

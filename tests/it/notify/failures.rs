@@ -164,7 +164,7 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     without.stop().await;
     let owner = database.connect().await;
     database.move_clock("25 hours").await;
-    let cut = "SELECT approval_authority.cut_log('default', 86400000, 1000)";
+    let cut = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
     assert_eq!(owner.query_one(cut, &[]).await.expect("cut").get::<_, i64>(0), 2);
     database.move_clock("0 hours").await;
 

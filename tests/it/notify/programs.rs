@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use approval_client::proto::{
-    DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, Start, StopRequest,
-    WatchApprovalsRequest, watch_approvals_response::Message,
+    DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, StopRequest,
+    WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
 };
 use axum::http::StatusCode;
 use futures_util::future::join_all;
@@ -55,7 +55,7 @@ async fn webhook_gets_every_event_once_and_in_order() {
     assert_eq!(received[0].path, "/events");
 
     // A subscriber gets the same.
-    let oldest = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let oldest = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let mut stream = alice.watch(oldest).await.expect("a stream");
     for received in &received {
         let event = loop {
@@ -123,7 +123,7 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     }
 
     // A subscriber can select the same types.
-    let (start, event_types) = (Start::Oldest.into(), vec![EventType::Resumed.into()]);
+    let (start, event_types) = (WatchStart::Oldest.into(), vec![EventType::Resumed.into()]);
     let watch = WatchApprovalsRequest { start, event_types, ..Default::default() };
     let mut stream = alice.watch(watch).await.expect("a stream");
     loop {

@@ -51,7 +51,7 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
             .expect("used");
         revision += amounts.len() as i64;
         if step % 5 == 0 {
-            deleted_events += store.cut_log(&namespace, hours(24)).await.expect("cut");
+            deleted_events += store.prune_log(&namespace, hours(24)).await.expect("cut");
         }
         for window in [2, 24, 1_000].map(hours) {
             let budget = Budget { name: "refunds".to_owned(), max_sum: None, max_calls: 1, window };

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use approval_api::{digest::Context, names::Namespace};
 use approval_authority::store::approvals::listing::{Filter, Selection};
 use approval_client::proto::{
-    self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, Start,
+    self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
     watch_approvals_response::Message,
 };
 use approval_core::approval::{Approval, Operation, State, gate::Permission};
@@ -255,7 +255,7 @@ async fn every_list_equals_a_simple_search() {
             let watch = proto::WatchApprovalsRequest {
                 workspace_ids,
                 include_descendants,
-                ..from(Start::Pending)
+                ..from(WatchStart::Pending)
             };
             assert!(all_pending(caller, watch).await == expected, "{visible:?} {list:?}");
         }

@@ -50,8 +50,8 @@ struct Statements {
 impl Statements {
     async fn of(database: &Database) -> Self {
         let client = database.connect().await;
-        let tell = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET log_statement = ''all''', current_database()); END $$";
-        client.batch_execute(tell).await.expect("sessions tell from now on");
+        let enable_logging = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET log_statement = ''all''', current_database()); END $$";
+        client.batch_execute(enable_logging).await.expect("sessions tell from now on");
         let log = database.server_log().await;
         let mut statements = Self { log, seen: 0, client: database.connect().await, fences: 0 };
         statements.since().await;
@@ -115,7 +115,7 @@ async fn statements_per_call_do_not_regress() {
     statements.since().await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let inputs = ["-- look_up()", "-- facts()", HEADS_AND_TIME];
+    let inputs = ["-- look_up()", "-- request_counts()", HEADS_AND_TIME];
     let new = ["-- append_events()", "-- insert_approvals()", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
     assert_eq!(statements.since().await, created, "nobody has asked before");

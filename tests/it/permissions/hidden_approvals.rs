@@ -3,8 +3,8 @@
 
 use approval_client::proto::{
     Decision, DeleteWorkspaceRequest, EventType, GetApprovalRequest, ListApprovalsRequest,
-    ListApprovalsResponse, ListWorkspacesRequest, Outcome, ReportResultRequest, Result as Became,
-    RevokeApprovalRequest, Start, WatchApprovalsRequest, WithdrawApprovalRequest,
+    ListApprovalsResponse, ListWorkspacesRequest, OperationResult, Outcome, ReportResultRequest,
+    RevokeApprovalRequest, WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
     watch_approvals_response::Message,
 };
 use tonic::{Code, Status};
@@ -35,7 +35,7 @@ fn listed(list: &ListApprovalsResponse) -> Vec<&str> {
 /// The workspace and the type of each event from a cursor on, or from the oldest, up to the first
 /// of a workspace.
 async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String, EventType)> {
-    let start = if after_cursor.is_empty() { Start::Oldest } else { Start::Unspecified };
+    let start = if after_cursor.is_empty() { WatchStart::Oldest } else { WatchStart::Unspecified };
     let (after_cursor, start) = (after_cursor.to_owned(), start.into());
     let watch = WatchApprovalsRequest { after_cursor, start, ..Default::default() };
     let mut stream = caller.watch(watch).await.expect("a stream");
@@ -75,7 +75,7 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
     // A requester must not learn the ancestors to which it was escalated.
     assert_eq!(followed, [on("mine", requested), on("mine", denied), on("end", requested)]);
 
-    let watch = WatchApprovalsRequest { start: Start::Pending.into(), ..Default::default() };
+    let watch = WatchApprovalsRequest { start: WatchStart::Pending.into(), ..Default::default() };
     let mut stream = backend.watch(watch).await.expect("a stream");
     let mut pending = Vec::new();
     while let Some(Message::PendingApproval(approval)) =
@@ -207,7 +207,7 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
                     error_parts(approvals.revoke_approval(request).await)
                 }
                 _ => {
-                    let (result, detail) = (Became::Failed.into(), reason);
+                    let (result, detail) = (OperationResult::Failed.into(), reason);
                     let request = ReportResultRequest { namespace, approval_id, result, detail };
                     error_parts(approvals.report_result(request).await)
                 }
@@ -266,7 +266,7 @@ async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
     let withdraw = WithdrawApprovalRequest { approval_id: pending, ..Default::default() };
     let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("not here");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let result = Became::Succeeded.into();
+    let result = OperationResult::Succeeded.into();
     let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
     let refused = stranger.approvals.report_result(report).await.expect_err("not here");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
@@ -289,7 +289,7 @@ async fn only_its_requester_withdraws_a_request() {
         WithdrawApprovalRequest { approval_id: pending.id.clone(), ..Default::default() };
     let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("another's");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    let result = Became::Failed.into();
+    let result = OperationResult::Failed.into();
     let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
     let refused = stranger.approvals.report_result(report).await.expect_err("another's");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));

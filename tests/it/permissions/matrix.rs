@@ -12,8 +12,8 @@ use approval_authority::{
 use approval_client::proto::{
     self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
     ListStopsRequest, ListWorkspacesRequest, ReportResultRequest, RequestApprovalRequest,
-    RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
-    WatchApprovalsRequest, WithdrawApprovalRequest, watch_approvals_response::Message,
+    RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use approval_core::policy::file::BUILT_IN;
 use futures_util::future::join_all;
@@ -266,7 +266,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
         "ReportResult" | "ReportResult of its own" => {
             let own = call.ends_with("own");
             let approval_id = if own { &actor.own_consumed } else { anothers_consumed }.to_owned();
-            let result = proto::Result::Succeeded.into();
+            let result = proto::OperationResult::Succeeded.into();
             let request = ReportResultRequest { approval_id, result, ..Default::default() };
             approvals.report_result(request).await.map(|_| ok)
         }
@@ -344,7 +344,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
 
 /// The workspaces of the pending approvals in a stream.
 async fn watched(caller: &Caller) -> Result<String, Status> {
-    let pending = WatchApprovalsRequest { start: Start::Pending.into(), ..Default::default() };
+    let pending = WatchApprovalsRequest { start: WatchStart::Pending.into(), ..Default::default() };
     let mut stream = caller.watch(pending).await?;
     let mut seen = Vec::new();
     loop {

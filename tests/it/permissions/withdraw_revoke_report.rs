@@ -1,8 +1,8 @@
 //! WithdrawApproval, RevokeApproval and ReportResult: the callers and states that they accept.
 
 use approval_client::proto::{
-    self, ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest, Start,
-    WatchApprovalsRequest, WithdrawApprovalRequest,
+    self, ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
 };
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -31,7 +31,7 @@ async fn revoke(caller: &Caller, id: &str, reason: &str) -> Result<proto::Approv
 async fn report(
     caller: &Caller,
     id: &str,
-    result: proto::Result,
+    result: proto::OperationResult,
 ) -> Result<proto::Approval, Status> {
     let request = ReportResultRequest {
         approval_id: id.to_owned(),
@@ -108,22 +108,24 @@ async fn the_consumer_reports_one_result() {
     let (_, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "secret_write").await);
-    let early = report(&backend, &held, proto::Result::Failed).await.expect_err("not yet");
+    let early = report(&backend, &held, proto::OperationResult::Failed).await.expect_err("not yet");
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
     let unspecified =
-        report(&backend, &held, proto::Result::Unspecified).await.expect_err("nothing");
+        report(&backend, &held, proto::OperationResult::Unspecified).await.expect_err("nothing");
     assert_eq!(refusal(&unspecified), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
     for _ in 0..2 {
-        let reported = report(&backend, &held, proto::Result::Failed).await.expect("reported");
-        assert_eq!((reported.result(), reported.version), (proto::Result::Failed, 4));
+        let reported =
+            report(&backend, &held, proto::OperationResult::Failed).await.expect("reported");
+        assert_eq!((reported.result(), reported.version), (proto::OperationResult::Failed, 4));
     }
-    let other = report(&backend, &held, proto::Result::Succeeded).await.expect_err("recorded");
+    let other =
+        report(&backend, &held, proto::OperationResult::Succeeded).await.expect_err("recorded");
     assert_eq!(refusal(&other), precondition("RESULT_RECORDED"));
     assert_eq!(other.get_error_details().error_info().expect("it").metadata["result"], "FAILED");
 
-    let watch = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let recorded: Vec<EventType> =
         events(&alice, watch, 4).await.iter().map(|event| event.r#type()).collect();
     assert_eq!(
@@ -139,15 +141,16 @@ async fn an_approver_settles_an_unknown_result_once() {
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
-    let first = report(&alice, &held, proto::Result::Failed).await.expect_err("not hers");
+    let first = report(&alice, &held, proto::OperationResult::Failed).await.expect_err("not hers");
     assert_eq!(refusal(&first), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
-    report(&backend, &held, proto::Result::Unknown).await.expect("reported");
-    let settled = report(&alice, &held, proto::Result::Failed).await.expect("settled");
+    report(&backend, &held, proto::OperationResult::Unknown).await.expect("reported");
+    let settled = report(&alice, &held, proto::OperationResult::Failed).await.expect("settled");
     assert_eq!(
         (settled.state(), settled.result()),
-        (ApprovalState::Consumed, proto::Result::Failed)
+        (ApprovalState::Consumed, proto::OperationResult::Failed)
     );
-    let again = report(&backend, &held, proto::Result::Succeeded).await.expect_err("settled");
+    let again =
+        report(&backend, &held, proto::OperationResult::Succeeded).await.expect_err("settled");
     assert_eq!(refusal(&again), precondition("RESULT_RECORDED"));
     let recorded = "SELECT count(*) FROM approval_authority.events
         WHERE type = 'RESULT_REPORTED' AND actor = 'tokens:alice' AND result = 'FAILED'";
@@ -174,7 +177,7 @@ async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() 
     assert_eq!(refusal(&reused), (Code::Aborted, "IDEMPOTENCY_KEY_REUSED".to_owned()));
     let somebody_else = server.caller("backend-2").await.ask(attempt("w1")).await.expect("held");
     assert_eq!(somebody_else.outcome(), Outcome::Pending, "keys are each principal's own");
-    report(&backend, &held, proto::Result::Succeeded).await.expect("reported");
+    report(&backend, &held, proto::OperationResult::Succeeded).await.expect("reported");
     let spent = backend.ask(attempt("w1")).await.expect_err("over");
     assert_eq!(refusal(&spent), (Code::Aborted, "IDEMPOTENCY_KEY_SPENT".to_owned()));
 }

@@ -2,7 +2,8 @@
 
 use approval_client::proto::{
     self, Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
-    Start, WatchApprovalsRequest, Workspace, event::Subject, watch_approvals_response::Message,
+    WatchApprovalsRequest, WatchStart, Workspace, event::Subject,
+    watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -67,7 +68,7 @@ async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let path = "SELECT count(*) FROM approval_authority.approvals
         WHERE verdicts -> 0 -> 'path' = '[\"w1\", \"branch\", \"tree\"]'";
     assert_eq!(database.count(path).await, 1);
-    let from = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let from = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let mut stream = server.caller("viewer").await.watch(from).await.expect("a stream");
     let mut received = Vec::new();
     while received.len() < 4 {

@@ -16,7 +16,7 @@ const authenticate = (next) => (request) => {
   request.header.set("authorization", `Bearer ${token}`);
   return next(request);
 };
-const told = [];
+const results = [];
 for (const useBinaryFormat of [true, false]) {
   const client = createClient(
     service,
@@ -31,16 +31,16 @@ for (const useBinaryFormat of [true, false]) {
   );
   const operation = { workspaceId: "w1", action: "delete_workspace", context: { force: true } };
   const response = await client.requireApproval(operation, { timeoutMs: 5_000 });
-  told.push(toJson(service.method.requireApproval.output, response, { registry }).outcome);
+  results.push(toJson(service.method.requireApproval.output, response, { registry }).outcome);
   try {
     await client.requireApproval({ action: "delete_workspace" });
   } catch (error) {
-    told.push(Code[error.code], error.details.map((detail) => detail.type).join(" "));
+    results.push(Code[error.code], error.details.map((detail) => detail.type).join(" "));
   }
   try {
-    for await (const message of client.watchApprovals({})) told.push(message);
+    for await (const message of client.watchApprovals({})) results.push(message);
   } catch (error) {
-    told.push(Code[error.code]);
+    results.push(Code[error.code]);
   }
 }
-console.log(JSON.stringify(told));
+console.log(JSON.stringify(results));

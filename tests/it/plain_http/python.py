@@ -34,9 +34,9 @@ require = MethodInfo(
 client = ConnectClientSync(url, codec=Json(), timeout_ms=5_000)
 headers = {"authorization": f"Bearer {token}"}
 operation = {"workspaceId": "w1", "action": "delete_workspace", "context": {"force": True}}
-told = [client.execute_unary(request=operation, method=require, headers=headers)["outcome"]]
+results = [client.execute_unary(request=operation, method=require, headers=headers)["outcome"]]
 try:
     client.execute_unary(request=operation, method=require)
 except ConnectError as error:
-    told.append(error.code.value)
-print(json.dumps(told))
+    results.append(error.code.value)
+print(json.dumps(results))

@@ -3,7 +3,7 @@
 use approval_api::{display::record::context_json, names::Namespace};
 use approval_client::proto::{
     BudgetUse, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
-    Start, event::Subject, watch_approvals_response::Message,
+    WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use jiff::SignedDuration;
 use serde_json::json;
@@ -118,7 +118,7 @@ async fn requester_watches_its_own_uses_only() {
     let (_database, server, backend) = start().await;
     use_budget(&server.caller("backend-2").await, refund("w1", "theirs", 1)).await;
     use_budget(&backend, refund("w1", "mine", 1)).await;
-    let mut stream = backend.watch(watch::from(Start::Oldest)).await.expect("a stream");
+    let mut stream = backend.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
     watch::next(&mut stream).await;
     let first = watch::next(&mut stream).await.message;
     let listed = uses(&server.caller("viewer").await).await.remove(0);
@@ -152,7 +152,7 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
     database.move_clock("10 days").await;
     use_budget(&backend, refund("w1", "A-18", 20)).await;
     let first = uses(&viewer).await.remove(1).id.parse().expect("an id");
-    store.cut_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
     assert_eq!(uses(&viewer).await.len(), 1);
     assert_eq!(store.erase(&namespace, first).await.expect("a result"), Ok(()));
     let named = "SELECT count(on_behalf_of) FROM approval_authority.budget_uses";
@@ -162,6 +162,6 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
 
     // The end of its window does not remove a use from the record.
     database.move_clock("50 days").await;
-    store.cut_log(&namespace, SignedDuration::from_hours(90 * 24)).await.expect("cut");
+    store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.expect("cut");
     assert_eq!(uses(&viewer).await.len(), 1);
 }

@@ -2,8 +2,8 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest, Start,
-    StopRequest, event::Subject, watch_approvals_response::Message,
+    BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest,
+    StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
 use jiff::SignedDuration;
@@ -35,7 +35,7 @@ pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
     database.move_clock(later).await;
     let erased = store.erase(&namespace, approval.parse().expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
-    store.cut_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.approvals").await, 0);
 }
 
@@ -76,8 +76,12 @@ async fn call_over_budget_needs_approval_and_shows_why() {
     }
     assert_eq!(outcome(&backend, 1e-18).await, Outcome::Pending);
 
-    let mut stream =
-        server.caller("viewer").await.watch(watch::from(Start::Oldest)).await.expect("a stream");
+    let mut stream = server
+        .caller("viewer")
+        .await
+        .watch(watch::from(WatchStart::Oldest))
+        .await
+        .expect("a stream");
     watch::next(&mut stream).await;
     let first = watch::next(&mut stream).await.message;
     let Some(Message::Event(event)) = first else { panic!("{first:?}") };
@@ -251,7 +255,7 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
     let cut = async |after| {
         database.move_clock(after).await;
         let (store, day) = (database.store(), SignedDuration::from_hours(24));
-        let events = store.cut_log(&Namespace::default_namespace(), day).await.expect("cut");
+        let events = store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
         (events, database.count(USES).await)
     };
     assert_eq!(cut("3 days").await, (10, 10));
@@ -296,7 +300,7 @@ async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
 #[test]
 fn each_budget_error_is_reported() {
     let other = "[[actions.tip.cases]]\nwhen = 'true'\nallow = true\nbudget = { name = 'small refunds', max_calls = 1, window = '1h' }\n[actions.refund]";
-    for (right, wrong, fault) in [
+    for (right, wrong, problem) in [
         ("allow = true", "approvals_required = 1", "budget requires allow = true"),
         ("small refunds", "", "name must have"),
         ("max_sum = 200, ", "", "needs sum and max_sum"),
@@ -306,8 +310,8 @@ fn each_budget_error_is_reported() {
         ("24h", "0s", "window must be"),
         ("[actions.refund]", other, "must have the same"),
     ] {
-        let faults = approval_core::policy::file::parse(&recipe("Budgets").replace(right, wrong))
-            .expect_err(fault);
-        assert!(faults.iter().any(|one| one.message.contains(fault)), "{faults:?}");
+        let problems = approval_core::policy::file::parse(&recipe("Budgets").replace(right, wrong))
+            .expect_err(problem);
+        assert!(problems.iter().any(|one| one.message.contains(problem)), "{problems:?}");
     }
 }

@@ -82,9 +82,9 @@ PERSON  PRINCIPALS     ALIASES
 alice   corp:00u1abcd  "A. Smith", a.smith@corp.example
 "#;
     let digest = file::parse(VALID_POLICY).expect("a policy").digest().to_owned();
-    let (code, printed, faults) = check_text(VALID_POLICY).await;
+    let (code, printed, problems) = check_text(VALID_POLICY).await;
     assert_eq!(printed, expected.replace("DIGEST", &digest));
-    assert_eq!((code, faults.as_str()), (Some(0), ""));
+    assert_eq!((code, problems.as_str()), (Some(0), ""));
 }
 
 #[tokio::test]
@@ -146,11 +146,11 @@ approvers_from = ["tokens:finance"]
 when = "context.amount <= 50"
 allow = true
 "#;
-    let (code, printed, faults) = check_text(refunds).await;
+    let (code, printed, problems) = check_text(refunds).await;
     let warning = "\nwarning: policy.toml: line 7: refund, case 1: amount has an upper limit but no lower limit, so the \
                    case also matches {\"amount\":-5000}\n";
     assert!(printed.ends_with(warning), "{printed}");
-    assert_eq!((code, faults.as_str()), (Some(0), ""));
+    assert_eq!((code, problems.as_str()), (Some(0), ""));
 
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
@@ -273,25 +273,25 @@ policy.toml: line 6: an approver binding needs actions; use ["*"] for all
 
     let typo = "\"quorum\\u001b[2J\" = 2\n";
     let expected = "policy.toml: line 1: unknown field `quorum\\u{1b}[2J`, expected one of";
-    let (code, printed, faults) = check_text(typo).await;
-    assert!(faults.starts_with(expected), "{faults}");
-    assert_eq!((code, printed.as_str(), faults.lines().count()), (Some(1), "", 1));
+    let (code, printed, problems) = check_text(typo).await;
+    assert!(problems.starts_with(expected), "{problems}");
+    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 1));
 }
 
 #[tokio::test]
 async fn other_files_are_refused() {
-    let (code, printed, faults) = check_text("[defaults]\nmax_pending = \n").await;
-    assert!(faults.starts_with("policy.toml: line 2: "), "{faults}");
+    let (code, printed, problems) = check_text("[defaults]\nmax_pending = \n").await;
+    assert!(problems.starts_with("policy.toml: line 2: "), "{problems}");
     assert_eq!((code, printed.as_str()), (Some(1), ""));
 
-    let (code, _, faults) = check_text(b"\xff\xfe").await;
-    assert!(faults.starts_with("policy.toml: cannot be read: "), "{faults}");
+    let (code, _, problems) = check_text(b"\xff\xfe").await;
+    assert!(problems.starts_with("policy.toml: cannot be read: "), "{problems}");
     assert_eq!(code, Some(1));
 
     let nowhere = tempfile::tempdir().expect("a directory").path().join("policy.toml");
     let output = check(&nowhere).await;
-    let faults = String::from_utf8(output.stderr).expect("text");
-    assert!(faults.contains("policy.toml: cannot be read: No such file"), "{faults}");
+    let problems = String::from_utf8(output.stderr).expect("text");
+    assert!(problems.contains("policy.toml: cannot be read: No such file"), "{problems}");
     assert_eq!(output.status.code(), Some(1));
 }
 

@@ -1,7 +1,7 @@
 //! Approvals that expire or escalate, whether or not somebody calls.
 
 use approval_client::proto::{
-    Approval, ApprovalState, Decision, Event, EventType, Outcome, Start, WatchApprovalsRequest,
+    Approval, ApprovalState, Decision, Event, EventType, Outcome, WatchApprovalsRequest, WatchStart,
 };
 use approval_core::{
     approval::{Decision as Verdict, State, gate::Permission},
@@ -18,7 +18,7 @@ use crate::{
 
 fn of_type(kind: EventType) -> WatchApprovalsRequest {
     WatchApprovalsRequest {
-        start: Start::Oldest.into(),
+        start: WatchStart::Oldest.into(),
         event_types: vec![kind.into()],
         ..Default::default()
     }

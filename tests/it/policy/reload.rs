@@ -52,7 +52,7 @@ fn tokens_without(subject: &str) -> String {
     format!("{before}[[tokens]]{after}")
 }
 
-async fn digest_in_force(caller: &Caller) -> String {
+async fn active_digest(caller: &Caller) -> String {
     let policy = caller.approvals.clone().get_policy(GetPolicyRequest {}).await;
     policy.expect("answered").into_inner().digest
 }
@@ -68,10 +68,10 @@ impl Process {
     /// Reloads the files, and returns the logged errors.
     async fn reload_with_errors(&mut self) -> Vec<String> {
         self.signal(Signal::SIGHUP);
-        let mut faults = self.logs(KEPT_OLD_MESSAGE).await;
-        faults.pop();
-        faults.retain(|line| line.contains("ERROR"));
-        faults
+        let mut problems = self.logs(KEPT_OLD_MESSAGE).await;
+        problems.pop();
+        problems.retain(|line| line.contains("ERROR"));
+        problems
     }
 }
 
@@ -83,14 +83,14 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
     let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
     assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
     let backend = process.caller("backend").await;
-    assert_eq!(digest_in_force(&backend).await, digest(&policy_text()));
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
 
     let new = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
     process.write("policy.toml", &new);
     process.write("tokens.toml", &tokens_with("newcomer"));
-    assert_eq!(digest_in_force(&backend).await, digest(&policy_text()), "nobody has asked yet");
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()), "nobody has asked yet");
     process.reload().await;
-    assert_eq!(digest_in_force(&backend).await, digest(&new));
+    assert_eq!(active_digest(&backend).await, digest(&new));
     // On the connection on which it was refused.
     let held = newcomer.require("w1", "secret_write").await;
     assert_eq!(held.approval.expect("it").policy_digest, digest(&new));
@@ -180,29 +180,29 @@ async fn an_invalid_file_changes_nothing() {
         let before = text.lines().position(|line| line.starts_with(words));
         before.expect("it is there") + 1
     };
-    let policy_faults = ["max_pending", "approvals_required"].map(|key| {
+    let policy_errors = ["max_pending", "approvals_required"].map(|key| {
         let line = line_of(&bad, &format!("{key} = 0"));
         format!("policy.toml: line {line}: {key} must be between 1 and 10000")
     });
     let bad_tokens = tokens_with("newcomer") + "admin = true\n";
-    let token_faults =
+    let token_errors =
         [format!("tokens.toml: line {}: unknown field `admin`", line_of(&bad_tokens, "admin"))];
-    let both = [&policy_faults[..], &token_faults[..]].concat();
+    let both = [&policy_errors[..], &token_errors[..]].concat();
     let good_tokens = tokens_with("newcomer");
 
-    for (policy, tokens, faults) in [
-        (&bad, &good_tokens, &policy_faults[..]),
-        (&good, &bad_tokens, &token_faults[..]),
+    for (policy, tokens, problems) in [
+        (&bad, &good_tokens, &policy_errors[..]),
+        (&good, &bad_tokens, &token_errors[..]),
         (&bad, &bad_tokens, &both[..]),
     ] {
         process.write("policy.toml", policy);
         process.write("tokens.toml", tokens);
         let log = process.reload_with_errors().await;
-        assert_eq!(log.len(), faults.len(), "{log:#?}");
-        for (line, fault) in log.iter().zip(faults) {
-            assert!(line.contains(fault), "{fault}: {line}");
+        assert_eq!(log.len(), problems.len(), "{log:#?}");
+        for (line, problem) in log.iter().zip(problems) {
+            assert!(line.contains(problem), "{problem}: {line}");
         }
-        assert_eq!(digest_in_force(&backend).await, digest(&policy_text()));
+        assert_eq!(active_digest(&backend).await, digest(&policy_text()));
         let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
         assert_eq!(refused.expect_err("still unknown").code(), Code::Unauthenticated);
     }
@@ -213,18 +213,18 @@ async fn an_invalid_file_changes_nothing() {
     for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
         assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
     }
-    assert_eq!((log.len(), digest_in_force(&backend).await), (2, digest(&policy_text())));
+    assert_eq!((log.len(), active_digest(&backend).await), (2, digest(&policy_text())));
     std::fs::remove_file(process.file("policy.toml")).expect("removed");
     let log = process.reload_with_errors().await;
     assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");
-    assert_eq!(digest_in_force(&backend).await, digest(&policy_text()));
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
     assert_eq!(numbers(admin).await[series], 1.0);
 
     process.write("policy.toml", &good);
     process.write("tokens.toml", &good_tokens);
     process.reload().await;
     assert_eq!(numbers(admin).await[series], 0.0);
-    assert_eq!(digest_in_force(&newcomer).await, digest(&good));
+    assert_eq!(active_digest(&newcomer).await, digest(&good));
 }
 
 /// Replaces a file with a FIFO, so that its reader blocks until we write.

@@ -1,8 +1,8 @@
 //! Series, with the example of the docs: a request is stale once another operation has run.
 
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetLimit, DecideRequest, Decision, Outcome, ReportResultRequest,
-    RequireApprovalRequest, Result as Reported, Start, WithdrawApprovalRequest,
+    Approval, ApprovalState, BudgetLimit, DecideRequest, Decision, OperationResult, Outcome,
+    ReportResultRequest, RequireApprovalRequest, WatchStart, WithdrawApprovalRequest,
     watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
@@ -145,18 +145,18 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     assert!(revoked.close_reason.contains("ask again"), "{revoked:?}");
     for id in [earlier, later] {
         let stale = scene.get(&id).await;
-        assert_eq!((stale.state(), stale.replace_time), (ApprovalState::Pending, ran.consume_time));
+        assert_eq!((stale.state(), stale.stale_time), (ApprovalState::Pending, ran.consume_time));
         assert_eq!(stale.last_run.expect("a run").approval_id, ran.id);
     }
     for id in unaffected {
         assert_eq!(scene.get(&id).await.version, 1);
     }
     for (version, is_stale) in [(40, true), (42, false), (44, false)] {
-        assert_eq!(scene.request(version).await.replace_time.is_some(), is_stale, "{version}");
+        assert_eq!(scene.request(version).await.stale_time.is_some(), is_stale, "{version}");
     }
     // After a rollback that somebody wants, the operation starts afresh.
     scene.run(41).await;
-    assert_eq!(scene.request(41).await.replace_time, None);
+    assert_eq!(scene.request(41).await.stale_time, None);
     let unnamed = backend.ask(request("prod", "deploy")).await.expect_err("no service");
     assert_eq!(refusal(&unnamed).1, "FIELD_INVALID");
 }
@@ -188,7 +188,7 @@ async fn run_on_a_budget_voids_only_verdicts_from_before_the_request_was_stale()
     scene.expect(100, Outcome::NotRequired).await;
     assert_eq!(scene.get(&approved).await.state(), ApprovalState::Revoked);
     let shown = scene.get(&pending).await;
-    assert!(shown.verdicts.is_empty() && shown.replace_time.is_some(), "{shown:?}");
+    assert!(shown.verdicts.is_empty() && shown.stale_time.is_some(), "{shown:?}");
     for (approver, version) in [(&scene.alice, 101), (&scene.bob, 102)] {
         approve_as_shown(approver, &shown).await.expect("only a budget was used since");
         scene.expect(version, Outcome::NotRequired).await;
@@ -229,7 +229,7 @@ async fn new_request_continues_one_that_closed_within_a_day() {
     for (version, first) in [(39, None), (40, expired.create_time), (41, withdrawn.create_time)] {
         let again = scene.request(version).await;
         assert_eq!(again.first_request_time, first, "{version}");
-        assert_eq!(again.replace_time.is_some(), first.is_some(), "{version}");
+        assert_eq!(again.stale_time.is_some(), first.is_some(), "{version}");
     }
 }
 
@@ -256,7 +256,7 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
     let stale = scene.request(41).await.id;
     let approval_id = scene.run(42).await.id;
     let slow_build = scene.request(7).await.id;
-    let result = Reported::Failed.into();
+    let result = OperationResult::Failed.into();
     let report = ReportResultRequest { approval_id, result, ..Default::default() };
     scene.backend.approvals.clone().report_result(report).await.expect("reported");
 
@@ -273,7 +273,8 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
     }
     assert_eq!(scene.backend.get(&stale).await.expect("its own").last_run, None);
     for (subscriber, sees_it) in [(&scene.alice, true), (&scene.backend, false)] {
-        let mut stream = subscriber.watch(watch::from(Start::Pending)).await.expect("a stream");
+        let mut stream =
+            subscriber.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
         let first = watch::next(&mut stream).await.message;
         let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
         assert_eq!(first.last_run.is_some(), sees_it);
@@ -306,7 +307,7 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     };
     let out = shown(&scene.request(41).await.id).await;
     assert!(out.contains("A backup was restored since the last known run"), "{out}");
-    let mut stream = scene.alice.watch(watch::from(Start::Pending)).await.expect("a stream");
+    let mut stream = scene.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
     assert!(first.restore_time.is_some());
@@ -350,7 +351,7 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
     execute(&scene.backend, &scene.alice, hotfix).await;
     assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
     let again = scene.request(41).await;
-    assert!(again.replace_time.is_some());
+    assert!(again.stale_time.is_some());
     assert!(again.last_run.expect("a run").title.contains("without a second person"));
 }
 
@@ -381,7 +382,7 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
     scene.run(42).await;
     let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
     assert_eq!(refusal(&scene.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
-    assert!(scene.request(41).await.replace_time.is_some());
+    assert!(scene.request(41).await.stale_time.is_some());
     assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
 }
 

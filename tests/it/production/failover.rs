@@ -43,10 +43,10 @@ async fn without_a_primary_all_operations_are_held_until_the_standby_takes_over(
     assert_eq!(first.status(), ServingStatus::Serving);
 
     // Short times, so that operations are held soon.
-    let impatient = |gate: approval_client::Builder| {
+    let short_timeout = |gate: approval_client::Builder| {
         gate.wait(Duration::from_millis(300)).deadline(Duration::from_secs(1))
     };
-    let load = Load::start(&addresses, impatient).await;
+    let load = Load::start(&addresses, short_timeout).await;
     load.until_progress().await;
     pair.lose_primary();
     let lost = load.now();

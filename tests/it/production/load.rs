@@ -10,7 +10,7 @@ use std::{
 
 use approval_client::{
     Builder, Gate, Held, Operation, Outcome, User,
-    proto::{Start, WatchApprovalsResponse},
+    proto::{WatchApprovalsResponse, WatchStart},
     subscribe::{EventType, Message},
 };
 use approval_core::approval::{Decision, OperationResult};
@@ -252,7 +252,7 @@ async fn approve(
     recorder: Arc<Recorder>,
     mut over: watch::Receiver<bool>,
 ) {
-    let mut subscription = gate.subscribe(from(Start::Oldest));
+    let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     loop {
         let message = tokio::select! {
             next = subscription.next() => next.expect("it goes on").0,
@@ -280,7 +280,7 @@ async fn approve(
 
 /// Follows the log up to the revision that `end` eventually provides.
 async fn follow(gate: Gate, mut end: watch::Receiver<Option<i64>>) -> Vec<WatchApprovalsResponse> {
-    let mut subscription = gate.subscribe(from(Start::Oldest));
+    let mut subscription = gate.subscribe(from(WatchStart::Oldest));
     let mut received: Vec<WatchApprovalsResponse> = Vec::new();
     loop {
         let reached = received.last().map_or(0, revision);

@@ -55,7 +55,7 @@ fn reversals() -> Vec<(u32, String)> {
 async fn migrations_can_be_reverted_and_applied_again() {
     let database = Database::new().await;
     let up = shape(&database).await;
-    assert!(up.contains("open_approvals_one_per_operation"));
+    assert!(up.contains("open_approvals_operation_key"));
     let store = database.owners_store();
     let known = store.migrations().await.expect("the history");
     assert_eq!(known.len(), reversals().len(), "each has its reversal");
@@ -115,10 +115,10 @@ async fn every_table_and_column_has_a_comment_and_every_check_a_name() {
             AND c.relname <> 'schema_history' AND NOT a.attisdropped
             AND (col_description(c.oid, a.attnum) IS NULL OR obj_description(c.oid) IS NULL)";
     assert_eq!(database.count(silent).await, 0);
-    let unnamed = "SELECT count(*) FROM pg_constraint
+    let misnamed = "SELECT count(*) FROM pg_constraint
         WHERE connamespace = 'approval_authority'::regnamespace AND contype = 'c'
-            AND conname ~ '_check[0-9]*$'";
-    assert_eq!(database.count(unnamed).await, 0);
+            AND conname !~ ('^' || (SELECT relname FROM pg_class WHERE oid = conrelid) || '_.+_check$')";
+    assert_eq!(database.count(misnamed).await, 0);
 }
 
 /// With the collation of the operating system, an update of that can break a unique index.
@@ -138,13 +138,13 @@ async fn the_schema_refuses_impossible_states() {
     let held = server.caller("backend").await.require("w1", "delete_workspace").await;
     let client = database.connect().await;
     for (set, constraint) in [
-        ("state = 'CONSUMED'", "approvals_consumed_says_by_whom"),
-        ("state = 'APPROVED'", "approvals_decided_has_its_time"),
-        ("decide_time = create_time", "approvals_pending_is_undecided"),
-        ("approvals_required = 0", "approvals_somebody_is_asked"),
-        ("result = 'SUCCEEDED'", "approvals_result_is_of_a_consumption"),
-        ("consumed_key = 'k'", "approvals_key_is_of_a_consumption"),
-        ("state = 'GRANTED'", "approvals_state_is_known"),
+        ("state = 'CONSUMED'", "approvals_consume_time_check"),
+        ("state = 'APPROVED'", "approvals_decide_time_check"),
+        ("decide_time = create_time", "approvals_pending_undecided_check"),
+        ("approvals_required = 0", "approvals_quorum_check"),
+        ("result = 'SUCCEEDED'", "approvals_result_state_check"),
+        ("consumed_key = 'k'", "approvals_consumed_key_check"),
+        ("state = 'GRANTED'", "approvals_state_check"),
     ] {
         let update =
             format!("UPDATE approval_authority.approvals SET {set} WHERE id = $1::text::uuid");
@@ -159,7 +159,7 @@ async fn the_schema_refuses_impossible_states() {
         FROM approval_authority.approvals AS a";
     let refused = client.execute(twin, &[]).await.expect_err("one question");
     let refused = refused.as_db_error().and_then(|db| db.constraint()).map(str::to_owned);
-    assert_eq!(refused.as_deref(), Some("open_approvals_one_per_operation"));
+    assert_eq!(refused.as_deref(), Some("open_approvals_operation_key"));
 }
 
 #[tokio::test]

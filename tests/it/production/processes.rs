@@ -7,7 +7,9 @@ use approval_authority::{
     commands::postgres::Cluster,
     server::Drained,
 };
-use approval_client::proto::{Start, WatchApprovalsRequest, watch_approvals_response::Message};
+use approval_client::proto::{
+    WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -206,7 +208,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         let mut process = Process::serve(&database.url).await;
         let (backend, viewer) = (process.caller("backend").await, process.caller("viewer").await);
         let watch =
-            WatchApprovalsRequest { start: Start::Unspecified.into(), ..Default::default() };
+            WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
         let mut stream = viewer.watch(watch).await.expect("a stream");
         stream.message().await.expect("a message").expect("a bookmark");
         let held = backend.require(stop.as_str(), "secret_write").await;

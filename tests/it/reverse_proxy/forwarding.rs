@@ -207,11 +207,11 @@ async fn result_is_reported_by_status_and_nothing_is_sent_twice() {
     let scene = Scene::new().await;
     let proxy = scene.proxy().await;
     for (workspace, status, result) in [
-        ("204", 204, proto::Result::Succeeded),
-        ("404", 404, proto::Result::Failed),
-        ("302", 302, proto::Result::Unknown),
-        ("503", 503, proto::Result::Unknown),
-        ("broken", 502, proto::Result::Unknown),
+        ("204", 204, proto::OperationResult::Succeeded),
+        ("404", 404, proto::OperationResult::Failed),
+        ("302", 302, proto::OperationResult::Unknown),
+        ("503", 503, proto::OperationResult::Unknown),
+        ("broken", 502, proto::OperationResult::Unknown),
     ] {
         let line = format!("DELETE /workspaces/{workspace}");
         let id = scene.approve(&proxy, &line).await;

@@ -101,7 +101,7 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
     read_until(&mut client, "done").await;
     approved.write_all(response).await.expect("sent");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Succeeded);
+    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::OperationResult::Succeeded);
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_p
     proxy.signal(Signal::SIGTERM);
     assert!(!read_to_close(&mut client).await.contains("0\r\n\r\n"), "it must not look complete");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Unknown);
+    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::OperationResult::Unknown);
 }
 
 #[tokio::test]

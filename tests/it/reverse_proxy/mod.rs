@@ -269,11 +269,11 @@ impl Scene {
     }
 
     /// Waits for the report.
-    async fn result(&self, id: &str) -> proto::Result {
+    async fn result(&self, id: &str) -> proto::OperationResult {
         let reported = async {
             loop {
                 match self.alice.get(id).await.expect("the approval").result() {
-                    proto::Result::Unspecified => poll::pause().await,
+                    proto::OperationResult::Unspecified => poll::pause().await,
                     result => return result,
                 }
             }

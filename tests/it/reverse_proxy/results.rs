@@ -45,7 +45,7 @@ async fn consume(
 }
 
 async fn assert_not_sent(scene: &Scene, id: &str) {
-    assert_eq!(scene.result(id).await, proto::Result::Failed);
+    assert_eq!(scene.result(id).await, proto::OperationResult::Failed);
     let notes = "SELECT count(*) FROM approval_authority.events WHERE note LIKE 'not sent: %'";
     assert_eq!(scene.database.count(&format!("{notes} AND approval_id = '{id}'")).await, 1);
 }
@@ -72,7 +72,7 @@ async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_onc
     relayed.1.cut();
     relayed.1.pause(false);
     read_until(&mut client, "done").await;
-    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
 
     // The authority stores the client's key instead, so the retry looks like another request.
     let (mut client, _) = consume(&scene, &relayed, "idempotency-key: k1\r\n\r\n").await;
@@ -109,14 +109,14 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     relayed.1.pause(false);
     recover_after(0.0).await;
     read_until(&mut client, "done").await;
-    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
     assert_eq!(scene.backend.count(), 1);
 
     // Here the first answer is the unknown one. Without a retry, the client would get 503.
     let proxy = &relayed.0;
     let id = scene.approve(proxy, DELETE).await;
     assert_eq!(proxy.send(DELETE, &[KEY], "").await.status, 200);
-    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
     let earlier = unknown().await;
     commits.each(|| CommitAction::AnswerLost);
     let (answer, ()) = tokio::join!(proxy.send(DELETE, &[KEY], ""), recover_after(earlier));
@@ -161,7 +161,10 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
     proxy.child.wait().await.expect("an exit");
-    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::Result::Unspecified);
+    assert_eq!(
+        scene.alice.get(&id).await.expect("it").result(),
+        proto::OperationResult::Unspecified
+    );
 }
 
 #[tokio::test]
@@ -178,9 +181,9 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
 
     let conflict = b"HTTP/1.1 409 Conflict\r\ncontent-length: 0\r\n\r\n";
     duplicate.write_all(conflict).await.expect("sent");
-    assert_eq!(scene.result(&id).await, proto::Result::Unknown);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Unknown);
     running.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.expect("sent");
-    while scene.result(&id).await != proto::Result::Succeeded {
+    while scene.result(&id).await != proto::OperationResult::Succeeded {
         poll::pause().await;
     }
 }

@@ -154,7 +154,7 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
     let (client, id) = waiter(DELETE).await;
     scene.alice.approve(&id).await;
     assert_eq!(client.await.expect("done").status, 200);
-    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
 
     let (client, id) = waiter(DELETE).await;
     scene.alice.deny(&id).await;

@@ -76,15 +76,15 @@ async fn a_failed_round_does_not_count_as_a_run() {
     let began = Instant::now();
     let mut process = Process::serve(&database.url).await;
     let admin = process.admin().await;
-    let faults = ["cannot read due", "cannot delete", "cannot count"];
+    let problems = ["cannot read due", "cannot delete", "cannot count"];
     let mut log = String::new();
-    while !faults.iter().all(|fault| log.contains(fault)) {
+    while !problems.iter().all(|problem| log.contains(problem)) {
         log += &process.logs("cannot").await.concat();
     }
     let rounds = 1 + began.elapsed().as_secs() as usize / 10;
-    for fault in &faults[1..] {
+    for problem in &problems[1..] {
         assert!(
-            log.matches(fault).count() <= rounds,
+            log.matches(problem).count() <= rounds,
             "the background job waits before it tries again: {log}"
         );
     }
@@ -132,7 +132,7 @@ async fn a_round_does_not_count_if_one_log_failed() {
     service.database.move_clock("91 days").await;
     let owner = service.database.connect().await;
     let may = async |word: &str, to: &str| {
-        let function = "EXECUTE ON FUNCTION approval_authority.cut_log(text, bigint, integer)";
+        let function = "EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer)";
         let statement = format!("{word} {function} {to} approval_authority_service");
         owner.batch_execute(&statement).await.expect("done");
     };

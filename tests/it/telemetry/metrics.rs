@@ -190,13 +190,13 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     let mut process = Process::serve(&database.url).await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
-    let in_organisation = |number: usize, workspace: &str| {
+    let in_namespace = |number: usize, workspace: &str| {
         let mut asked = request(workspace, "delete_workspace");
         asked.namespace = format!("n{number}");
         asked
     };
     for number in 0..10 {
-        backend.ask(in_organisation(number, "w1")).await.expect("an answer");
+        backend.ask(in_namespace(number, "w1")).await.expect("an answer");
     }
     let mut other = database.connect().await;
     let held = other.transaction().await.expect("begun");
@@ -204,7 +204,7 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     held.execute(lock, &[]).await.expect("locked");
     let asked: Vec<_> = (0..10)
         .map(|number| {
-            let (backend, asked) = (backend.clone(), in_organisation(number, "w2"));
+            let (backend, asked) = (backend.clone(), in_namespace(number, "w2"));
             tokio::spawn(async move { backend.ask(asked).await })
         })
         .collect();

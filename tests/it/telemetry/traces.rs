@@ -116,11 +116,12 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
 
     let refused = &of_trace(&spans, &trace(2), &name)[0];
     assert_eq!(attribute(&refused.attributes, "rpc.grpc.status_code").as_deref(), Some("3"));
-    let fault = |span: &Span| span.status.as_ref().is_some_and(|it| it.code() == StatusCode::Error);
-    assert!(!fault(refused), "the fault is the caller's");
+    let is_error =
+        |span: &Span| span.status.as_ref().is_some_and(|it| it.code() == StatusCode::Error);
+    assert!(!is_error(refused), "the fault is the caller's");
     let unknown: Vec<&Span> = spans.iter().filter(|span| span.name == "unknown/unknown").collect();
     assert_eq!(unknown.len(), 1, "whatever callers write");
-    assert!(fault(unknown[0]), "nobody has implemented it");
+    assert!(is_error(unknown[0]), "nobody has implemented it");
 
     let traces: Vec<String> = spans.iter().map(|span| hex(&span.trace_id)).collect();
     assert!(!(3..=6).any(|number| traces.contains(&trace(number))));

@@ -51,7 +51,11 @@ impl Report {
 
 /// The result, if the agent states one in the event's name or in a field. The tool's output is
 /// never parsed, because the command controls it.
-fn stated_result(agent: Agent, event: &ToolEvent, call: &ToolCall) -> Option<proto::Result> {
+fn stated_result(
+    agent: Agent,
+    event: &ToolEvent,
+    call: &ToolCall,
+) -> Option<proto::OperationResult> {
     let has_field = |name: &str| !event.tool_response[name].is_null();
     let has_failed = match event.name.as_str() {
         "PostToolUseFailure" => true,
@@ -60,10 +64,10 @@ fn stated_result(agent: Agent, event: &ToolEvent, call: &ToolCall) -> Option<pro
         _ => return None,
     };
     if event.is_interrupt == Some(true) {
-        return Some(proto::Result::Unknown);
+        return Some(proto::OperationResult::Unknown);
     }
     if has_failed {
-        return Some(proto::Result::Failed);
+        return Some(proto::OperationResult::Failed);
     }
     let has_succeeded = call.command.is_none()
         || match agent {
@@ -76,5 +80,5 @@ fn stated_result(agent: Agent, event: &ToolEvent, call: &ToolCall) -> Option<pro
             // Kimi Code 2.1.0 sends the same event when it moves a slow command to the background.
             Agent::Kimi => false,
         };
-    has_succeeded.then_some(proto::Result::Succeeded)
+    has_succeeded.then_some(proto::OperationResult::Succeeded)
 }

@@ -24,9 +24,9 @@ log = logging.getLogger(__package__)
 
 OperationResult = Literal["succeeded", "failed", "unknown"]
 RESULTS = {
-    "succeeded": proto.RESULT_SUCCEEDED,
-    "failed": proto.RESULT_FAILED,
-    "unknown": proto.RESULT_UNKNOWN,
+    "succeeded": proto.OPERATION_RESULT_SUCCEEDED,
+    "failed": proto.OPERATION_RESULT_FAILED,
+    "unknown": proto.OPERATION_RESULT_UNKNOWN,
 }
 
 

@@ -31,7 +31,7 @@ class SubscriptionError(Exception):
         self._message = message
         self.reason = reason
         """The authority's ErrorReason. After CURSOR_EXPIRED and HISTORY_CHANGED, start again with
-        START_PENDING.
+        WATCH_START_PENDING.
         """
 
     def __str__(self) -> str:
@@ -54,7 +54,7 @@ class _Subscription:
         """A new connection to the next server, and the stream on it."""
         channel = self._servers.channel(api, self._attempts)
         self._attempts += 1
-        self.snapshot_count += self._request.start == proto.START_PENDING
+        self.snapshot_count += self._request.start == proto.WATCH_START_PENDING
         path, response = METHODS[self._request.DESCRIPTOR.full_name]
         watch = channel.unary_stream(path, proto.WatchApprovalsRequest.SerializeToString, response.FromString)
         return channel, watch(self._request, metadata=self._servers.metadata(self._request))

@@ -40,5 +40,5 @@ def test_parallel_calls_are_decided_separately_and_survive_restarts(approver, tm
     approver.decide(first)
     agent(session)
     assert len(results) == 1 and f"deleted {first}" in results[0]
-    assert approver.results(first) == [proto.RESULT_SUCCEEDED, proto.RESULT_UNSPECIFIED]
-    assert approver.results(second) == [proto.RESULT_SUCCEEDED]
+    assert approver.results(first) == [proto.OPERATION_RESULT_SUCCEEDED, proto.OPERATION_RESULT_UNSPECIFIED]
+    assert approver.results(second) == [proto.OPERATION_RESULT_SUCCEEDED]

@@ -96,7 +96,7 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
     machine.approver.decide(machine.workspace)
     assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
     assert machine.executed() == ["destroy"]
-    assert machine.results() == [proto.RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.RESULT_UNSPECIFIED]
+    assert machine.results() == [proto.OPERATION_RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.OPERATION_RESULT_UNSPECIFIED]
     assert HELD in machine.run(destroy)
 
     machine.run(machine.agent.shell(f"{SCRIPT} plan"))
@@ -112,7 +112,7 @@ def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
     machine.install("--if", r"terraform\b.*'\$HOME'", "--wait", "570s" if kind is Kimi else "24h")
     machine.run(machine.agent.shell(f"{SCRIPT} apply '$HOME'"), proto.DECISION_APPROVE)
     assert machine.executed() == ["apply"] and machine.agent.model.calls == 1
-    assert machine.results() == [proto.RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.RESULT_UNSPECIFIED]
+    assert machine.results() == [proto.OPERATION_RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.OPERATION_RESULT_UNSPECIFIED]
 
 
 @pytest.mark.parametrize("kind", AGENTS)
@@ -121,7 +121,7 @@ def test_file_write_is_held_as_use_tool(kind, tmp_path):
     machine.install("--tool", "^(Write|write_file|apply_patch)$", "--if", "terraform", "--wait", "2m")
     allowed, denied = machine.agent.project / "allowed", machine.agent.project / "denied"
     machine.run(machine.agent.write_file(allowed), proto.DECISION_APPROVE)
-    assert allowed.exists() and machine.results() == [proto.RESULT_SUCCEEDED]
+    assert allowed.exists() and machine.results() == [proto.OPERATION_RESULT_SUCCEEDED]
     assert QUOTATION in machine.run(machine.agent.write_file(denied), proto.DECISION_DENY)
     assert not denied.exists()
     assert {approval.action for approval in machine.approver.approvals(machine.workspace)} == {"use_tool"}

@@ -16,7 +16,7 @@ from crewai.tools import tool
 
 def approve(run, workspace):
     approver = Gate(run["authority"], run["tokens"]["approver"])
-    follow = proto.WatchApprovalsRequest(start=proto.START_OLDEST, workspace_ids=[workspace])
+    follow = proto.WatchApprovalsRequest(start=proto.WATCH_START_OLDEST, workspace_ids=[workspace])
     requested = next(event for event, _ in approver.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_REQUESTED)
     approver.call(proto.DecideRequest(approval_id=requested.approval.id, decision=proto.DECISION_APPROVE))
 

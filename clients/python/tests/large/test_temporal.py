@@ -74,5 +74,5 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
             await asyncio.wait_for(steps(server.client), 180)
 
     asyncio.run(main())
-    assert approver.results(first) == approver.results(second) == [proto.RESULT_SUCCEEDED]
+    assert approver.results(first) == approver.results(second) == [proto.OPERATION_RESULT_SUCCEEDED]
     assert len(approver.approvals(cancelled)) == 1, "nobody was asked again"

@@ -12,7 +12,7 @@ use csv::{QuoteStyle, Terminator, WriterBuilder};
 use super::record::{Record, context_json, is_erased, utc};
 use crate::{
     escape::{is_invisible, is_misleading, quoted},
-    proto::{Approval, ApprovalState, BudgetUse, Decision, Result as OperationResult, Struct},
+    proto::{Approval, ApprovalState, BudgetUse, Decision, OperationResult, Struct},
 };
 
 macro_rules! columns {
@@ -95,7 +95,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),
         result: match approval.result() {
             OperationResult::Unspecified => String::new(),
-            result => name(result.as_str_name(), "RESULT_"),
+            result => name(result.as_str_name(), "OPERATION_RESULT_"),
         },
         closed_by: approval.closed_by.clone(),
         close_reason: approval.close_reason.clone(),

@@ -8,9 +8,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 use crate::{
     escape::{Visible, quoted},
     names::Namespace,
-    proto::{
-        Approval, ApprovalState, CancellationCause, Decision, FollowUp, Result as OperationResult,
-    },
+    proto::{Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult},
 };
 
 pub mod block;
@@ -224,7 +222,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
 
 /// The requester's reasons, oldest first. Escape them before you show them.
 pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
-    let all = std::iter::once(&approval.reason).chain(&approval.further_reasons);
+    let all = std::iter::once(&approval.reason).chain(&approval.additional_reasons);
     all.map(String::as_str).filter(|reason| !reason.is_empty())
 }
 

@@ -36,8 +36,8 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         return approval.erase_time.map(erased).into_iter().collect();
     }
     let last_run = approval.last_run.as_ref();
-    let replacing = last_run.filter(|run| approval.replace_time.is_some() && !run.same_operation);
-    let stale = approval.replace_time.map(|since| {
+    let replacing = last_run.filter(|run| approval.stale_time.is_some() && !run.same_operation);
+    let stale = approval.stale_time.map(|since| {
         let first = if approval.first_request_time.is_some() { "first " } else { "" };
         let result = replacing.map_or("", result);
         Notice {
@@ -89,7 +89,7 @@ pub fn repetition(approval: &Approval, earlier: &Approval) -> Option<Notice> {
     is_repeated.then(|| already_ran(earlier.close_time, earlier.result()))
 }
 
-fn already_ran(time: Option<Timestamp>, result: proto::Result) -> Notice {
+fn already_ran(time: Option<Timestamp>, result: proto::OperationResult) -> Notice {
     let before = "This operation already ran at ".to_owned();
     Notice {
         before,
@@ -113,9 +113,9 @@ fn title(run: Option<&Run>) -> String {
 
 fn result(run: &Run) -> &'static str {
     match run.result() {
-        proto::Result::Failed => " It failed.",
-        proto::Result::Unknown => " Its result is unknown.",
-        proto::Result::Succeeded | proto::Result::Unspecified => "",
+        proto::OperationResult::Failed => " It failed.",
+        proto::OperationResult::Unknown => " Its result is unknown.",
+        proto::OperationResult::Succeeded | proto::OperationResult::Unspecified => "",
     }
 }
 
@@ -133,7 +133,7 @@ pub fn balance(unit: Option<&Unit>, amount: &str, left: &str, max_total: &str) -
 pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
     let [budget, used, max_total] =
         [&excess.budget, &excess.used, &excess.max_total].map(|text| Visible(text));
-    let since = if excess.since_time.is_some() { " since " } else { "" };
+    let since = if excess.start_time.is_some() { " since " } else { "" };
     let not_applicable = |why: &str| Notice {
         before: format!("The budget \"{budget}\" does not apply, because {why}."),
         time: None,
@@ -145,11 +145,11 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
             (Sentence(&excess.balance).to_string(), None)
         }
         BudgetLimit::Calls => {
-            (format!("{used} of {max_total} calls used{since}"), excess.since_time)
+            (format!("{used} of {max_total} calls used{since}"), excess.start_time)
         }
         BudgetLimit::Restore => {
             let why = "it counts as used up, because a backup was restored at ";
-            (why.to_owned(), excess.since_time)
+            (why.to_owned(), excess.start_time)
         }
         BudgetLimit::Blocked => {
             return not_applicable("this operation was denied, revoked or stopped before");

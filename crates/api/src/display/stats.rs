@@ -100,16 +100,16 @@ pub fn duration(duration: Option<Duration>) -> String {
 
 /// The period: `1 Dec 2026 to 30 Dec 2026, UTC`. If it ends at midnight, this names its last day.
 pub fn period(stats: &GetStatsResponse) -> String {
-    let until = timestamp(stats.until_time);
+    let until = timestamp(stats.end_time);
     let last =
         until.checked_sub(SignedDuration::from_hours(24)).ok().filter(|_| is_midnight(until));
-    format!("{} to {}, UTC", moment(timestamp(stats.since_time)), moment(last.unwrap_or(until)))
+    format!("{} to {}, UTC", moment(timestamp(stats.start_time)), moment(last.unwrap_or(until)))
 }
 
 /// Why the figures may cover less than the requested period.
 pub fn warnings(stats: &GetStatsResponse) -> Vec<String> {
     let truncated = stats.truncated.then(|| {
-        let since = moment(timestamp(stats.since_time));
+        let since = moment(timestamp(stats.start_time));
         format!(
             "The period has too many requests to count at once. These figures begin at {since} UTC."
         )
@@ -180,8 +180,8 @@ mod tests {
     fn period_names_its_last_day() {
         let time = |seconds| Some(ProtoTimestamp { seconds, nanos: 0 });
         let until = |end| GetStatsResponse {
-            since_time: time(0),
-            until_time: time(end),
+            start_time: time(0),
+            end_time: time(end),
             ..Default::default()
         };
         assert_eq!(period(&until(7 * 86_400)), "1 Jan 1970 to 7 Jan 1970, UTC");

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{
     Approval, ApprovalKey, Entry, Event, EventKind,
-    budget::{self, AllowedEvent, EarlierUse},
+    budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
     gate::{self, Allowance, Permission, Require, RequireInputs},
     people::People,
@@ -337,7 +337,7 @@ fn end_if_stopped(
     people: &People,
     now: Timestamp,
 ) -> Vec<Event> {
-    let ends_it = |stop: &&Stop| stop.ends(approval) && stop.concerns_request(approval, people);
+    let ends_it = |stop: &&Stop| stop.ends(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = Command::Cancel(stop.cancel_cause());
     transition::apply(approval, &cancel, people, now).events
@@ -372,7 +372,7 @@ fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
 }
 
 /// Adds an earlier use of a budget in the batch to the inputs of a call in the same namespace.
-fn add_use(call: &Require, inputs: &mut RequireInputs, event: &AllowedEvent) {
+fn add_use(call: &Require, inputs: &mut RequireInputs, event: &BudgetUseEvent) {
     let operation = &call.operation;
     if event.actor != operation.requested_by {
         return;

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Approval, State, Verdict, budget::AllowedEvent, stop::StopEvent, string_enum,
+    Approval, State, Verdict, budget::BudgetUseEvent, stop::StopEvent, string_enum,
     workspace::WorkspaceEvent,
 };
 
@@ -69,7 +69,7 @@ event_kinds! {
         "Reason added", "added a reason";
     DenialLifted = "DENIAL_LIFTED", [Denied] -> Denied,
         "Denial lifted", "lifted the denial";
-    Replaced = "REPLACED", [Pending] -> Pending,
+    MarkedStale = "MARKED_STALE", [Pending] -> Pending,
         "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
 }
 
@@ -90,7 +90,7 @@ impl EventKind {
             | Self::Cancelled
             | Self::ResultReported
             | Self::DenialLifted
-            | Self::Replaced => true,
+            | Self::MarkedStale => true,
         }
     }
 }
@@ -132,7 +132,7 @@ impl Event {
             | EventKind::ResultReported
             | EventKind::ReasonAdded
             | EventKind::DenialLifted
-            | EventKind::Replaced => None,
+            | EventKind::MarkedStale => None,
         }
     }
 
@@ -153,7 +153,7 @@ pub enum Entry {
     /// Somebody has stopped operations, or resumed them.
     Stop(StopEvent),
     /// An operation has used a budget.
-    Allowed(AllowedEvent),
+    Allowed(BudgetUseEvent),
 }
 
 /// The type of an [`Entry`].
@@ -172,12 +172,12 @@ impl TryFrom<String> for EntryKind {
 
     /// Parses the name that the type has in the database.
     fn try_from(name: String) -> Result<Self, String> {
-        match (StopEvent::lifts(&name), WorkspaceEvent::deletes(&name)) {
+        match (StopEvent::resumes(&name), WorkspaceEvent::deletes(&name)) {
             (Some(false), _) => Ok(Self::Stopped),
             (Some(true), _) => Ok(Self::Resumed),
             (None, Some(false)) => Ok(Self::WorkspaceMoved),
             (None, Some(true)) => Ok(Self::WorkspaceDeleted),
-            (None, None) if name == AllowedEvent::TYPE_NAME => Ok(Self::Allowed),
+            (None, None) if name == BudgetUseEvent::TYPE_NAME => Ok(Self::Allowed),
             (None, None) => EventKind::parse(&name).map(Self::Approval),
         }
     }
@@ -228,7 +228,7 @@ mod tests {
     fn the_schema_knows_each_kind() {
         let schema = include_str!("../../../../migrations/V1__schema.sql");
         let known =
-            schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_is_known"));
+            schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_check"));
         for kind in EventKind::ALL {
             assert!(known.unwrap().contains(&format!("'{}'", kind.as_str())), "{kind:?}");
         }

@@ -153,7 +153,7 @@ pub struct Operation {
     pub denial_hash: RequestHash,
     /// For a proxied request: whether its route names every part of the request. If not, no case in
     /// the policy can allow it.
-    pub is_named_whole: bool,
+    pub is_fully_declared: bool,
     /// For a proxied request: whether the backend could interpret its path as a different operation
     /// than the context describes. If so, no case applies, not even one with a smaller quorum.
     pub is_ambiguous: bool,
@@ -189,7 +189,7 @@ impl Operation {
             context,
             request_hash,
             denial_hash,
-            is_named_whole: false,
+            is_fully_declared: false,
             is_ambiguous: false,
             other_workspaces: Vec::new(),
             may_ignore_case: false,
@@ -218,7 +218,7 @@ impl Operation {
     /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
     /// of the real one.
     pub fn is_plain(&self) -> bool {
-        self.is_named_whole || self.own_denial_hash().is_none()
+        self.is_fully_declared || self.own_denial_hash().is_none()
     }
 
     /// Whether the two are the same operation.
@@ -325,7 +325,7 @@ pub struct ApprovalStatus {
     /// One verdict for each approver, oldest first.
     pub verdicts: Vec<Verdict>,
     /// Additional distinct reasons that the requester gave, oldest first.
-    pub further_reasons: Vec<Text>,
+    pub additional_reasons: Vec<Text>,
     /// When it expires. Closed approvals keep the time at which they would have expired.
     pub expire_time: Timestamp,
     /// When it was approved or denied.
@@ -343,7 +343,7 @@ pub struct ApprovalStatus {
     /// While pending: the time of the next escalation.
     pub escalate_time: Option<Timestamp>,
     /// The [time of the run](series::Run::time) that made it stale. Never cleared.
-    pub replace_time: Option<Timestamp>,
+    pub stale_time: Option<Timestamp>,
 }
 
 impl ApprovalStatus {
@@ -353,7 +353,7 @@ impl ApprovalStatus {
             state: State::Pending,
             version: 0,
             verdicts: Vec::new(),
-            further_reasons: Vec::new(),
+            additional_reasons: Vec::new(),
             expire_time,
             decide_time: None,
             consumption: None,
@@ -362,7 +362,7 @@ impl ApprovalStatus {
             closing: None,
             escalated_to: None,
             escalate_time,
-            replace_time: None,
+            stale_time: None,
         }
     }
 }
@@ -451,7 +451,7 @@ impl Approval {
     pub fn text_bytes(&self) -> usize {
         let (request, status) = (&self.request, &self.status);
         let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
-        let reasons = status.further_reasons.iter().chain(verdicts).chain([&request.reason]);
+        let reasons = status.additional_reasons.iter().chain(verdicts).chain([&request.reason]);
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
         request.operation.context.as_str().len() + reasons
     }

@@ -81,8 +81,8 @@ pub struct Continuation {
     pub first_request_time: Timestamp,
     /// As in [`FirstRequest::request_hash`].
     pub first_request_hash: RequestHash,
-    /// As in [`ApprovalStatus::replace_time`](super::ApprovalStatus::replace_time).
-    pub replace_time: Option<Timestamp>,
+    /// As in [`ApprovalStatus::stale_time`](super::ApprovalStatus::stale_time).
+    pub stale_time: Option<Timestamp>,
 }
 
 /// The stored state of a series.
@@ -121,8 +121,8 @@ impl Series {
         };
         let listed = first.map(|first| (first.time, first.request_hash));
         let (first_request_time, first_request_hash) = listed.into_iter().chain(unlisted).min()?;
-        let replace_time = self.last_run.as_deref().filter(is_stale_after).map(|run| run.time);
-        Some(Continuation { first_request_time, first_request_hash, replace_time })
+        let stale_time = self.last_run.as_deref().filter(is_stale_after).map(|run| run.time);
+        Some(Continuation { first_request_time, first_request_hash, stale_time })
     }
 
     /// Records that a call has made a request, or has closed one that a later request continues.
@@ -132,7 +132,7 @@ impl Series {
         earlier: Option<Continuation>,
         now: Timestamp,
     ) {
-        let is_stale = earlier.is_some_and(|earlier| earlier.replace_time.is_some());
+        let is_stale = earlier.is_some_and(|earlier| earlier.stale_time.is_some());
         let first = FirstRequest {
             time: earlier.map_or(now, |earlier| earlier.first_request_time),
             request_hash: earlier
@@ -170,7 +170,7 @@ impl Series {
             | EventKind::Consumed
             | EventKind::ReasonAdded
             | EventKind::DenialLifted
-            | EventKind::Replaced => {}
+            | EventKind::MarkedStale => {}
         }
     }
 
@@ -230,12 +230,12 @@ fn make_stale(approval: &Approval, run: &Run, now: Timestamp) -> Option<Event> {
     }
     let status = &approval.status;
     let voids_verdicts = run.approval_id.is_some() && !status.verdicts.is_empty();
-    if status.replace_time.is_some() && !voids_verdicts {
+    if status.stale_time.is_some() && !voids_verdicts {
         return None;
     }
     let mut event = match approval.state() {
         State::Approved => revoke_stale(approval, now),
-        State::Pending => change(approval, EventKind::Replaced, None, now, |status| {
+        State::Pending => change(approval, EventKind::MarkedStale, None, now, |status| {
             status.verdicts.clear();
         }),
         State::Denied
@@ -247,7 +247,7 @@ fn make_stale(approval: &Approval, run: &Run, now: Timestamp) -> Option<Event> {
             return None;
         }
     };
-    event.approval.status.replace_time.get_or_insert(run.time);
+    event.approval.status.stale_time.get_or_insert(run.time);
     Some(event)
 }
 

@@ -393,7 +393,7 @@ fn difference(
         state,
         version,
         verdicts,
-        further_reasons,
+        additional_reasons,
         expire_time,
         decide_time,
         consumption,
@@ -402,7 +402,7 @@ fn difference(
         closing,
         escalated_to,
         escalate_time: _,
-        replace_time,
+        stale_time,
     } = status;
     let StoredEvent { leaf, private, .. } = events.last()?;
     let (consumption, closing) = (consumption.as_ref(), closing.as_deref());
@@ -412,20 +412,20 @@ fn difference(
     let escalated =
         of_kind(EventKind::Escalated).next_back().map(|event| &*event.leaf.workspace_id);
     let added = of_kind(EventKind::ReasonAdded).filter_map(|event| event.private.note.as_deref());
-    let reasons: Vec<&str> = further_reasons.iter().map(Text::as_str).collect();
+    let reasons: Vec<&str> = additional_reasons.iter().map(Text::as_str).collect();
     let escalated_to = escalated_to.as_ref().map(WorkspaceId::as_str);
     compare! {
         state: *state, leaf.state;
         version: *version, leaf.version;
         verdicts: verdicts.iter().map(StoredVerdict::from).collect::<Vec<_>>(), private.verdicts;
-        further_reasons: reasons, if is_complete { added.collect() } else { reasons.clone() };
+        additional_reasons: reasons, if is_complete { added.collect() } else { reasons.clone() };
         expire_time: expire_time.as_microsecond(), leaf.expire_time;
         decide_time: decide_time.map(Timestamp::as_microsecond), leaf.decide_time;
         consume_time: consumption.map(|used| used.time.as_microsecond()), leaf.consume_time;
         consumed_by: consumption.map(|used| used.by.as_str()), private.consumed_by.as_deref();
         cooldown_end: cooldown_end.map(Timestamp::as_microsecond), leaf.cooldown_end;
         result: *result, leaf.result;
-        replace_time: replace_time.map(Timestamp::as_microsecond), leaf.replace_time;
+        stale_time: stale_time.map(Timestamp::as_microsecond), leaf.stale_time;
         close_time: closing.map(|end| end.time.as_microsecond()), closes.then_some(leaf.event_time);
         closed_by: closing.and_then(|end| end.by.as_ref()).map(Principal::as_str),
             private.actor.as_deref().filter(|_| closes);

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::tree::{Hash, leaf_hash};
 use crate::approval::{
     Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
-    budget::{AllowedEvent, Excess, Use},
+    budget::{BudgetUseEvent, Excess, Use},
 };
 
 /// The prefix that replaces an erased name.
@@ -73,7 +73,7 @@ pub struct Leaf<'a> {
     pub result: Option<OperationResult>,
     /// When the request became stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replace_time: Option<i64>,
+    pub stale_time: Option<i64>,
     /// The stop that cancelled the approval. A cancellation without one is from a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_id: Option<Uuid>,
@@ -279,7 +279,7 @@ impl<'a> PlainLeaf<'a> {
                 requester: event.on_behalf_of.as_ref().map(OnBehalfOf::as_str),
                 budget_use: Some(Box::new(event.used.clone())),
                 note: Some(event.reason.as_str()).filter(|reason| !reason.is_empty()),
-                ..plain(AllowedEvent::TYPE_NAME, Some(&event.actor), event.time)
+                ..plain(BudgetUseEvent::TYPE_NAME, Some(&event.actor), event.time)
             },
             Entry::Stop(event) => Self {
                 stop_id: Some(event.stop_id),
@@ -344,7 +344,7 @@ fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
         consume_time: status.consumption.as_ref().map(|by| by.time.as_microsecond()),
         cooldown_end: status.cooldown_end.map(Timestamp::as_microsecond),
         result: status.result,
-        replace_time: status.replace_time.map(Timestamp::as_microsecond),
+        stale_time: status.stale_time.map(Timestamp::as_microsecond),
         stop_id: event.approval.stop_id(),
         batch_id,
         request: event.is_request().then(|| LeafTerms::from(&*event.approval.request)),

@@ -13,7 +13,7 @@ use super::{
     tree::leaf_hash,
     use_leaf::VerifiedUse,
 };
-use crate::approval::budget::AllowedEvent;
+use crate::approval::budget::BudgetUseEvent;
 
 /// The value of a receipt's first field.
 const FORMAT: &str = "approval-authority-receipt/1";
@@ -88,7 +88,7 @@ impl Receipt {
             return Err(VerifyError::Altered("the limits in the receipt were changed".to_owned()));
         }
         if let [entry] = receipt.events.as_slice()
-            && entry.header().is_ok_and(|header| header.r#type == AllowedEvent::TYPE_NAME)
+            && entry.header().is_ok_and(|header| header.r#type == BudgetUseEvent::TYPE_NAME)
         {
             let (checkpoint, _, leaf, private) = entry.check(keys)?;
             let budget_use = Some(VerifiedUse { leaf, private });

@@ -115,7 +115,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         approval_id,
         expire_time,
         cooldown_end,
-        replace_time,
+        stale_time,
         request,
         // The events' sentences and times already convey these.
         version: _,
@@ -148,7 +148,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
     lines.extend(verdict(leaf, private).into_iter().flat_map(verdict_details));
     if *kind == EventKind::Requested {
         lines.extend(
-            replace_time.map(|since| {
+            stale_time.map(|since| {
                 format!("stale: another operation of its series ran at {}", time(since))
             }),
         );
@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn request_prints_every_fact() {
-        let leaf = json!({"type": "REQUESTED", "replace_time": 2 * HOUR, "request": {
+        let leaf = json!({"type": "REQUESTED", "stale_time": 2 * HOUR, "request": {
             "workspace_id": "w1", "action": "refund", "approvals_required": 2, "self_approval": true,
             "approved_ttl_ms": 900_000, "deny_cooldown_ms": 3_600_000, "escalate_after_ms": [60_000],
             "policy_digest": "00ff", "recent_denials": 3, "create_time": 0, "approvers_from": ["corp:finance"],

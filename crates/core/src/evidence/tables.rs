@@ -19,7 +19,7 @@ use crate::approval::{
     stop::{EVERYWHERE, StopEvent},
 };
 
-/// The minimum time for which `remember_denial()` keeps a row.
+/// The minimum time for which `record_denial()` keeps a row.
 const MIN_DENIAL_AGE: SignedDuration = SignedDuration::from_hours(24);
 
 const ADDED: &str = "was added: it has no event";
@@ -173,7 +173,8 @@ impl ReplayedTables {
                 on_behalf_of: requester,
             };
             self.uses.insert(revision, row);
-        } else if let (Some(id), Some(resumes)) = (event.stop_id, StopEvent::lifts(event.r#type)) {
+        } else if let (Some(id), Some(resumes)) = (event.stop_id, StopEvent::resumes(event.r#type))
+        {
             let row = StopRow {
                 id,
                 workspace_id,

@@ -14,14 +14,14 @@ use super::{
     leaf::{Hex, LeafFormat, PlainLeaf, Salt, Texts},
     tree::Hash,
 };
-use crate::approval::budget::{AllowedEvent, Amount};
+use crate::approval::budget::{Amount, BudgetUseEvent};
 
 /// The public part. Times are microseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UseLeaf<'a> {
     pub format: LeafFormat,
-    /// Always [`AllowedEvent::TYPE_NAME`].
+    /// Always [`BudgetUseEvent::TYPE_NAME`].
     pub r#type: Cow<'a, str>,
     pub id: Uuid,
     pub workspace_id: Cow<'a, str>,
@@ -79,7 +79,7 @@ pub fn texts(
 ) -> Option<Texts> {
     let PlainLeaf {
         format,
-        r#type: AllowedEvent::TYPE_NAME,
+        r#type: BudgetUseEvent::TYPE_NAME,
         workspace_id,
         parent_id: None,
         moved_from: None,
@@ -112,7 +112,7 @@ pub fn texts(
     };
     let leaf = UseLeaf {
         format: *format,
-        r#type: AllowedEvent::TYPE_NAME.into(),
+        r#type: BudgetUseEvent::TYPE_NAME.into(),
         id: used.id,
         workspace_id: Cow::Borrowed(workspace_id),
         action: used.action.as_str().into(),

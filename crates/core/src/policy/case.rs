@@ -97,7 +97,7 @@ impl Case {
         }
         let reads = &self.when.reads;
         let is_read = |name: &String| match name.as_str() {
-            REQUEST_FIELD if operation.own_denial_hash().is_some() => operation.is_named_whole,
+            REQUEST_FIELD if operation.own_denial_hash().is_some() => operation.is_fully_declared,
             _ => reads.is_empty() || reads.contains(name) || self.extra_fields.contains(name),
         };
         context.keys().filter(|name| !is_read(name)).cloned().collect()

@@ -7,7 +7,7 @@ use approval_authority::auth::{
     jwks::{Keys, RefreshPolicy, RemoteKeys},
     jwt::{Issuer, Issuers},
 };
-use approval_client::proto::{ApprovalState, Decision, Outcome, Start, WatchApprovalsRequest};
+use approval_client::proto::{ApprovalState, Decision, Outcome, WatchApprovalsRequest, WatchStart};
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -172,10 +172,10 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
 /// An in-process server with one issuer, whose keys are fetched at the given intervals.
 async fn server_with_refresh(
     keys: &JwksServer,
-    pace: RefreshPolicy,
+    refresh: RefreshPolicy,
 ) -> (Database, TestServer, RemoteKeys) {
     let url = keys.url.parse().expect("a URL");
-    let fetched = RemoteKeys::start("corp", url, pace).expect("started");
+    let fetched = RemoteKeys::start("corp", url, refresh).expect("started");
     let issuer = issuer("corp", Keys::Remote(fetched.clone()));
     let database = Database::new().await;
     let issuers = [issuer].into_iter().collect();
@@ -290,7 +290,8 @@ async fn a_watch_ends_when_its_token_expires() {
     // Expired, but within the leeway.
     let token = key.token("k", &claims_for("corp", "bob", &["org-admins"], -22));
     let bob = Caller::with_token(server.address, &token).await;
-    let watch = WatchApprovalsRequest { start: Start::Unspecified.into(), ..Default::default() };
+    let watch =
+        WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
     let mut stream = bob.watch(watch).await.expect("a stream");
     stream.message().await.expect("a message").expect("a bookmark");
     let ended = async {
@@ -417,7 +418,7 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
     assert_eq!(asks(&process, &new_token).await, Err(Code::Unauthenticated));
 
     // A file without a key changes nothing, and neither does a good one beside a bad policy.
-    for (keys, policy, fault) in [
+    for (keys, policy, problem) in [
         (&[][..], policy(), "corp.json: contains no usable key"),
         (&[new.jwk("new")][..], "nonsense".to_owned(), "policy.toml: line 1"),
     ] {
@@ -425,7 +426,7 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
         process.write("policy.toml", &policy);
         process.signal(Signal::SIGHUP);
         let log = process.logs("kept the old policy and tokens").await;
-        assert!(log.iter().any(|line| line.contains(fault)), "{log:#?}");
+        assert!(log.iter().any(|line| line.contains(problem)), "{log:#?}");
         assert_eq!(asks(&process, &old_token).await, Ok(Outcome::Pending));
         assert_eq!(asks(&process, &new_token).await, Err(Code::Unauthenticated));
     }

@@ -1,6 +1,6 @@
 //! Exactly this: an approval is for one workspace, action, context and requester.
 
+mod mixed_batches;
 mod namespaces;
 mod one_operation;
-mod organisations;
 mod stored_values;

@@ -1,8 +1,8 @@
 //! The life of an approval: requested, approved, consumed once, and requested again.
 
 use approval_client::proto::{
-    self, ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, Start,
-    WatchApprovalsRequest,
+    self, ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
+    WatchStart,
 };
 use tonic::Code;
 
@@ -75,7 +75,7 @@ async fn a_request_is_escalated_to_the_parent_at_once() {
     let child = backend.require("child", "delete_workspace").await;
     assert_eq!(child.approval.as_ref().expect("it").version, 2);
 
-    let watch = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let received: Vec<_> = events(&server.caller("viewer").await, watch, 3)
         .await
         .into_iter()
@@ -157,7 +157,7 @@ async fn namespaces_are_separate() {
     assert_eq!(refusal(&crossed), (Code::InvalidArgument, "CURSOR_INVALID".to_owned()));
     let oldest = WatchApprovalsRequest {
         namespace: "acme".to_owned(),
-        start: Start::Oldest.into(),
+        start: WatchStart::Oldest.into(),
         ..Default::default()
     };
     let seen = events(&alice, oldest, 1).await;

@@ -272,7 +272,7 @@ async fn long_lists_of_violations_are_shortened() {
 }
 
 #[tokio::test]
-async fn the_policy_in_force_can_be_read() {
+async fn active_policy_can_be_read() {
     let (_, server) = TestServer::new().await;
     let mut backend = server.caller("backend").await;
     let policy = backend.approvals.get_policy(proto::GetPolicyRequest {}).await.expect("it");

@@ -186,13 +186,13 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     let stops = Stops::new(&database.store(), Duration::from_secs(60));
     let lock = database.connect().await;
     lock.batch_execute("BEGIN; LOCK TABLE approval_authority.stops").await.expect("locked");
-    stops.in_force().await.expect_err("it waits in vain");
+    stops.active().await.expect_err("it waits in vain");
     lock.batch_execute("COMMIT").await.expect("free");
     stops.read().await.expect("the database is back");
     stop(&server.caller("alice").await, "", "").await.expect("stopped");
     // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(stops.in_force().await.expect("read").len(), 1);
+    assert_eq!(stops.active().await.expect("read").len(), 1);
 }
 
 #[tokio::test]
@@ -206,7 +206,7 @@ async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action
     (named.approval_id, named.reason) = (held.clone(), "it waits now".to_owned());
     named.wait = Some(prost_types::Duration { seconds: 30, nanos: 0 });
     let (reply, _) = tokio::join!(backend.ask(named), async {
-        while alice.get(&held).await.expect("there").further_reasons.is_empty() {}
+        while alice.get(&held).await.expect("there").additional_reasons.is_empty() {}
         server
             .reload(&(policy + "cases = [{ when = 'true', allow = true }]\n"), &tokens_text())
             .await;

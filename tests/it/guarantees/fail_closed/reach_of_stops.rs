@@ -11,8 +11,8 @@ use approval_authority::{
     store::log,
 };
 use approval_client::proto::{
-    ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, Start, StopRequest,
-    StopResponse, event::Subject, watch_approvals_response::Message,
+    ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, StopRequest, StopResponse,
+    WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -218,7 +218,7 @@ async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopRespons
     // A busy server gives up counting.
     for _ in 0..10 {
         let stopped = caller.approvals.clone().stop(request.clone()).await.expect("stopped");
-        if stopped.get_ref().ended_count.is_some() {
+        if stopped.get_ref().cancelled_count.is_some() {
             return stopped.into_inner();
         }
     }
@@ -244,7 +244,7 @@ async fn stop_response_lists_the_affected_requesters() {
     ] {
         let reached = reach(&alice, workspace, requester).await;
         assert_eq!(
-            (reached.ended_count, &*reached.warning),
+            (reached.cancelled_count, &*reached.warning),
             (Some(ended), warning),
             "{workspace} {requester}"
         );
@@ -293,7 +293,7 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
 }
 
 #[tokio::test]
-async fn a_distrusted_principal_lifts_no_stop() {
+async fn distrusted_principal_resumes_no_stop() {
     let (_database, server) = TestServer::new().await;
     let (alice, admin) = (server.caller("alice").await, server.caller("admin").await);
     let stopped = stop(&alice, "", "").await.expect("stopped");
@@ -320,7 +320,7 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
         let listed = stops(viewer).await;
         let reasons: Vec<&str> = listed.iter().map(|stop| &*stop.reason).collect();
         assert_eq!(reasons, expected);
-        let mut stream = viewer.watch(watch::from(Start::Oldest)).await.expect("a stream");
+        let mut stream = viewer.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
         let mut received = Vec::new();
         while received.len() < expected.len() {
             if let Some(Message::Event(event)) = watch::next(&mut stream).await.message

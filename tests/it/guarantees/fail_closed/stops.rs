@@ -11,7 +11,7 @@ use approval_authority::{
 };
 use approval_client::proto::{
     self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
-    RequireApprovalRequest, ResumeRequest, Start, StopRequest, event::Subject,
+    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart, event::Subject,
     watch_approvals_response::Message,
 };
 use approval_core::{
@@ -155,7 +155,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(refusal(&twice), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
     // The log records who did what.
-    let mut stream = alice_of(&there).await.watch(watch::from(Start::Oldest)).await.expect("it");
+    let mut stream =
+        alice_of(&there).await.watch(watch::from(WatchStart::Oldest)).await.expect("it");
     let mut received = Vec::new();
     while received.len() < 2 {
         if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
@@ -189,7 +190,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
         reason: Text::empty(),
         stopped_by: principal("alice"),
         stop_time: jiff::Timestamp::now(),
-        is_lifted: false,
+        is_resumed: false,
     };
     let stop = service.store.stop(everything, &[]).await.expect("stopped");
     let refused = service.require(call()).await;

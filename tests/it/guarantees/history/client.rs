@@ -239,9 +239,9 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
         }
         Ask::Report { approval, result } => {
             let result = match result {
-                OperationResult::Succeeded => proto::Result::Succeeded.into(),
-                OperationResult::Failed => proto::Result::Failed.into(),
-                OperationResult::Unknown => proto::Result::Unknown.into(),
+                OperationResult::Succeeded => proto::OperationResult::Succeeded.into(),
+                OperationResult::Failed => proto::OperationResult::Failed.into(),
+                OperationResult::Unknown => proto::OperationResult::Unknown.into(),
             };
             let approval_id = approval.to_string();
             let request = ReportResultRequest { namespace, approval_id, result, detail: reason };

@@ -56,7 +56,7 @@ impl HistoryBuilder {
             | EventKind::Escalated
             | EventKind::Reviewed
             | EventKind::ReasonAdded
-            | EventKind::Replaced => State::Pending,
+            | EventKind::MarkedStale => State::Pending,
             EventKind::Approved => State::Approved,
             EventKind::Denied | EventKind::DenialLifted => State::Denied,
             EventKind::Consumed | EventKind::ResultReported => State::Consumed,
@@ -71,7 +71,8 @@ impl HistoryBuilder {
             EventKind::Approved => self.now + self.history.terms.approved_ttl,
             _ => before.expect("an event before").expire_time,
         };
-        let is_stale = kind == EventKind::Replaced || before.is_some_and(|before| before.is_stale);
+        let is_stale =
+            kind == EventKind::MarkedStale || before.is_some_and(|before| before.is_stale);
         self.history.events.push(Event {
             revision: i64::try_from(self.history.events.len()).expect("few") + 1,
             kind,
@@ -225,7 +226,7 @@ pub fn valid_history() -> History {
     builder.decide(id, ALICE, EventKind::Reviewed);
     builder.decide(id, BOB, EventKind::Approved);
     builder.let_through(&new, id, None);
-    builder.event(old, EventKind::Replaced, None);
+    builder.event(old, EventKind::MarkedStale, None);
     builder.wait(1);
     let (workspace, by) = ("deployed".to_owned(), BOB.to_owned());
     builder.history.stops.push(Stop { workspace, by, time: builder.now, resume_time: None });

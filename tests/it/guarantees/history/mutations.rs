@@ -303,7 +303,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         history.uses[0].request[0] = "own".to_owned();
     }),
     ("run_makes_other_requests_stale", "a verdict outlives a run", |history| {
-        history.remove("deployed", EventKind::Replaced);
+        history.remove("deployed", EventKind::MarkedStale);
         history.repair();
     }),
     ("no_budget_allows_a_stale_operation", "a budget rolls back", |history| {

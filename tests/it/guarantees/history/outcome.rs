@@ -13,7 +13,7 @@ use super::{
 
 /// The events of approvals, numbered as if the log had no others.
 const EVENTS: &str = "SELECT revision - others, type, approval_id, version, state, expire_time, result, actor, event_time,
-        replace_time IS NOT NULL
+        stale_time IS NOT NULL
     FROM (SELECT e.*, count(*) FILTER (WHERE approval_id IS NULL) OVER (ORDER BY revision) AS others
         FROM approval_authority.events AS e) AS e
     WHERE approval_id IS NOT NULL ORDER BY revision";

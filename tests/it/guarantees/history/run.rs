@@ -87,7 +87,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "revoke: done",
     "report: done",
     "require: STOPPED",
-    "REPLACED",
+    "MARKED_STALE",
     "REVIEWED",
     "ESCALATED",
     "EXPIRED",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{Start, WatchApprovalsResponse};
+use approval_client::proto::{WatchApprovalsResponse, WatchStart};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
@@ -21,7 +21,7 @@ pub async fn follow(
 ) -> Vec<WatchApprovalsResponse> {
     let mut sent: Vec<WatchApprovalsResponse> = Vec::new();
     loop {
-        let start = sent.last().map_or(from(Start::Oldest), |last| after(&last.cursor));
+        let start = sent.last().map_or(from(WatchStart::Oldest), |last| after(&last.cursor));
         let alive: Vec<_> = servers.iter().filter_map(|address| *address.borrow()).collect();
         let viewer = Caller::lazy(*rng.pick(&alive).expect("one is alive at any time"), "viewer");
         let mut stream = match viewer.watch(start).await {

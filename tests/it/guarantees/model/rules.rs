@@ -4,9 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use approval_client::proto::{
-    ApprovalState, Decision, EventType, Outcome, Result as OperationResult,
-};
+use approval_client::proto::{ApprovalState, Decision, EventType, OperationResult, Outcome};
 use tonic::Code;
 
 use super::types::{
@@ -350,7 +348,7 @@ impl World {
             OperationResult::Unspecified => self.requested_by(index, by)?,
             OperationResult::Unknown => {}
             recorded => {
-                let word = recorded.as_str_name().trim_start_matches("RESULT_");
+                let word = recorded.as_str_name().trim_start_matches("OPERATION_RESULT_");
                 return Err(refused(Code::FailedPrecondition, "RESULT_RECORDED", word));
             }
         }

@@ -2,7 +2,7 @@
 //! something. A step names approvals by their operation, so that it keeps its meaning when earlier
 //! steps are removed.
 
-use approval_client::proto::{ApprovalState, Decision, Result as OperationResult};
+use approval_client::proto::{ApprovalState, Decision, OperationResult};
 use proptest::{prelude::*, sample::select};
 use proptest_state_machine::ReferenceStateMachine;
 

@@ -1,8 +1,6 @@
 //! The policy, the commands and the responses that the model and the service have in common.
 
-use approval_client::proto::{
-    ApprovalState, Decision, EventType, Outcome, Result as OperationResult,
-};
+use approval_client::proto::{ApprovalState, Decision, EventType, OperationResult, Outcome};
 use tonic::Code;
 
 pub const APPROVERS: &[&str] = &["alice", "bob", "carol"];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use approval_client::proto::{
-    EventType, Start, WatchApprovalsRequest, WatchApprovalsResponse,
+    EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
@@ -67,7 +67,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     let viewer = one.caller("viewer").await;
     let mut watchers = Vec::new();
     for number in 0..STREAMS {
-        let mut request = from(Start::Unspecified);
+        let mut request = from(WatchStart::Unspecified);
         request.workspace_ids = vec![format!("w{number}")];
         let stream = viewer.watch(request).await.expect("a stream");
         watchers.push(tokio::spawn(up_to_the_event(stream, quiet.clone())));
@@ -75,7 +75,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     }
     let nothing = WatchApprovalsRequest {
         event_types: vec![EventType::Revoked.into()],
-        ..from(Start::Oldest)
+        ..from(WatchStart::Oldest)
     };
     let mut matches_nothing = viewer.watch(nothing.clone()).await.expect("a stream");
     let mut moved = vec![next(&mut matches_nothing).await];

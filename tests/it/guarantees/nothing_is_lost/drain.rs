@@ -1,6 +1,6 @@
 //! A server drains while many streams are open.
 
-use approval_client::proto::{Start, WatchApprovalsRequest};
+use approval_client::proto::{WatchApprovalsRequest, WatchStart};
 use futures_util::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
 use tonic::Code;
@@ -35,14 +35,14 @@ async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
     };
     try_join_all((0..50).map(acme)).await.expect("held");
     let never_reads = Caller::with_min_windows(process.address, "viewer").await;
-    let unread = WatchApprovalsRequest { namespace: "acme".to_owned(), ..from(Start::Oldest) };
+    let unread = WatchApprovalsRequest { namespace: "acme".to_owned(), ..from(WatchStart::Oldest) };
     let unread = never_reads.watch(unread).await.expect("a stream");
 
     let mut readers = Vec::new();
     for _ in 0..CONNECTIONS {
         let viewer = process.caller("viewer").await;
         for _ in 0..STREAMS {
-            let mut stream = viewer.watch(from(Start::Unspecified)).await.expect("a stream");
+            let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.expect("a stream");
             let first = next(&mut stream).await;
             readers.push(tokio::spawn(async move {
                 let (mut history, ended) = read_to_the_end(&mut stream).await;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use approval_authority::commands::postgres::{Cluster, Keep};
-use approval_client::proto::{ApprovalState, DecideRequest, Decision, Outcome, Start};
+use approval_client::proto::{ApprovalState, DecideRequest, Decision, Outcome, WatchStart};
 use axum::http::StatusCode;
 use futures_util::FutureExt;
 use nix::sys::signal::Signal;
@@ -305,7 +305,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     let server = TestServer::on(&service_url(&pair.primary, "approvals")).await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let mut stream = alice.watch(from(Start::Unspecified)).await.expect("a stream");
+    let mut stream = alice.watch(from(WatchStart::Unspecified)).await.expect("a stream");
     let last = next(&mut stream).await;
     assert_eq!(revision(&last), 1);
 
@@ -354,7 +354,7 @@ async fn a_replaced_primary_reports_newer_cursors_as_unavailable() {
         assert_eq!(receiver.next_taken().await.json()["approval"]["workspaceId"], workspace);
     }
     let mut stream =
-        server.caller("alice").await.watch(from(Start::Unspecified)).await.expect("it");
+        server.caller("alice").await.watch(from(WatchStart::Unspecified)).await.expect("it");
     let last = next(&mut stream).await;
     assert_eq!(revision(&last), 2);
 

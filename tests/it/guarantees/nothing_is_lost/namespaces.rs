@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{RequireApprovalRequest, Start, WatchApprovalsRequest};
+use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest, WatchStart};
 use futures_util::future::join_all;
 
 use super::{
@@ -49,7 +49,7 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
         |number: usize| format!("org-{}", number * (NAMESPACES / ACTIVE_NAMESPACES) + 1);
     let opened = (0..ACTIVE_NAMESPACES).map(|number| {
         let watch =
-            WatchApprovalsRequest { namespace: namespace(number), ..from(Start::Unspecified) };
+            WatchApprovalsRequest { namespace: namespace(number), ..from(WatchStart::Unspecified) };
         let viewer = viewer.clone();
         async move {
             let mut stream = viewer.watch(watch).await.expect("a stream");

@@ -2,7 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_authority::store::{Store, log::Position};
-use approval_client::proto::{Outcome, Start, WatchApprovalsRequest, WatchApprovalsResponse};
+use approval_client::proto::{Outcome, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart};
 use approval_core::{
     approval::{Decision, gate::Permission},
     error::Error,
@@ -29,7 +29,7 @@ fn namespace() -> Namespace {
 async fn cut(store: &Store) -> u64 {
     let mut all = 0;
     loop {
-        match store.cut_log(&namespace(), RETENTION).await.expect("cut") {
+        match store.prune_log(&namespace(), RETENTION).await.expect("cut") {
             0 => return all,
             some => all += some,
         }
@@ -149,7 +149,7 @@ async fn reading_pruned_events_is_an_error() {
 async fn bookmark(
     caller: &Caller,
     after: &str,
-    start: Start,
+    start: WatchStart,
 ) -> Result<WatchApprovalsResponse, tonic::Status> {
     let request = WatchApprovalsRequest {
         after_cursor: after.to_owned(),
@@ -165,20 +165,20 @@ async fn bookmark(
 async fn server_prunes_old_events_and_their_cursors_expire() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
-    let begin = bookmark(&alice, "", Start::Oldest).await.expect("a place").cursor;
+    let begin = bookmark(&alice, "", WatchStart::Oldest).await.expect("a place").cursor;
     let asked = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&asked).await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
-    let end = bookmark(&alice, "", Start::Unspecified).await.expect("a place").cursor;
+    let end = bookmark(&alice, "", WatchStart::Unspecified).await.expect("a place").cursor;
     database.move_clock("91 days").await;
     while database.count(APPROVALS).await > 0 {
         crate::poll::pause().await;
     }
-    let expired = bookmark(&alice, &begin, Start::Unspecified).await.expect_err("gone");
+    let expired = bookmark(&alice, &begin, WatchStart::Unspecified).await.expect_err("gone");
     assert_eq!(refusal(&expired), (Code::OutOfRange, "CURSOR_EXPIRED".to_owned()));
-    let floor = bookmark(&alice, "", Start::Oldest).await.expect("what is left").cursor;
+    let floor = bookmark(&alice, "", WatchStart::Oldest).await.expect("what is left").cursor;
     assert_eq!(floor, end, "the log begins where it ended");
-    bookmark(&alice, &end, Start::Unspecified).await.expect("nothing was missed");
+    bookmark(&alice, &end, WatchStart::Unspecified).await.expect("nothing was missed");
     let missing = alice.get(&asked).await.expect_err("deleted");
     assert_eq!(missing.code(), Code::NotFound);
 }

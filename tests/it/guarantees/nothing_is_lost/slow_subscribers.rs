@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
-    ApprovalState, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
+    ApprovalState, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
     watch_approvals_response::Message,
 };
 use futures_util::future::try_join_all;
@@ -16,7 +16,7 @@ use crate::{
     server::LIMITS,
 };
 
-fn from(start: Start) -> WatchApprovalsRequest {
+fn from(start: WatchStart) -> WatchApprovalsRequest {
     WatchApprovalsRequest { start: start.into(), ..Default::default() }
 }
 
@@ -63,11 +63,11 @@ async fn stalled_subscriber_is_disconnected_and_can_resume() {
         try_join_all(asked).await.expect("recorded");
     }
     let viewer = server.caller("viewer").await;
-    let stream = viewer.watch(from(Start::Oldest)).await.expect("a stream");
+    let stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
     // The pending data exceeds its flow-control windows. Closing the stream frees its slot.
     let other = server.caller("viewer").await;
     let until = Instant::now() + Duration::from_secs(60);
-    while other.watch(from(Start::Unspecified)).await.is_err() {
+    while other.watch(from(WatchStart::Unspecified)).await.is_err() {
         assert!(Instant::now() < until, "it is never closed");
     }
     let (first, cursor, ended) = read_to_the_end(stream, EVENTS).await;
@@ -105,7 +105,7 @@ async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
         let workspace = format!("w{number}");
         asked.push(id(&backend.require(&workspace, "delete_workspace").await));
     }
-    let mut stream = alice.watch(from(Start::Pending)).await.expect("a stream");
+    let mut stream = alice.watch(from(WatchStart::Pending)).await.expect("a stream");
     let mut received = Vec::new();
     decide_while_reading(&alice, &asked, &mut stream, &mut received).await;
     assert_eq!(received, asked, "oldest first");

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use approval_client::proto::{
-    Approval, ApprovalState, EventType, ListApprovalsRequest, Start, WatchApprovalsResponse,
+    Approval, ApprovalState, EventType, ListApprovalsRequest, WatchApprovalsResponse, WatchStart,
     WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
@@ -50,7 +50,7 @@ impl Snapshot {
 /// Applies events to a snapshot. Also returns the events that are inconsistent with it. `whole`:
 /// the snapshot has every approval, and not only the pending ones.
 fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, Vec<Entry>) {
-    let mut unfit = Vec::new();
+    let mut mismatched = Vec::new();
     for event in events {
         let before = snapshot.0.get(&event.approval).map_or(0, |(version, _)| *version);
         let of_one_that_was_approved = before == 0
@@ -64,7 +64,7 @@ fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, V
                     | EventType::ResultReported
             );
         if event.version != before + 1 && !of_one_that_was_approved {
-            unfit.push(event.clone());
+            mismatched.push(event.clone());
         }
         let state = match event.kind {
             EventType::Requested => ApprovalState::Pending,
@@ -76,7 +76,7 @@ fn follow(mut snapshot: Snapshot, events: &[Entry], whole: bool) -> (Snapshot, V
         };
         snapshot.0.insert(event.approval.clone(), (event.version, state));
     }
-    (snapshot, unfit)
+    (snapshot, mismatched)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +85,7 @@ enum SnapshotMethod {
     Page,
     /// Several pages of a list. Later pages may already show events after the cursor.
     Pages,
-    /// START_PENDING.
+    /// WATCH_START_PENDING.
     Pending,
 }
 
@@ -105,7 +105,7 @@ async fn take(
 ) -> SnapshotWithMessages {
     let (mut approvals, mut messages) = (Vec::new(), Vec::new());
     let mut stream = if way == SnapshotMethod::Pending {
-        let mut stream = other.watch(from(Start::Pending)).await.expect("a stream");
+        let mut stream = other.watch(from(WatchStart::Pending)).await.expect("a stream");
         loop {
             let response = next(&mut stream).await;
             messages.push(response.clone());
@@ -212,8 +212,8 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
                 snapshot.0.get(&event.approval).is_none_or(|(version, _)| event.version > *version)
             });
         }
-        let (reached, unfit) = follow(snapshot, &events, way != SnapshotMethod::Pending);
-        assert_eq!(unfit, [], "{way:?}");
+        let (reached, mismatched) = follow(snapshot, &events, way != SnapshotMethod::Pending);
+        assert_eq!(mismatched, [], "{way:?}");
         if way == SnapshotMethod::Pending {
             assert_eq!(reached.pending(), state.pending());
         } else {
@@ -248,9 +248,9 @@ fn snapshot_rejects_repeated_and_missing_events() {
         event(3, EventType::Consumed),
     ];
     let empty = Snapshot::default();
-    let (all, unfit) =
+    let (all, mismatched) =
         follow(empty.clone(), &[asked.clone(), approved.clone(), used.clone()], true);
-    assert_eq!((all.0["a1"], unfit), ((3, ApprovalState::Consumed), vec![]));
+    assert_eq!((all.0["a1"], mismatched), ((3, ApprovalState::Consumed), vec![]));
     let (pending, _) = follow(empty.clone(), std::slice::from_ref(&asked), true);
     for whole in [true, false] {
         let (_, twice) = follow(pending.clone(), std::slice::from_ref(&asked), whole);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use approval_client::proto::{RequireApprovalRequest, Start, WatchApprovalsResponse};
+use approval_client::proto::{RequireApprovalRequest, WatchApprovalsResponse, WatchStart};
 use futures_util::future::join_all;
 use prost_types::value::Kind;
 use tonic::Streaming;
@@ -98,14 +98,14 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let [before, _] = memory(&process);
 
     let opened = (0..STALLED_SUBSCRIBERS).map(|number| async move {
-        let start = if number % 2 == 0 { Start::Oldest } else { Start::Unspecified };
+        let start = if number % 2 == 0 { WatchStart::Oldest } else { WatchStart::Unspecified };
         let viewer = Caller::with_min_windows(process.address, "viewer").await;
         viewer.watch(from(start)).await.expect("a stream")
     });
     let mut unread = join_all(opened).await;
     let [opened, _] = memory(&process);
     let alice = process.caller("alice").await;
-    let stream = alice.watch(from(Start::Oldest)).await.expect("a stream");
+    let stream = alice.watch(from(WatchStart::Oldest)).await.expect("a stream");
     let address = process.address;
     let reading = tokio::spawn(async move {
         let (history, closed) = read_and_resume(address, stream, head).await;
@@ -163,7 +163,7 @@ async fn unread_messages_are_not_expanded_in_memory() {
     }
     let [before, _] = memory(&server);
     let mut unread = Vec::new();
-    for start in [Start::Pending, Start::Oldest] {
+    for start in [WatchStart::Pending, WatchStart::Oldest] {
         for _ in 0..STREAMS / 2 {
             // Only its first message is read.
             let mut stream =

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use approval_client::proto::{Start, WatchApprovalsResponse};
+use approval_client::proto::{WatchApprovalsResponse, WatchStart};
 use tonic::Streaming;
 
 use super::{
@@ -46,7 +46,7 @@ impl Scene {
             Process::serve(&database.url)
         );
         let viewer = watched.caller("viewer").await;
-        let mut stream = viewer.watch(from(Start::Oldest)).await.expect("a stream");
+        let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
         let history = vec![next(&mut stream).await];
         Self { database, proxy, watched, written, stream, history }
     }

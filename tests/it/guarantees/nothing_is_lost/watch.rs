@@ -3,8 +3,8 @@
 use approval_api::names::Namespace;
 use approval_authority::feed::Feed;
 use approval_client::proto::{
-    self, Event, EventType, RequireApprovalRequest, Start, WatchApprovalsRequest,
-    WatchApprovalsResponse, watch_approvals_response::Message,
+    self, Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
+    WatchStart, watch_approvals_response::Message,
 };
 use tonic::Code;
 
@@ -28,7 +28,7 @@ pub async fn events(caller: &Caller, request: WatchApprovalsRequest, count: usiz
     events
 }
 
-pub fn from(start: Start) -> WatchApprovalsRequest {
+pub fn from(start: WatchStart) -> WatchApprovalsRequest {
     WatchApprovalsRequest { start: start.into(), ..Default::default() }
 }
 
@@ -53,7 +53,7 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
     let (_, server) = TestServer::new().await;
     let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
     backend.require("w0", "delete_workspace").await;
-    let mut stream = viewer.watch(from(Start::Unspecified)).await.expect("a stream");
+    let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.expect("a stream");
     let first = next(&mut stream).await;
     assert!(matches!(first.message, Some(Message::Bookmark(ref mark)) if mark.revision == 1));
     let held = backend.require("w1", "delete_workspace").await;
@@ -71,7 +71,7 @@ async fn reading_an_unused_namespace_writes_nothing() {
     let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
     let made_up = |watch| WatchApprovalsRequest { namespace: "made-up".to_owned(), ..watch };
     let mut streams = Vec::new();
-    for start in [Start::Unspecified, Start::Oldest, Start::Pending] {
+    for start in [WatchStart::Unspecified, WatchStart::Oldest, WatchStart::Pending] {
         let mut stream = viewer.watch(made_up(from(start))).await.expect("a stream");
         let mark = next(&mut stream).await;
         assert_eq!(revision(&mark), 0);
@@ -100,7 +100,7 @@ async fn a_stream_can_begin_with_the_pending_approvals() {
     alice.approve(&id(&settled)).await;
     let one = backend.require("w1", "delete_workspace").await;
     let two = backend.require("w2", "delete_workspace").await;
-    let mut stream = alice.watch(from(Start::Pending)).await.expect("a stream");
+    let mut stream = alice.watch(from(WatchStart::Pending)).await.expect("a stream");
     for expected in [&one, &two] {
         let response = next(&mut stream).await;
         assert_eq!(response.cursor, "");
@@ -124,7 +124,7 @@ async fn an_escalated_request_is_pending_at_the_parent_too() {
     admin.put_workspace("child", "root").await.expect("put");
     let held = backend.require("child", "delete_workspace").await;
     backend.require("elsewhere", "delete_workspace").await;
-    let mut watch = from(Start::Pending);
+    let mut watch = from(WatchStart::Pending);
     watch.workspace_ids = vec!["root".to_owned()];
     let mut stream = admin.watch(watch).await.expect("a stream");
     let Some(Message::PendingApproval(approval)) = next(&mut stream).await.message else {
@@ -146,7 +146,7 @@ async fn filters_select_events() {
     backend.require("other", "delete_workspace").await;
     alice.approve(&id(&child)).await;
 
-    let mut of_root = from(Start::Oldest);
+    let mut of_root = from(WatchStart::Oldest);
     of_root.workspace_ids = vec!["root".to_owned()];
     let seen = events(&alice, of_root.clone(), 1).await;
     // The first event records the parent of "child".
@@ -154,7 +154,7 @@ async fn filters_select_events() {
     of_root.include_descendants = true;
     let seen: Vec<i64> = events(&alice, of_root, 3).await.iter().map(|e| e.revision).collect();
     assert_eq!(seen, [2, 3, 5]);
-    let mut approvals = from(Start::Oldest);
+    let mut approvals = from(WatchStart::Oldest);
     approvals.event_types = vec![EventType::Approved.into()];
     assert_eq!(events(&alice, approvals, 1).await[0].revision, 5);
 }
@@ -169,7 +169,7 @@ async fn subscribers_see_only_their_part_of_the_tree() {
     let inside = backend.require("branch", "delete_workspace").await;
     let tree = server.caller("tree-approver").await;
     let seen: Vec<i64> =
-        events(&tree, from(Start::Oldest), 2).await.iter().map(|e| e.revision).collect();
+        events(&tree, from(WatchStart::Oldest), 2).await.iter().map(|e| e.revision).collect();
     assert_eq!(seen, [3, 4]);
     let listed = tree.list(proto::ListApprovalsRequest::default()).await.expect("a page");
     let ids: Vec<&str> = listed.approvals.iter().map(|a| a.id.as_str()).collect();
@@ -183,7 +183,7 @@ async fn invalid_expired_and_foreign_cursors_are_refused() {
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
     }
-    let mut stream = viewer.watch(from(Start::Oldest)).await.expect("a stream");
+    let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
     let mut cursors = Vec::new();
     for _ in 0..4 {
         cursors.push(next(&mut stream).await.cursor);
@@ -218,7 +218,7 @@ async fn invalid_expired_and_foreign_cursors_are_refused() {
 async fn start_and_cursor_exclude_each_other() {
     let (_, server) = TestServer::new().await;
     let viewer = server.caller("viewer").await;
-    let mut both = from(Start::Oldest);
+    let mut both = from(WatchStart::Oldest);
     both.after_cursor = "x".to_owned();
     let refused = viewer.watch(both).await.expect_err("both");
     assert_eq!(refusal(&refused), (Code::InvalidArgument, "FIELD_INVALID".to_owned()));
@@ -232,7 +232,7 @@ async fn a_stream_ends_when_the_log_loses_events() {
     let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
     backend.require("w1", "delete_workspace").await;
     let lost = backend.require("w2", "delete_workspace").await;
-    let mut stream = viewer.watch(from(Start::Oldest)).await.expect("a stream");
+    let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
     for expected in 0..=2 {
         assert_eq!(revision(&next(&mut stream).await), expected);
     }
@@ -248,7 +248,7 @@ async fn a_stream_ends_when_the_log_loses_events() {
     let ended = stream.message().await.expect_err("it cannot go on");
     assert_eq!(refusal(&ended), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
     let anew: Vec<i64> =
-        events(&viewer, from(Start::Oldest), 3).await.iter().map(|e| e.revision).collect();
+        events(&viewer, from(WatchStart::Oldest), 3).await.iter().map(|e| e.revision).collect();
     assert_eq!(anew, [1, 2, 3], "the tailer has begun anew");
 }
 

@@ -154,7 +154,7 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
         let backend = backend.clone();
         async move { backend.ask(call).await }
     });
-    while backend.get(&asked).await.expect("it").further_reasons.is_empty() {
+    while backend.get(&asked).await.expect("it").additional_reasons.is_empty() {
         crate::poll::pause().await;
     }
     let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };

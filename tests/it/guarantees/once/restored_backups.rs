@@ -1,8 +1,8 @@
 //! A database that was restored from a backup.
 
 use approval_client::proto::{
-    ApprovalState, DecideRequest, Decision, Outcome, RequireApprovalRequest, Start,
-    WatchApprovalsRequest,
+    ApprovalState, DecideRequest, Decision, Outcome, RequireApprovalRequest, WatchApprovalsRequest,
+    WatchStart,
 };
 use tokio::process::Command;
 use tonic::Code;
@@ -74,7 +74,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let resume = WatchApprovalsRequest { after_cursor: cursor, ..Default::default() };
     let refused = alice.watch(resume).await.expect_err("a cursor of the history before");
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
-    let oldest = WatchApprovalsRequest { start: Start::Oldest.into(), ..Default::default() };
+    let oldest = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let received = crate::watch::events(&alice, oldest, 6).await;
     assert!(received[3..5].iter().all(|event| event.actor.is_empty()), "the authority did it");
 

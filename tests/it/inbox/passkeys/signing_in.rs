@@ -74,8 +74,8 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
 async fn invalid_responses_do_not_sign_in_and_write_nothing() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
-    for (fault, why) in [("isBadUV", "did not verify you"), ("isBogusSignature", "is not valid")] {
-        phone.authenticator("setResponseOverrideBits", json!({fault: true})).await;
+    for (flag, why) in [("isBadUV", "did not verify you"), ("isBogusSignature", "is not valid")] {
+        phone.authenticator("setResponseOverrideBits", json!({flag: true})).await;
         site.post("/login", "", &signed_login(&site, &mut phone).await).await.assert_refused(why);
     }
     phone.authenticator("setResponseOverrideBits", json!({})).await;

@@ -9,7 +9,7 @@ use approval_authority::{
     commands::postgres::{Cluster, Keep},
     store::batch::{Locks, Subjects},
 };
-use approval_client::proto::Start;
+use approval_client::proto::WatchStart;
 use jiff::SignedDuration;
 use serde_json::Value;
 
@@ -170,7 +170,7 @@ async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
     client.batch_execute(close).await.expect("closed");
     client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
-    examine(&database, RETENTION, Start::Pending, MAX_ROWS_READ).await;
+    examine(&database, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
 /// A dump has no statistics. `migrate --new-history` makes them.
@@ -184,7 +184,7 @@ async fn no_statement_reads_too_much_after_a_restore() {
     let restored = filled.restore_dump().await;
     let started = restored.owners_store().begin_new_history().await.expect("no server");
     started.end().await.expect("ended");
-    examine(&restored, RETENTION, Start::Pending, MAX_ROWS_READ).await;
+    examine(&restored, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
 /// Somebody may vacuum a new database before it is used. The planner then takes its tables for
@@ -197,7 +197,7 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
     client.batch_execute("VACUUM ANALYZE").await.expect("analyzed");
     client.batch_execute(INSERT_SMALL_NAMESPACES).await.expect("filled");
     client.batch_execute(&fill("default", APPROVALS, WORKSPACES, 8)).await.expect("filled");
-    examine(&database, RETENTION, Start::Pending, MAX_ROWS_READ).await;
+    examine(&database, RETENTION, WatchStart::Pending, MAX_ROWS_READ).await;
 }
 
 /// The same with ten million closed approvals, fifty million events and a million open approvals:
@@ -222,7 +222,7 @@ async fn no_statement_reads_too_much_of_millions() {
     // An age that only some approvals have reached.
     let age = SignedDuration::from_hours(30 * 24);
     // With a million escalations and plan logging, this query would exceed the call timeout.
-    examine(&database, age, Start::Oldest, MAX_ROWS_READ_OF_MILLIONS).await;
+    examine(&database, age, WatchStart::Oldest, MAX_ROWS_READ_OF_MILLIONS).await;
 }
 
 /// A database after a bulk delete, before any VACUUM.
@@ -245,7 +245,7 @@ async fn retention_does_not_read_deleted_rows() {
     let (store, age) = (database.store(), RETENTION);
     store.logs_to_cut(age).await.expect("none");
     let default = Namespace::default_namespace();
-    assert_eq!(store.cut_log(&default, age).await.expect("none"), 0, "the rest is new");
+    assert_eq!(store.prune_log(&default, age).await.expect("none"), 0, "the rest is new");
     let plans = log.plans(&database).await;
     for (which, max_rows) in [("logs_with_old_events", 30), ("SELECT e.revision, e.batch_id", 100)]
     {
@@ -294,9 +294,10 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         assert_eq!(counted, (PENDING, PENDING - 1));
     }
     let plans = plan_log.plans(&service.database).await;
-    let (_, facts) = plans.iter().find(|(label, _)| label == "facts").expect("it is told of");
+    let (_, counts) =
+        plans.iter().find(|(label, _)| label == "request_counts").expect("it is told of");
     let mut read = Vec::new();
-    rows_of_approvals(facts, &mut read);
+    rows_of_approvals(counts, &mut read);
     assert_eq!(read.iter().sum::<f64>(), f64::from(PENDING), "{read:?}");
 }
 
@@ -312,7 +313,7 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 }
 
 /// Exercises the whole service on a database, and checks the plan of each statement.
-async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, max_rows: f64) {
+async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStart, max_rows: f64) {
     let plan_log = explain(database).await;
     assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
     let server = TestServer::on(&database.url).await;
@@ -323,7 +324,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, ma
     let new = format!("new-{}", uuid::Uuid::new_v4());
     store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
     for namespace in store.logs_to_cut(age).await.expect("some") {
-        assert!(store.cut_log(&namespace, age).await.expect("cut") > 0);
+        assert!(store.prune_log(&namespace, age).await.expect("cut") > 0);
     }
 
     let plans = plan_log.plans(database).await;
@@ -338,7 +339,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: Start, ma
     {
         assert!(labels.iter().any(|label| label.starts_with(nested)), "{nested} is not told of");
     }
-    all.retain(|_, faults| !faults.is_empty());
+    all.retain(|_, problems| !problems.is_empty());
     assert!(all.is_empty(), "{all:#?}");
     let mut unseen = store_labels();
     unseen.retain(|label| {

@@ -6,8 +6,8 @@ use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
 use approval_authority::store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
 use approval_client::proto::{
     ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
-    ReportResultRequest, ResumeRequest, RevokeApprovalRequest, Start, StopRequest,
-    WatchApprovalsRequest, WithdrawApprovalRequest,
+    ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest, WatchApprovalsRequest,
+    WatchStart, WithdrawApprovalRequest,
 };
 use approval_core::{
     approval::people::Actor,
@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Makes every kind of call at least once.
-pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start) {
+pub async fn use_all(database: &Database, server: &TestServer, of_subtree: WatchStart) {
     let backend = server.caller("backend").await;
     let (alice, viewer) = (server.caller("alice").await, server.caller("viewer").await);
     let admin = server.caller("admin").await;
@@ -47,7 +47,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Start
     backend.ask(attempt).await.expect("again");
     let report = ReportResultRequest {
         approval_id: held.clone(),
-        result: approval_client::proto::Result::Succeeded.into(),
+        result: approval_client::proto::OperationResult::Succeeded.into(),
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
@@ -270,11 +270,11 @@ async fn lists(viewer: &Caller) {
 
 /// Reads the last ten minutes to their end, with budget uses.
 async fn periods(viewer: &Caller) {
-    let since_time = Some((std::time::SystemTime::now() - Duration::from_mins(10)).into());
+    let start_time = Some((std::time::SystemTime::now() - Duration::from_mins(10)).into());
     for workspace_ids in [vec![], vec!["w1".to_owned()]] {
         let list = ListApprovalsRequest {
             workspace_ids,
-            since_time,
+            start_time,
             budget_uses: BudgetUses::Included.into(),
             page_size: 500,
             ..Default::default()
@@ -283,13 +283,13 @@ async fn periods(viewer: &Caller) {
     }
 }
 
-async fn streams(viewer: &Caller, of_subtree: Start) {
+async fn streams(viewer: &Caller, of_subtree: WatchStart) {
     let subtree = WatchApprovalsRequest {
         workspace_ids: vec!["w1".to_owned()],
         include_descendants: true,
         ..from(of_subtree)
     };
-    for watch in [from(Start::Oldest), from(Start::Pending), subtree] {
+    for watch in [from(WatchStart::Oldest), from(WatchStart::Pending), subtree] {
         let mut stream = viewer.watch(watch).await.expect("a stream");
         let mut cursor = String::new();
         for _ in 0..50 {

@@ -87,7 +87,7 @@ pub struct Excess {
 
 /// The event `ALLOWED`: an operation has used a budget.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct AllowedEvent {
+pub struct BudgetUseEvent {
     pub workspace_id: WorkspaceId,
     /// The principal whose budget was charged.
     pub actor: Principal,
@@ -98,7 +98,7 @@ pub struct AllowedEvent {
     pub used: Use,
 }
 
-/// A use of a budget. The schema reads its JSON form: see `remember_use()`.
+/// A use of a budget. The schema reads its JSON form: see `record_budget_use()`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Use {
@@ -137,7 +137,7 @@ pub struct EarlierUse {
     pub is_same_operation: bool,
 }
 
-impl AllowedEvent {
+impl BudgetUseEvent {
     /// The name of its type in the database and in its leaf.
     pub const TYPE_NAME: &str = "ALLOWED";
 
@@ -160,7 +160,7 @@ impl AllowedEvent {
 
 impl Usage {
     /// Counts a use that is newer than all others.
-    pub fn add(&mut self, event: &AllowedEvent) {
+    pub fn add(&mut self, event: &BudgetUseEvent) {
         self.sum = &self.sum + &event.used.amount;
         self.calls += 1;
         self.since.get_or_insert(event.time);
@@ -222,6 +222,6 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
         | EventKind::ResultReported
         | EventKind::ReasonAdded
         | EventKind::DenialLifted
-        | EventKind::Replaced => None,
+        | EventKind::MarkedStale => None,
     }
 }

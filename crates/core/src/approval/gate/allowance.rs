@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, concerns};
+use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, applies_to};
 use crate::{
     approval::{
         Event,
-        budget::{AllowedEvent, Charge, EarlierUse, Excess, Limit, Use, block_start},
+        budget::{BudgetUseEvent, Charge, EarlierUse, Excess, Limit, Use, block_start},
         people::People,
         transition::after,
     },
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowance {
     /// The call uses the budget. The event must be durable before the caller gets the response.
-    Used(Box<AllowedEvent>),
+    Used(Box<BudgetUseEvent>),
     /// The same attempt has used it before.
     Replayed,
     /// The budget has room, but the call consumes nothing.
@@ -42,7 +42,7 @@ fn obstacle(
         || block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now)))
     {
         Some(Limit::Blocked)
-    } else if inputs.replace_time().is_some() {
+    } else if inputs.stale_time().is_some() {
         Some(Limit::Stale)
     } else {
         inputs.has_other_request_over_budget.then_some(Limit::OpenRequest)
@@ -67,7 +67,7 @@ pub(super) fn allow(
     match call.consumes {
         Consumes::Only(_) | Consumes::NotYet(_) => None,
         Consumes::Nothing => Some(Allowance::Unused),
-        Consumes::Any => Some(Allowance::Used(Box::new(AllowedEvent {
+        Consumes::Any => Some(Allowance::Used(Box::new(BudgetUseEvent {
             workspace_id: operation.workspace_id.clone(),
             actor: operation.requested_by.clone(),
             on_behalf_of: operation.on_behalf_of.clone(),
@@ -115,8 +115,8 @@ pub(super) fn replay(
     }
     let alias = call.requester_alias.as_ref();
     let mut since =
-        inputs.stops.iter().filter(|stop| !stop.is_lifted || earlier.time <= stop.stop_time);
-    if let Some(stop) = since.find(|stop| concerns(stop, call, alias, people)) {
+        inputs.stops.iter().filter(|stop| !stop.is_resumed || earlier.time <= stop.stop_time);
+    if let Some(stop) = since.find(|stop| applies_to(stop, call, alias, people)) {
         return Err(Error::stopped_after_use(stop));
     }
     if after(earlier.time, REPLAY_WINDOW) <= now {

@@ -123,8 +123,8 @@ pub struct RequireInputs {
 
 impl RequireInputs {
     /// When the operation became stale.
-    pub(super) fn replace_time(&self) -> Option<Timestamp> {
-        self.continuation?.replace_time
+    pub(super) fn stale_time(&self) -> Option<Timestamp> {
+        self.continuation?.stale_time
     }
 }
 

@@ -50,8 +50,8 @@ pub fn require(
     now: Timestamp,
 ) -> Outcome<Permission> {
     let alias = call.requester_alias.as_ref();
-    let is_in_force = |stop: &&Stop| !stop.is_lifted && concerns(stop, call, alias, people);
-    let stop = inputs.stops.iter().find(is_in_force);
+    let is_active = |stop: &&Stop| !stop.is_resumed && applies_to(stop, call, alias, people);
+    let stop = inputs.stops.iter().find(is_active);
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
         return Outcome::unchanged(match (answer, stop) {
             (Err(Error::IdempotencyKeyReused), Some(stop)) => Err(Error::stopped(stop)),
@@ -116,7 +116,7 @@ pub fn require(
 pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &People) -> bool {
     let alias = call.requester_alias.as_ref();
     inputs.stops.iter().any(|stop| {
-        !stop.is_lifted && concerns(stop, call, alias, people)
+        !stop.is_resumed && applies_to(stop, call, alias, people)
             || inputs.open.as_ref().is_some_and(|open| ends(stop, open, call, people))
     })
 }
@@ -154,7 +154,7 @@ fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
 
 /// Whether a repeated call's reason should be added to the pending request.
 fn adds_reason(call: &Require, pending: &Approval) -> bool {
-    let (first, further) = (&pending.request.reason, &pending.status.further_reasons);
+    let (first, further) = (&pending.request.reason, &pending.status.additional_reasons);
     !call.reason.is_blank()
         && call.reason != *first
         && further.len() + 1 < MAX_REASONS
@@ -172,34 +172,34 @@ fn join_pending(
     }
     let (requester, reason) = (&call.operation.requested_by, &call.reason);
     let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
-        status.further_reasons.push(reason.clone());
+        status.additional_reasons.push(reason.clone());
     });
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
     Outcome { events: vec![event], answer: Ok(held(approval, inputs)) }
 }
 
-fn concerns(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
+fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
     let Operation { requested_by, on_behalf_of, .. } = &call.operation;
     let requester = Actor { principal: requested_by.clone(), alias: alias.cloned() };
-    stop.concerns(&requester, on_behalf_of.as_ref(), people)
+    stop.applies_to(&requester, on_behalf_of.as_ref(), people)
 }
 
 /// Whether a stop cancels a call's approval.
 fn ends(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
-    stop.ends(open) && concerns_call_or_approval(stop, open, call, people)
+    stop.ends(open) && applies_to_call_or_approval(stop, open, call, people)
 }
 
 /// Whether a stop applies to a call or its approval. The call may lack the alias that the approval
 /// was requested with.
-fn concerns_call_or_approval(
+fn applies_to_call_or_approval(
     stop: &Stop,
     approval: &Approval,
     call: &Require,
     people: &People,
 ) -> bool {
     let aliases = [&approval.request.requester_alias, &call.requester_alias];
-    aliases.into_iter().any(|alias| concerns(stop, call, alias.as_ref(), people))
+    aliases.into_iter().any(|alias| applies_to(stop, call, alias.as_ref(), people))
 }
 
 /// Whether an approval is stale without its approvers having been warned. Runs only mark the
@@ -208,7 +208,7 @@ fn missed_a_run(call: &Require, open: &Approval, inputs: &RequireInputs) -> bool
     let series = call.terms.series.as_ref().map(|membership| membership.series);
     open.state() == State::Approved
         && open.request.series != series
-        && inputs.replace_time().is_some()
+        && inputs.stale_time().is_some()
 }
 
 /// Answers a call that names an approval which is closed or unknown. Later stops and denials do not
@@ -275,8 +275,8 @@ fn replay(
         return Err(Error::IdempotencyKeyReused);
     }
     let has_ended_it = |stop: &&Stop| {
-        (!stop.is_lifted || stop.is_newer_than(consumed))
-            && concerns_call_or_approval(stop, consumed, call, people)
+        (!stop.is_resumed || stop.is_newer_than(consumed))
+            && applies_to_call_or_approval(stop, consumed, call, people)
     };
     if let Some(stop) = inputs.stops.iter().find(has_ended_it) {
         return Err(Error::stopped_after_use(stop));
@@ -355,7 +355,7 @@ fn create_request(
     let initial = Approval {
         request: Arc::new(request),
         status: ApprovalStatus {
-            replace_time: inputs.replace_time(),
+            stale_time: inputs.stale_time(),
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
         last_run: None,

@@ -96,7 +96,7 @@ impl RefundState {
             }
             (RefundStep::Tick, _) => self.world.now += TICK,
             (RefundStep::StopOrResume, _) => match &mut self.world.stop {
-                Some(stop) => stop.is_lifted = true,
+                Some(stop) => stop.is_resumed = true,
                 None => self.world.stop = Some(stop_of_everything(self.world.now)),
             },
         }
@@ -137,7 +137,7 @@ impl RefundState {
                 vec![
                     ("the budget holds", has_room),
                     ("a key counts once", earlier.is_none()),
-                    ("a stop comes first", stop.is_none_or(|stop| stop.is_lifted)),
+                    ("a stop comes first", stop.is_none_or(|stop| stop.is_resumed)),
                     ("a denial or an open request comes first", !is_before_people),
                     ("a named approval answers alone", consumes.named().is_none()),
                     ("only executions count", self.executed.len() == self.world.uses.len()),

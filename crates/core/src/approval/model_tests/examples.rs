@@ -43,7 +43,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
         reason: Text::empty(),
         stopped_by: example_principal("alice"),
         stop_time: now,
-        is_lifted: false,
+        is_resumed: false,
     }
 }
 

@@ -128,7 +128,7 @@ impl System {
             (Tick, _) => self.world.now += TICK,
             (StopOrResume, None) => self.world.stop = Some(stop_of_everything(self.world.now)),
             (StopOrResume, Some(stop)) => {
-                stop.is_lifted = true;
+                stop.is_resumed = true;
                 // A request with exactly the stop's timestamp counts as older than the stop.
                 self.world.now += SignedDuration::from_secs(1);
             }
@@ -343,7 +343,7 @@ fn approve(on: usize, by: &'static str) -> BatchStep {
 /// Whether the first request was consumed although it was stale.
 fn has_rolled_back(system: &System) -> bool {
     let first = &system.world.approvals[0];
-    first.state() == State::Consumed && first.status.replace_time.is_some()
+    first.state() == State::Consumed && first.status.stale_time.is_some()
 }
 
 /// The backend uses up its budget, and then requests version 0.
@@ -396,7 +396,7 @@ fn no_path_rolls_back_without_an_informed_approver() {
     let both_approved = [Commit(Deploy(1, Backend)), approve(0, "alice"), approve(1, "alice")];
     explore(1, &[&OVER_BUDGET[..], &both_approved].concat(), |system| {
         system.world.approvals.iter().any(|approval| {
-            approval.status.replace_time.is_some() && approval.state() == State::Consumed
+            approval.status.stale_time.is_some() && approval.state() == State::Consumed
         })
     });
 }
@@ -437,7 +437,7 @@ proptest! {
         for (kind, choice) in choices {
             let mut calls = system.calls();
             calls.extend([Deploy(0, WithKey), Deploy(0, WithKeyAndNoBudget), Deploy(1, BackendForSam)]);
-            let is_stopped = system.world.stop.as_ref().is_some_and(|stop| !stop.is_lifted);
+            let is_stopped = system.world.stop.as_ref().is_some_and(|stop| !stop.is_resumed);
             let step = match kind {
                 1 => Commit(*choice.get(&calls)),
                 2 => Queue(*choice.get(&calls)),

@@ -144,7 +144,7 @@ impl ModelState {
     }
 
     fn is_stopped(&self) -> bool {
-        self.world.stop.as_ref().is_some_and(|stop| !stop.is_lifted)
+        self.world.stop.as_ref().is_some_and(|stop| !stop.is_resumed)
     }
 
     /// Whether everything was stopped after an approval was requested.
@@ -204,7 +204,7 @@ impl Model for Approvals {
         steps.push(ApprovalStep::Tick);
         match &current.world.stop {
             None if self.stops => steps.push(ApprovalStep::Stop),
-            Some(stop) if !stop.is_lifted => steps.push(ApprovalStep::Resume),
+            Some(stop) if !stop.is_resumed => steps.push(ApprovalStep::Resume),
             Some(_) | None => {}
         }
         if current.world.stop.is_some() {
@@ -278,7 +278,7 @@ impl Model for Approvals {
             }
             ApprovalStep::Resume => {
                 after.world.now += TICK;
-                after.world.stop.as_mut()?.is_lifted = true;
+                after.world.stop.as_mut()?.is_resumed = true;
             }
             ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
@@ -333,8 +333,8 @@ impl Model for Approvals {
             always("a stop holds, and what is older than it is never consumed", |_, current| {
                 let Some(before) = &current.before_stop else { return true };
                 let mut since = current.permitted.difference(&before.permitted);
-                let is_lifted = current.world.stop.as_ref().unwrap().is_lifted;
-                since.all(|(_, id)| is_lifted && !before.approvals.contains(id))
+                let is_resumed = current.world.stop.as_ref().unwrap().is_resumed;
+                since.all(|(_, id)| is_resumed && !before.approvals.contains(id))
             }),
             always("an attempt reads its answer again, for a while", |model, current| {
                 current.permitted.iter().all(|(attempt, id)| {

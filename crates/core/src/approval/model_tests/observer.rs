@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::interactions::{BUDGET_WINDOW, COOLDOWN, version_of};
-use crate::approval::{Entry, Event, EventKind, budget::AllowedEvent, stop::Stop};
+use crate::approval::{Entry, Event, EventKind, budget::BudgetUseEvent, stop::Stop};
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
@@ -120,7 +120,7 @@ impl Observer {
         }
     }
 
-    fn observe_use(&mut self, event: &AllowedEvent, batch: &BatchContext<'_>) {
+    fn observe_use(&mut self, event: &BudgetUseEvent, batch: &BatchContext<'_>) {
         let (version, principal) = (version_of(&event.used.request_hash), event.actor.to_string());
         self.violation = self.violation.or(self.budget_obstacle(version, &principal, event.time));
         let awaits_sweep = self.requests.iter().any(|request| {
@@ -137,7 +137,7 @@ impl Observer {
     }
 
     fn run(&mut self, run: ObservedRun, batch: &BatchContext<'_>) {
-        self.check("nothing runs during a stop", batch.stop.is_none_or(|stop| stop.is_lifted));
+        self.check("nothing runs during a stop", batch.stop.is_none_or(|stop| stop.is_resumed));
         self.check(
             "nothing runs during a cooldown",
             self.cooldown_end[run.version] <= Some(run.time),
@@ -158,7 +158,7 @@ impl Observer {
         let (request, status) = (&event.approval.request, &event.approval.status);
         let version = version_of(&request.operation.request_hash.to_string());
         let principal = request.operation.requested_by.to_string();
-        let is_marked_stale = status.replace_time.is_some();
+        let is_marked_stale = status.stale_time.is_some();
         let was_requested = self.requests.iter().any(|earlier| earlier.version == version);
         let other_ran_last = self.runs.last().is_some_and(|run| run.version != version);
         self.check(
@@ -198,7 +198,7 @@ impl Observer {
         let index = self.requests.iter().position(|request| request.id == approval.id()).unwrap();
         let before = self.requests[index].clone();
         let request = &mut self.requests[index];
-        request.is_marked_stale = approval.status.replace_time.is_some();
+        request.is_marked_stale = approval.status.stale_time.is_some();
         request.is_open = approval.state().is_open();
         if before.is_open {
             let expire_time = approval.status.expire_time;
@@ -212,8 +212,8 @@ impl Observer {
         let has_cleared = before.is_marked_stale && !request.is_marked_stale;
         self.check("staleness never clears", !has_cleared);
 
-        let is_voided =
-            matches!(event.kind, EventKind::Replaced | EventKind::Revoked) && event.actor.is_none();
+        let is_voided = matches!(event.kind, EventKind::MarkedStale | EventKind::Revoked)
+            && event.actor.is_none();
         let ran_on_budget = self.runs.last().is_some_and(|run| run.budget_of.is_some());
         self.check(
             "a run on a budget spares the verdicts for a stale request",

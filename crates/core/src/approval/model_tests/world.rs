@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::approval::{
     Approval, Entry, State,
     batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
-    budget::{AllowedEvent, Charge, EarlierUse, Usage},
+    budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
     gate::{Permission, Require, RequireInputs},
     people::People,
     series::{Series, SeriesKey},
@@ -27,7 +27,7 @@ pub(super) struct World {
     pub(super) now: Timestamp,
     pub(super) approvals: Vec<Approval>,
     pub(super) stop: Option<Stop>,
-    pub(super) uses: Vec<AllowedEvent>,
+    pub(super) uses: Vec<BudgetUseEvent>,
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
 }
@@ -161,7 +161,7 @@ impl World {
         let uses = || self.uses.iter().filter(|event| event.actor == operation.requested_by);
         let usage = |Charge { budget, .. }: &Charge| {
             let mut usage = Usage::default();
-            let counts = |event: &&AllowedEvent| {
+            let counts = |event: &&BudgetUseEvent| {
                 event.used.budget == budget.name && event.time > self.now - budget.window
             };
             uses().filter(counts).for_each(|event| usage.add(event));

@@ -116,7 +116,7 @@ fn the_exact_name_of_a_listed_person_means_no_other() {
 }
 
 #[test]
-fn phone_numbers_are_told_apart() {
+fn phone_numbers_are_distinguished() {
     let nobody = People::default();
     assert!(mentions(&nobody, "+49 151 1234", "sms:+49 151 1234"));
     assert!(!mentions(&nobody, "+49 151 1234", "sms:+49 151 9999"));

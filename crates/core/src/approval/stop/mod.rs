@@ -33,7 +33,7 @@ pub struct Stop {
     pub stopped_by: Principal,
     pub stop_time: Timestamp,
     /// Whether it was resumed. Approvals that predate it are still cancelled.
-    pub is_lifted: bool,
+    pub is_resumed: bool,
 }
 
 /// Somebody has stopped operations, or resumed them.
@@ -114,7 +114,7 @@ impl Stop {
     }
 
     /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.
-    pub fn concerns(
+    pub fn applies_to(
         &self,
         requester: &Actor,
         on_behalf_of: Option<&OnBehalfOf>,
@@ -127,17 +127,17 @@ impl Stop {
     }
 
     /// Whether it applies to the requester of an approval.
-    pub fn concerns_request(&self, approval: &Approval, people: &People) -> bool {
+    pub fn applies_to_request(&self, approval: &Approval, people: &People) -> bool {
         let request = &approval.request;
         let principal = request.operation.requested_by.clone();
         let requester = Actor { principal, alias: request.requester_alias.clone() };
-        self.concerns(&requester, request.operation.on_behalf_of.as_ref(), people)
+        self.applies_to(&requester, request.operation.on_behalf_of.as_ref(), people)
     }
 
     /// Whether it may name an actor. False positives are possible.
     pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
         self.requester.as_ref().is_some_and(|name| {
-            people.may_mean(&significant_name(name), actor) || self.concerns(actor, None, people)
+            people.may_mean(&significant_name(name), actor) || self.applies_to(actor, None, people)
         })
     }
 
@@ -174,7 +174,7 @@ impl StopEvent {
     }
 
     /// Whether an event type resumes a stop. `None` if it is not a stop event.
-    pub fn lifts(type_name: &str) -> Option<bool> {
+    pub fn resumes(type_name: &str) -> Option<bool> {
         match type_name {
             Self::STOPPED => Some(false),
             Self::RESUMED => Some(true),
@@ -203,7 +203,7 @@ mod tests {
             reason: Text::empty(),
             stopped_by: principal.clone(),
             stop_time: Timestamp::UNIX_EPOCH,
-            is_lifted: false,
+            is_resumed: false,
         };
         stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
     }

@@ -228,7 +228,7 @@ fn decide(
 /// It must not be older than the run that made the request stale, because the approver then saw no
 /// warning. Later runs on a budget do not matter.
 fn check_last_run(approval: &Approval, seen: Option<Timestamp>) -> Result<(), Error> {
-    let Some(stale_since) = approval.status.replace_time else { return Ok(()) };
+    let Some(stale_since) = approval.status.stale_time else { return Ok(()) };
     let is_current = approval.last_run.as_ref().zip(seen).is_some_and(|(last, seen)| {
         stale_since <= seen && last.last_consume_time <= Some(seen) && seen <= last.time
     });

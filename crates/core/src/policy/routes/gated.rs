@@ -45,7 +45,7 @@ impl GatedRequest {
             Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
         Operation {
             denial_hash: self.denial_hash,
-            is_named_whole: self.unnamed.is_empty(),
+            is_fully_declared: self.unnamed.is_empty(),
             is_ambiguous: self.is_ambiguous,
             other_workspaces: self.other_workspaces.clone(),
             may_ignore_case: self.may_ignore_case,

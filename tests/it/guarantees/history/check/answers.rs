@@ -8,14 +8,14 @@ use std::{
 use approval_core::approval::{Decision, EventKind, State};
 use uuid::Uuid;
 
-use super::Facts;
+use super::IndexedHistory;
 use crate::guarantees::history::record::{Answer, Ask, Call, Event, Operation, Seen};
 
 /// The calls to the gate that were let through.
 fn let_through<'a>(
-    facts: &Facts<'a>,
+    indexed: &IndexedHistory<'a>,
 ) -> impl Iterator<Item = (&'a Call, &'a Operation, &'a Option<String>, Seen, bool)> {
-    facts.history.calls.iter().filter_map(|call| match (&call.ask, &call.answer) {
+    indexed.history.calls.iter().filter_map(|call| match (&call.ask, &call.answer) {
         (Ask::Require { operation, key }, Answer::LetThrough { seen, replayed }) => {
             Some((call, operation, key, *seen, *replayed))
         }
@@ -23,10 +23,10 @@ fn let_through<'a>(
     })
 }
 
-pub fn an_approval_allows_one_attempt(facts: &Facts) -> Vec<String> {
+pub fn an_approval_allows_one_attempt(indexed: &IndexedHistory) -> Vec<String> {
     let mut first: HashMap<Uuid, &Call> = HashMap::new();
     let mut broken = Vec::new();
-    for (call, _, _, seen, _) in let_through(facts).filter(|(.., replayed)| !replayed) {
+    for (call, _, _, seen, _) in let_through(indexed).filter(|(.., replayed)| !replayed) {
         if let Some(other) = first.insert(seen.approval, call) {
             broken.push(format!("{call:?} and {other:?} were both let through"));
         }
@@ -35,13 +35,13 @@ pub fn an_approval_allows_one_attempt(facts: &Facts) -> Vec<String> {
 }
 
 /// The rules about the log check that enough people had approved it.
-pub fn allowed_attempts_consumed_their_approval(facts: &Facts) -> Vec<String> {
+pub fn allowed_attempts_consumed_their_approval(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for (call, operation, _, seen, _) in let_through(facts) {
-        let consumed = facts.event(seen.approval, seen.version).is_some_and(|event| {
+    for (call, operation, _, seen, _) in let_through(indexed) {
+        let consumed = indexed.event(seen.approval, seen.version).is_some_and(|event| {
             event.kind == EventKind::Consumed && event.actor.as_ref() == Some(&call.by)
         });
-        let row = facts.rows.get(&seen.approval);
+        let row = indexed.rows.get(&seen.approval);
         if !consumed || row.is_none_or(|row| row.operation != *operation) {
             broken.push(format!("{call:?} was let through by {row:?}"));
         }
@@ -49,17 +49,18 @@ pub fn allowed_attempts_consumed_their_approval(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn only_the_consuming_attempt_is_replayed(facts: &Facts) -> Vec<String> {
+pub fn only_the_consuming_attempt_is_replayed(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut reported: HashMap<Uuid, Duration> = HashMap::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         if let (Ask::Report { approval, .. }, Answer::Done(_)) = (&call.ask, &call.answer) {
             let ended = reported.entry(*approval).or_insert(call.ended);
             *ended = call.ended.min(*ended);
         }
     }
-    for (call, _, key, seen, replayed) in let_through(facts) {
-        let consumed_key = facts.rows.get(&seen.approval).and_then(|row| row.consumed_key.as_ref());
+    for (call, _, key, seen, replayed) in let_through(indexed) {
+        let consumed_key =
+            indexed.rows.get(&seen.approval).and_then(|row| row.consumed_key.as_ref());
         if key.as_ref() != consumed_key || (replayed && key.is_none()) {
             broken.push(format!("{call:?} is not the attempt that consumed: {consumed_key:?}"));
         }
@@ -70,13 +71,13 @@ pub fn only_the_consuming_attempt_is_replayed(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn acknowledged_changes_are_in_the_log(facts: &Facts) -> Vec<String> {
+pub fn acknowledged_changes_are_in_the_log(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         let Some(seen) = call.answer.seen() else { continue };
-        let logged = facts.event(seen.approval, seen.version);
+        let logged = indexed.event(seen.approval, seen.version);
         if !logged
-            .is_some_and(|event| event.state == seen.state && log_confirms(facts, call, event))
+            .is_some_and(|event| event.state == seen.state && log_confirms(indexed, call, event))
         {
             broken.push(format!("{call:?} is not borne out by {logged:?}"));
         }
@@ -85,9 +86,9 @@ pub fn acknowledged_changes_are_in_the_log(facts: &Facts) -> Vec<String> {
 }
 
 /// Whether the log has the event for a response that shows an approval after `shown`.
-fn log_confirms(facts: &Facts, call: &Call, shown: &Event) -> bool {
-    let operation = &facts.row(shown).operation;
-    let happened = facts
+fn log_confirms(indexed: &IndexedHistory, call: &Call, shown: &Event) -> bool {
+    let operation = &indexed.row(shown).operation;
+    let happened = indexed
         .events_of(shown.approval)
         .iter()
         .any(|event| event.version <= shown.version && is_caused_by(event, &call.by, &call.ask));
@@ -125,10 +126,10 @@ fn is_caused_by(event: &Event, by: &str, ask: &Ask) -> bool {
 
 /// Every event with an actor has a call by that actor that was not refused, and no call caused two
 /// events. A call with an unknown outcome caused one event or none.
-pub fn every_event_has_a_matching_call(facts: &Facts) -> Vec<String> {
+pub fn every_event_has_a_matching_call(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut asked: HashMap<(&str, &Ask), usize> = HashMap::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         let not_refused = usize::from(!matches!(call.answer, Answer::Refused(_)));
         *asked.entry((&call.by, &call.ask)).or_default() += not_refused;
     }
@@ -142,9 +143,10 @@ pub fn every_event_has_a_matching_call(facts: &Facts) -> Vec<String> {
             commanded.entry(*approval).or_default().push((by, ask, *times));
         }
     }
-    for event in facts.history.events.iter().filter(|event| event.actor.is_some()) {
+    for event in indexed.history.events.iter().filter(|event| event.actor.is_some()) {
         let of_the_gate = matches!(event.kind, EventKind::Requested | EventKind::Consumed);
-        if of_the_gate || facts.denial_behind(event).is_some() || facts.is_caused_by_stop(event) {
+        if of_the_gate || indexed.denial_behind(event).is_some() || indexed.is_caused_by_stop(event)
+        {
             continue;
         }
         let commands = commanded.get_mut(&event.approval).into_iter().flatten();
@@ -155,15 +157,15 @@ pub fn every_event_has_a_matching_call(facts: &Facts) -> Vec<String> {
             None => broken.push(format!("{event:?} was not asked for")),
         }
     }
-    broken.extend(unasked_at_the_gate(facts));
+    broken.extend(unasked_at_the_gate(indexed));
     broken
 }
 
 /// Requests and consumptions that no response shows must come from calls with an unknown outcome.
-fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
+fn unasked_at_the_gate(indexed: &IndexedHistory) -> Vec<String> {
     let mut unknown: HashMap<&Operation, Vec<&Option<String>>> = HashMap::new();
     let mut acknowledged: HashSet<(Uuid, bool)> = HashSet::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         match (&call.ask, &call.answer) {
             (Ask::Require { operation, key }, Answer::Unknown) => {
                 unknown.entry(operation).or_default().push(key);
@@ -183,11 +185,11 @@ fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
     // Consumptions first: only a call with the same idempotency key can have caused them.
     for kind in [EventKind::Consumed, EventKind::Requested] {
         let consumed = kind == EventKind::Consumed;
-        for event in facts.history.events.iter().filter(|event| event.kind == kind) {
+        for event in indexed.history.events.iter().filter(|event| event.kind == kind) {
             if acknowledged.contains(&(event.approval, consumed)) {
                 continue;
             }
-            let row = facts.row(event);
+            let row = indexed.row(event);
             let calls = unknown.entry(&row.operation).or_default();
             match calls.iter().position(|key| !consumed || **key == row.consumed_key) {
                 Some(cause) => {
@@ -203,12 +205,12 @@ fn unasked_at_the_gate(facts: &Facts) -> Vec<String> {
 }
 
 /// A change comes in the log after everything that any response had shown before the call began.
-pub fn log_order_matches_real_time(facts: &Facts) -> Vec<String> {
+pub fn log_order_matches_real_time(indexed: &IndexedHistory) -> Vec<String> {
     let mut asked: HashMap<(&str, &Ask), usize> = HashMap::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         *asked.entry((&call.by, &call.ask)).or_default() += 1;
     }
-    let revision = |seen: Seen| facts.event(seen.approval, seen.version).map(|e| e.revision);
+    let revision = |seen: Seen| indexed.event(seen.approval, seen.version).map(|e| e.revision);
     let shown = |call: &Call| call.answer.seen().and_then(revision);
     let changed = |call: &Call| match (&call.ask, &call.answer) {
         (_, Answer::LetThrough { replayed: false, .. })
@@ -217,15 +219,18 @@ pub fn log_order_matches_real_time(facts: &Facts) -> Vec<String> {
         (_, Answer::Done(_)) if asked[&(call.by.as_str(), &call.ask)] == 1 => shown(call),
         _ => None,
     };
-    out_of_order(&facts.history.calls.iter().collect::<Vec<_>>(), shown, changed, |before, own| {
-        before >= own
-    })
+    out_of_order(
+        &indexed.history.calls.iter().collect::<Vec<_>>(),
+        shown,
+        changed,
+        |before, own| before >= own,
+    )
 }
 
 /// No response shows an older version of an approval than an earlier response did.
-pub fn responses_are_not_stale(facts: &Facts) -> Vec<String> {
+pub fn responses_are_not_stale(indexed: &IndexedHistory) -> Vec<String> {
     let mut calls: HashMap<Uuid, Vec<&Call>> = HashMap::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         if let Some(seen) = call.answer.seen() {
             calls.entry(seen.approval).or_default().push(call);
         }

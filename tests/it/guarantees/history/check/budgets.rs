@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::{
     super::record::{Answer, Ask, Use},
-    Facts,
+    IndexedHistory,
 };
 
-pub fn no_window_exceeds_the_budget(facts: &Facts) -> Vec<String> {
-    let (uses, (calls, within)) = (&facts.history.uses, facts.history.terms.budget);
+pub fn no_window_exceeds_the_budget(indexed: &IndexedHistory) -> Vec<String> {
+    let (uses, (calls, within)) = (&indexed.history.uses, indexed.history.terms.budget);
     let exceeds = |(place, last): &(usize, &Use)| {
         let recent = uses[..=*place].iter().rev().take_while(|one| last.time < one.time + within);
         recent.filter(|one| one.by == last.by).count() > calls
@@ -29,16 +29,16 @@ struct Counts {
     logged: usize,
 }
 
-pub fn each_allowed_attempt_counts_once(facts: &Facts) -> Vec<String> {
+pub fn each_allowed_attempt_counts_once(indexed: &IndexedHistory) -> Vec<String> {
     let mut attempts: BTreeMap<_, Counts> = BTreeMap::new();
-    for call in &facts.history.calls {
+    for call in &indexed.history.calls {
         let Ask::Require { key, .. } = &call.ask else { continue };
         let counts = attempts.entry((&call.by, key)).or_default();
         counts.allowed += usize::from(call.answer == Answer::Allowed { replayed: false });
         counts.replayed += usize::from(call.answer == Answer::Allowed { replayed: true });
         counts.unknown += usize::from(call.answer == Answer::Unknown);
     }
-    for used in &facts.history.uses {
+    for used in &indexed.history.uses {
         attempts.entry((&used.by, &used.key)).or_default().logged += 1;
     }
     attempts.retain(|(_, key), &mut Counts { allowed, replayed, unknown, logged }| {

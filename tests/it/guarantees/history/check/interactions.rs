@@ -7,7 +7,7 @@ use approval_core::approval::{EventKind, State};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::Facts;
+use super::IndexedHistory;
 use crate::guarantees::history::record::{Event, Use};
 
 /// A workspace, an action and a context.
@@ -20,9 +20,9 @@ enum Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    fn request(self, facts: &Facts<'a>) -> Request<'a> {
+    fn request(self, indexed: &IndexedHistory<'a>) -> Request<'a> {
         match self {
-            Self::Event(event) => facts.row(event).operation.request(),
+            Self::Event(event) => indexed.row(event).operation.request(),
             Self::Use(used) => used.request.each_ref().map(String::as_str),
         }
     }
@@ -37,9 +37,9 @@ impl<'a> Entry<'a> {
 }
 
 /// The events and the uses of budgets, in the order of the log.
-fn log<'a>(facts: &Facts<'a>) -> Vec<Entry<'a>> {
-    let events = facts.history.events.iter().map(Entry::Event);
-    let mut log: Vec<Entry> = events.chain(facts.history.uses.iter().map(Entry::Use)).collect();
+fn log<'a>(indexed: &IndexedHistory<'a>) -> Vec<Entry<'a>> {
+    let events = indexed.history.events.iter().map(Entry::Event);
+    let mut log: Vec<Entry> = events.chain(indexed.history.uses.iter().map(Entry::Use)).collect();
     log.sort_by_key(|entry| match entry {
         Entry::Event(event) => event.revision,
         Entry::Use(used) => used.after,
@@ -56,16 +56,16 @@ fn track<'a>(open: &mut HashMap<Uuid, &'a Event>, entry: Entry<'a>) {
     };
 }
 
-fn replaces(facts: &Facts, run: Request, other: Request) -> bool {
+fn replaces(indexed: &IndexedHistory, run: Request, other: Request) -> bool {
     run[..2] == other[..2]
         && run != other
-        && facts.history.terms.series.iter().any(|it| it == run[1])
+        && indexed.history.terms.series.iter().any(|it| it == run[1])
 }
 
-pub fn no_budget_allows_a_refused_or_waiting_operation(facts: &Facts) -> Vec<String> {
+pub fn no_budget_allows_a_refused_or_waiting_operation(indexed: &IndexedHistory) -> Vec<String> {
     let (mut refused, mut open, mut broken) = (HashSet::new(), HashMap::new(), Vec::new());
-    for entry in log(facts) {
-        let request = entry.request(facts);
+    for entry in log(indexed) {
+        let request = entry.request(indexed);
         track(&mut open, entry);
         match entry {
             Entry::Event(event) if event.kind == EventKind::Consumed => {
@@ -73,11 +73,11 @@ pub fn no_budget_allows_a_refused_or_waiting_operation(facts: &Facts) -> Vec<Str
             }
             Entry::Event(event) => {
                 let is_refusal = matches!(event.kind, EventKind::Denied | EventKind::Revoked);
-                refused.extend((is_refusal || facts.is_caused_by_stop(event)).then_some(request));
+                refused.extend((is_refusal || indexed.is_caused_by_stop(event)).then_some(request));
             }
             Entry::Use(used) => {
                 let is_waiting = open.values().any(|last| {
-                    let row = facts.row(last);
+                    let row = indexed.row(last);
                     row.is_over_budget
                         && (row.operation.request(), &row.operation.requested_by)
                             == (request, &used.by)
@@ -94,24 +94,25 @@ pub fn no_budget_allows_a_refused_or_waiting_operation(facts: &Facts) -> Vec<Str
 
 /// The same transaction marks them and voids their verdicts. A run on a budget spares those that
 /// were stale already.
-pub fn run_makes_other_requests_stale(facts: &Facts) -> Vec<String> {
+pub fn run_makes_other_requests_stale(indexed: &IndexedHistory) -> Vec<String> {
     let (mut open, mut broken) = (HashMap::new(), Vec::new());
-    for entry in log(facts) {
+    for entry in log(indexed) {
         track(&mut open, entry);
         let Some(time) = entry.run_time() else { continue };
         let is_other = |last: &&&Event| {
-            replaces(facts, entry.request(facts), facts.row(last).operation.request())
+            replaces(indexed, entry.request(indexed), indexed.row(last).operation.request())
         };
         for last in open.values().filter(is_other) {
-            let events = facts.events_of(last.approval);
+            let events = indexed.events_of(last.approval);
             let (before, after) =
                 events.split_at(events.partition_point(|it| it.revision <= last.revision));
-            let since_voided = before.iter().rev().take_while(|it| it.kind != EventKind::Replaced);
+            let since_voided =
+                before.iter().rev().take_while(|it| it.kind != EventKind::MarkedStale);
             let has_verdicts = last.state == State::Approved
                 || since_voided.into_iter().any(|it| it.kind == EventKind::Reviewed);
             let must_change = !last.is_stale || has_verdicts && matches!(entry, Entry::Event(_));
             let has_changed = after.first().is_some_and(|next| {
-                next.time == time && (next.kind == EventKind::Replaced || !next.state.is_open())
+                next.time == time && (next.kind == EventKind::MarkedStale || !next.state.is_open())
             });
             if must_change && !has_changed {
                 broken.push(format!("{last:?} outlives {entry:?}"));
@@ -122,12 +123,12 @@ pub fn run_makes_other_requests_stale(facts: &Facts) -> Vec<String> {
 }
 
 /// Also checks that a new request for such an operation is marked.
-pub fn no_budget_allows_a_stale_operation(facts: &Facts) -> Vec<String> {
+pub fn no_budget_allows_a_stale_operation(indexed: &IndexedHistory) -> Vec<String> {
     // The operations that were requested and have not run since, and whether they are stale.
     let mut requested: HashMap<Request, bool> = HashMap::new();
     let mut broken = Vec::new();
-    for entry in log(facts) {
-        let request = entry.request(facts);
+    for entry in log(indexed) {
+        let request = entry.request(indexed);
         let is_unwarned = match entry {
             Entry::Event(event) if event.kind == EventKind::Requested => {
                 *requested.entry(request).or_default() && !event.is_stale
@@ -141,7 +142,7 @@ pub fn no_budget_allows_a_stale_operation(facts: &Facts) -> Vec<String> {
         if entry.run_time().is_some() {
             requested.remove(&request);
             for (other, is_stale) in &mut requested {
-                *is_stale |= replaces(facts, request, *other);
+                *is_stale |= replaces(indexed, request, *other);
             }
         }
     }
@@ -149,16 +150,16 @@ pub fn no_budget_allows_a_stale_operation(facts: &Facts) -> Vec<String> {
 }
 
 /// Nothing runs during a stop, and no older approval is consumed after it.
-pub fn stop_closes_earlier_approvals(facts: &Facts) -> Vec<String> {
+pub fn stop_closes_earlier_approvals(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for entry in log(facts) {
+    for entry in log(indexed) {
         let Some(time) = entry.run_time() else { continue };
         let requested = match entry {
-            Entry::Event(event) => facts.events_of(event.approval)[0].time,
+            Entry::Event(event) => indexed.events_of(event.approval)[0].time,
             Entry::Use(_) => time,
         };
-        let passed = facts.history.stops.iter().find(|stop| {
-            stop.workspace == entry.request(facts)[0]
+        let passed = indexed.history.stops.iter().find(|stop| {
+            stop.workspace == entry.request(indexed)[0]
                 && stop.time < time
                 && stop.resume_time.is_none_or(|resumed| requested < resumed)
         });

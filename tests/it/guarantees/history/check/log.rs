@@ -6,17 +6,17 @@ use approval_core::approval::{EventKind, OperationResult, State};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::Facts;
+use super::IndexedHistory;
 use crate::guarantees::history::record::{Event, Operation};
 
-pub fn revisions_and_versions_are_dense(facts: &Facts) -> Vec<String> {
+pub fn revisions_and_versions_are_dense(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for (event, revision) in facts.history.events.iter().zip(1..) {
+    for (event, revision) in indexed.history.events.iter().zip(1..) {
         if event.revision != revision {
             broken.push(format!("{event:?} stands where revision {revision} should"));
         }
     }
-    for events in facts.events.values() {
+    for events in indexed.events.values() {
         for (event, version) in events.iter().zip(1..) {
             if event.version != version {
                 broken.push(format!("{event:?} should be version {version}"));
@@ -28,8 +28,8 @@ pub fn revisions_and_versions_are_dense(facts: &Facts) -> Vec<String> {
 
 /// The service reads the clock under the log's lock, so the log is in the order of time unless
 /// somebody sets the clock.
-pub fn time_does_not_go_back(facts: &Facts) -> Vec<String> {
-    let pairs = facts.history.events.windows(2).filter(|pair| pair[1].time < pair[0].time);
+pub fn time_does_not_go_back(indexed: &IndexedHistory) -> Vec<String> {
+    let pairs = indexed.history.events.windows(2).filter(|pair| pair[1].time < pair[0].time);
     pairs.map(|pair| format!("{:?} is earlier than {:?}", pair[1], pair[0])).collect()
 }
 
@@ -42,7 +42,7 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
             EventKind::Escalated
             | EventKind::Reviewed
             | EventKind::ReasonAdded
-            | EventKind::Replaced,
+            | EventKind::MarkedStale,
         ) => Some(State::Pending),
         (Some(State::Denied), EventKind::DenialLifted) => Some(State::Denied),
         (Some(State::Pending), EventKind::Approved) => Some(State::Approved),
@@ -57,9 +57,9 @@ fn next(from: Option<State>, kind: EventKind) -> Option<State> {
     }
 }
 
-pub fn transitions_follow_the_state_table(facts: &Facts) -> Vec<String> {
+pub fn transitions_follow_the_state_table(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for events in facts.events.values() {
+    for events in indexed.events.values() {
         let mut before: Option<&Event> = None;
         for event in events {
             let is_final = |result| result != Some(OperationResult::Unknown);
@@ -77,11 +77,11 @@ pub fn transitions_follow_the_state_table(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn one_open_approval_for_each_operation(facts: &Facts) -> Vec<String> {
+pub fn one_open_approval_for_each_operation(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut open: HashMap<&Operation, HashSet<Uuid>> = HashMap::new();
-    for event in &facts.history.events {
-        let open = open.entry(&facts.row(event).operation).or_default();
+    for event in &indexed.history.events {
+        let open = open.entry(&indexed.row(event).operation).or_default();
         if event.state.is_open() {
             open.insert(event.approval);
         } else {
@@ -96,18 +96,18 @@ pub fn one_open_approval_for_each_operation(facts: &Facts) -> Vec<String> {
 
 /// The quorum, and that nobody approves their own request. The actors of the events are the
 /// approvers.
-pub fn enough_others_have_approved(facts: &Facts) -> Vec<String> {
+pub fn enough_others_have_approved(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for events in facts.events.values() {
+    for events in indexed.events.values() {
         let mut approvers = BTreeSet::new();
         for event in events {
-            let row = facts.row(event);
+            let row = indexed.row(event);
             if let EventKind::Reviewed | EventKind::Approved = event.kind {
                 approvers.extend(&event.actor);
-            } else if event.kind == EventKind::Replaced {
+            } else if event.kind == EventKind::MarkedStale {
                 approvers.clear();
             }
-            let enough = approvers.len() >= facts.history.terms.quorums[&row.operation.action];
+            let enough = approvers.len() >= indexed.history.terms.quorums[&row.operation.action];
             let settles = matches!(event.kind, EventKind::Approved | EventKind::Consumed);
             if settles && !enough {
                 broken.push(format!("{event:?} with approvals of {approvers:?} only: {row:?}"));
@@ -121,31 +121,31 @@ pub fn enough_others_have_approved(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn a_denial_holds_for_its_cooldown(facts: &Facts) -> Vec<String> {
+pub fn a_denial_holds_for_its_cooldown(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut refused_until: HashMap<[&str; 3], Timestamp> = HashMap::new();
-    for event in &facts.history.events {
-        let request = facts.row(event).operation.request();
+    for event in &indexed.history.events {
+        let request = indexed.row(event).operation.request();
         let passes = matches!(event.kind, EventKind::Requested | EventKind::Consumed);
         if passes && refused_until.get(&request).is_some_and(|until| event.time < *until) {
             broken.push(format!("{event:?} although it was denied"));
         }
         if event.kind == EventKind::Denied {
-            refused_until.insert(request, event.time + facts.history.terms.deny_cooldown);
+            refused_until.insert(request, event.time + indexed.history.terms.deny_cooldown);
         }
     }
     broken
 }
 
 /// The revocation is in the same transaction as the denial.
-pub fn a_denial_revokes_unused_approvals(facts: &Facts) -> Vec<String> {
+pub fn a_denial_revokes_unused_approvals(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut unused: HashMap<[&str; 3], HashSet<Uuid>> = HashMap::new();
-    for event in &facts.history.events {
-        let unused = unused.entry(facts.row(event).operation.request()).or_default();
+    for event in &indexed.history.events {
+        let unused = unused.entry(indexed.row(event).operation.request()).or_default();
         if event.kind == EventKind::Denied {
             for approval in unused.iter() {
-                let mut later = facts.events_of(*approval).iter();
+                let mut later = indexed.events_of(*approval).iter();
                 let next = later.find(|next| next.revision > event.revision);
                 if next.is_none_or(|next| next.time != event.time || next.state.is_open()) {
                     broken.push(format!("{approval} outlives {event:?}"));
@@ -161,18 +161,18 @@ pub fn a_denial_revokes_unused_approvals(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn the_cap_is_never_exceeded(facts: &Facts) -> Vec<String> {
+pub fn the_cap_is_never_exceeded(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut pending: HashMap<&str, HashMap<Uuid, Timestamp>> = HashMap::new();
-    for event in &facts.history.events {
-        let here = pending.entry(&facts.row(event).operation.workspace).or_default();
+    for event in &indexed.history.events {
+        let here = pending.entry(&indexed.row(event).operation.workspace).or_default();
         if event.state == State::Pending {
             here.insert(event.approval, event.expire_time);
         } else {
             here.remove(&event.approval);
         }
         let count = here.values().filter(|end| **end > event.time).count();
-        if count > facts.history.terms.max_pending {
+        if count > indexed.history.terms.max_pending {
             broken.push(format!("{count} are pending in one workspace after {event:?}"));
         }
     }
@@ -181,10 +181,10 @@ pub fn the_cap_is_never_exceeded(facts: &Facts) -> Vec<String> {
 
 /// An open approval lasts as long as the policy says. After its deadline it can only expire, and
 /// not before.
-pub fn deadlines_hold(facts: &Facts) -> Vec<String> {
+pub fn deadlines_hold(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    let terms = &facts.history.terms;
-    for event in &facts.history.events {
+    let terms = &indexed.history.terms;
+    for event in &indexed.history.events {
         let lasts = match event.kind {
             EventKind::Requested => terms.pending_ttl,
             EventKind::Approved => terms.approved_ttl,
@@ -194,7 +194,7 @@ pub fn deadlines_hold(facts: &Facts) -> Vec<String> {
             broken.push(format!("{event:?} should last {lasts}"));
         }
     }
-    for events in facts.events.values() {
+    for events in indexed.events.values() {
         for pair in events.windows(2).filter(|pair| pair[0].state.is_open()) {
             let late = pair[1].time >= pair[0].expire_time;
             if late != (pair[1].kind == EventKind::Expired) {
@@ -208,9 +208,9 @@ pub fn deadlines_hold(facts: &Facts) -> Vec<String> {
     broken
 }
 
-pub fn a_key_consumes_once(facts: &Facts) -> Vec<String> {
+pub fn a_key_consumes_once(indexed: &IndexedHistory) -> Vec<String> {
     let mut attempts = HashMap::new();
-    for row in &facts.history.rows {
+    for row in &indexed.history.rows {
         if let Some(key) = &row.consumed_key {
             let attempt = (&row.operation.requested_by, key);
             attempts.entry(attempt).or_insert_with(Vec::new).push(row.id);
@@ -220,10 +220,10 @@ pub fn a_key_consumes_once(facts: &Facts) -> Vec<String> {
     broken.map(|(attempt, approvals)| format!("{attempt:?} consumed {approvals:?}")).collect()
 }
 
-pub fn rows_match_the_log(facts: &Facts) -> Vec<String> {
+pub fn rows_match_the_log(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    for row in &facts.history.rows {
-        let last = facts.events_of(row.id).last();
+    for row in &indexed.history.rows {
+        let last = indexed.events_of(row.id).last();
         if last.map(|last| (last.state, last.version, last.result))
             != Some((row.state, row.version, row.result))
         {

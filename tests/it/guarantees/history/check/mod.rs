@@ -14,7 +14,7 @@ mod interactions;
 mod log;
 
 /// Returns the violations of one rule.
-pub type Rule = fn(&Facts) -> Vec<String>;
+pub type Rule = fn(&IndexedHistory) -> Vec<String>;
 
 macro_rules! rules {
     ($($module:ident::$rule:ident,)+) => { &[$((stringify!($rule), $module::$rule)),+] };
@@ -49,14 +49,14 @@ pub const RULES: &[(&str, Rule)] = rules![
 ];
 
 /// A history, indexed.
-pub struct Facts<'a> {
+pub struct IndexedHistory<'a> {
     pub history: &'a History,
     pub rows: HashMap<Uuid, &'a Row>,
     /// The events of each approval, in the order of the log.
     pub events: HashMap<Uuid, Vec<&'a Event>>,
 }
 
-impl<'a> Facts<'a> {
+impl<'a> IndexedHistory<'a> {
     fn new(history: &'a History) -> Self {
         let rows = history.rows.iter().map(|row| (row.id, row)).collect();
         let mut events: HashMap<Uuid, Vec<&Event>> = HashMap::new();
@@ -105,9 +105,9 @@ impl<'a> Facts<'a> {
 
 /// All violations, each with the name of its rule.
 pub fn check(history: &History) -> Vec<(&'static str, String)> {
-    let facts = Facts::new(history);
+    let indexed = IndexedHistory::new(history);
     let broken = |(name, rule): &(&'static str, Rule)| {
-        rule(&facts).into_iter().map(|what| (*name, what)).collect::<Vec<_>>()
+        rule(&indexed).into_iter().map(|what| (*name, what)).collect::<Vec<_>>()
     };
     RULES.iter().flat_map(broken).collect()
 }

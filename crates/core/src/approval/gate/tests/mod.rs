@@ -461,7 +461,7 @@ fn a_pending_request_gets_up_to_five_reasons() {
         assert_eq!(event.reason().map(Text::as_str), Some(&*reason));
         open = event.approval.clone();
         assert_eq!(outcome.answer, Ok(Permission::Pending(open.clone())));
-        assert_eq!(open.status.further_reasons.len(), further);
+        assert_eq!(open.status.additional_reasons.len(), further);
         assert_eq!(asked(&open, &reason).kinds(), [], "it is known");
     }
     assert_eq!(asked(&open, "one more").kinds(), []);

@@ -341,7 +341,7 @@ fn unlisted_actions_setting_is_part_of_the_digest() {
 }
 
 #[test]
-fn a_file_with_actions_refuses_the_others_unless_told_otherwise() {
+fn file_with_actions_refuses_unlisted_actions_by_default() {
     let policy = policy("[actions.deploy]\n");
     assert_eq!(policy.unlisted_actions(), UnlistedActions::Refuse);
 }

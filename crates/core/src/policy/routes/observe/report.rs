@@ -27,7 +27,7 @@ pub struct Report {
     /// Writes and tool calls that only a wildcard allowed.
     pub wildcard_writes: Vec<(Group, Count)>,
     /// The gated routes and tools that no request matched, in the order of the policy.
-    pub unreached: Vec<String>,
+    pub unmatched: Vec<String>,
     /// The groups that are neither refusals nor wildcard writes.
     pub other_groups: Vec<(Group, Count)>,
 }
@@ -36,7 +36,7 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ActionCount {
     /// Held, or would have been. Each repetition of a request counts.
-    pub asked: u64,
+    pub held: u64,
     /// Would have been held only beyond a budget.
     pub on_budget: u64,
     /// Allowed by a case or a budget.
@@ -53,7 +53,7 @@ pub fn reports(policy: &Policy, backends: Vec<(&Backend, Vec<(Group, Count)>)>) 
 
 fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, Count)>) -> Report {
     counts.sort_by_cached_key(|(group, count)| (Reverse(count.requests), group.clone()));
-    let mut report = Report { unreached: unreached(backend, &counts), ..Report::default() };
+    let mut report = Report { unmatched: unmatched(backend, &counts), ..Report::default() };
     let (mut refusals, mut actions) = (Vec::new(), BTreeMap::<String, ActionCount>::new());
     for (group, count) in counts {
         report.requests = report.requests.saturating_add(count.requests);
@@ -71,7 +71,7 @@ fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, 
         }
     }
     report.actions = actions.into_iter().collect();
-    report.actions.sort_by_key(|(_, count)| Reverse(count.asked));
+    report.actions.sort_by_key(|(_, count)| Reverse(count.held));
     // A new gated route can close the path of a read, so the reads are tried after it.
     refusals.sort_by_key(|(group, _)| READS.contains(&&*group.method));
     let mut routes = backend.routes.clone();
@@ -85,7 +85,7 @@ fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, 
 impl ActionCount {
     fn add(&mut self, outcome: Outcome, requests: u64) {
         let sum = match outcome {
-            Outcome::Held | Outcome::WouldHold => &mut self.asked,
+            Outcome::Held | Outcome::WouldHold => &mut self.held,
             Outcome::WouldUseBudget => &mut self.on_budget,
             Outcome::Allowed | Outcome::Exempt => &mut self.exempt,
             Outcome::Approved => &mut self.approved,
@@ -96,7 +96,7 @@ impl ActionCount {
     }
 }
 
-fn unreached(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
+fn unmatched(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
     let reached: HashSet<(bool, &str)> =
         counts.iter().map(|(group, _)| (group.method == TOOL_CALL, &*group.route)).collect();
     let routes = backend.routes.routes.iter().filter(|route| route.gate.is_some());

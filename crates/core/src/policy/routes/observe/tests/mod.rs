@@ -343,16 +343,16 @@ fn report_sorts_requests_into_its_sections() {
     let [unlisted, ambiguous] = advice[..] else { panic!("{advice:?}") };
     assert!(unlisted.text.contains("Careful") && unlisted.toml.contains("\n# allow = true"));
     assert!(ambiguous.text.starts_with("No policy allows this") && ambiguous.toml.is_empty());
-    let asked: Vec<_> = report.actions.iter().map(|(name, count)| (&**name, count.asked)).collect();
-    assert_eq!(asked, [("write", 3), ("delete_repo", 1)]);
+    let held: Vec<_> = report.actions.iter().map(|(name, count)| (&**name, count.held)).collect();
+    assert_eq!(held, [("write", 3), ("delete_repo", 1)]);
     let writes: Vec<_> = report.wildcard_writes.iter().map(|(group, _)| &group.target).collect();
     assert_eq!(writes, ["/uploads2/photos/{id}"]);
-    let unreached = [
+    let unmatched = [
         "POST /api/repos/{owner}/{repo}/contents/{file}",
         "DELETE /api/repos/{owner}/{repo}/branches/{branch}",
         "tool drop_table",
     ];
-    assert_eq!((report.requests, report.unreached), (8, unreached.map(String::from).to_vec()));
+    assert_eq!((report.requests, report.unmatched), (8, unmatched.map(String::from).to_vec()));
 }
 
 /// An observed route or tool, to append to the policy.

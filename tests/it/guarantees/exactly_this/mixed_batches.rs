@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::service::{Service, call, principal};
 
-const ORGANISATIONS: usize = 40;
+const NAMESPACES: usize = 40;
 
 fn namespace(number: usize) -> Namespace {
     Namespace::parse(format!("org-{number}")).expect("a name")
@@ -60,25 +60,24 @@ async fn decide(
 #[tokio::test]
 async fn batch_numbers_each_log_independently() {
     let service = Service::new().await;
-    let ids = join_all((0..ORGANISATIONS).map(|number| pending(&service, number))).await;
+    let ids = join_all((0..NAMESPACES).map(|number| pending(&service, number))).await;
     let approvals = ids.iter().enumerate();
     let decided =
         join_all(approvals.map(|(number, id)| decide(&service, number, *id, Decision::Approve)));
     assert!(decided.await.iter().all(Result::is_ok));
-    let consumed =
-        join_all((0..ORGANISATIONS).map(|number| service.require(call_in(number)))).await;
+    let consumed = join_all((0..NAMESPACES).map(|number| service.require(call_in(number)))).await;
     assert!(consumed.iter().all(|one| matches!(one, Ok(Permission::Approved { .. }))));
     let batches = "SELECT count(DISTINCT e.batch_id) FROM approval_authority.events AS e";
     assert!(service.database.count(batches).await <= 6, "they share their batches");
     let whole = "SELECT count(*) FROM (
         SELECT e.namespace FROM approval_authority.events AS e GROUP BY e.namespace
         HAVING string_agg(e.revision || e.type, ' ' ORDER BY e.revision) = '1REQUESTED 2APPROVED 3CONSUMED') AS n";
-    assert_eq!(service.database.count(whole).await, ORGANISATIONS as i64);
+    assert_eq!(service.database.count(whole).await, NAMESPACES as i64);
 }
 
 /// The id of another namespace's approval was sent while that one was being decided.
 #[tokio::test]
-async fn a_command_reaches_no_approval_of_another_organisation() {
+async fn command_reaches_no_approval_of_another_namespace() {
     let service = Service::new().await;
     let (theirs, ours) = (pending(&service, 1).await, pending(&service, 2).await);
     let (decided, stolen) = tokio::join!(
@@ -108,7 +107,7 @@ async fn denial_revokes_nothing_in_another_namespace() {
 
 /// A lock on a log delays only that namespace.
 #[tokio::test]
-async fn a_locked_log_delays_no_other_organisation() {
+async fn locked_log_delays_no_other_namespace() {
     let service = Service::new().await;
     for number in 0..2 {
         pending(&service, number).await;
