@@ -5,10 +5,10 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 # Cheap ones first.
-checks := fmt check-architecture check-sql test-checks deploy check-workflows buf clippy deny
+checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test docs update-docs agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
+.PHONY: run check test docs update-docs update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
 
 run: linker ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo run --locked -- dev $(ARGS)
@@ -25,6 +25,9 @@ docs: binary ## build the documentation site in target/docs/site, and check its 
 update-docs: binary ## regenerate the reference pages after a change to the commands, the proto or the metrics
 	scripts/docs update target/debug/approval-authority
 	UPDATE_DOCS=1 scripts/test every_metric_is_documented
+
+update-api-image: ## record the proto files in the image that check-api compares them with
+	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	scripts/test --ignored large_agents
@@ -66,6 +69,9 @@ deploy: ## validate the files in deploy/ against their schemas
 buf: ## lint the proto files
 	buf=$$(scripts/tool buf) && "$$buf" lint proto
 
+check-api: ## check that no change to the proto files breaks clients
+	scripts/check-api
+
 deny: ## check licences, sources and unwanted crates
 	deny=$$(scripts/tool cargo-deny) && "$$deny" --locked check bans licenses sources
 
@@ -81,7 +87,7 @@ check-sql: ## check that the SQL stays portable and preserves the guarantees
 check-workflows: ## check the GitHub Actions workflows
 	scripts/check-workflows
 
-test-checks: ## test check-architecture and check-sql
+test-checks: ## test check-architecture, check-sql and check-api
 	scripts/test-checks
 
 # For .ci/run, which times each.

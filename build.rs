@@ -6,7 +6,13 @@ use std::{env, fs, path::PathBuf};
 use prost::Message;
 use tonic_prost_build::{Config, configure};
 
-const CONTRACT: [&str; 2] = ["approvals/v1/approvals.proto", "approvals/v1/tool_calls.proto"];
+/// These import the other files of the API.
+const CONTRACT: [&str; 4] = [
+    "approvals/v1/approval_service.proto",
+    "approvals/v1/errors.proto",
+    "approvals/v1/tool_calls.proto",
+    "approvals/v1/workspaces.proto",
+];
 
 /// The part of Envoy's API that the server implements.
 const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";

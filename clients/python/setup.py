@@ -1,5 +1,6 @@
 """Adds the API's messages to the package, generated from proto/."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -8,21 +9,24 @@ from tempfile import TemporaryDirectory
 from setuptools import setup
 from setuptools.command.build_py import build_py
 
-CONTRACT = "approvals/v1/approvals"
+CONTRACT = "approvals/v1"
 
 
 class BuildWithContract(build_py):
     def run(self) -> None:
         super().run()
-        package = Path("src" if self.editable_mode else self.build_lib) / "approval_client"
+        package = Path("src" if self.editable_mode else self.build_lib) / "approval_client/proto"
+        package.mkdir(exist_ok=True)
+        files = sorted(Path("proto", CONTRACT).glob("*.proto"))
         with TemporaryDirectory() as out:
             protoc = [sys.executable, "-m", "grpc_tools.protoc", "-Iproto", f"--python_out={out}", f"--pyi_out={out}"]
-            subprocess.run([*protoc, f"{CONTRACT}.proto"], check=True)
-            for suffix in (".py", ".pyi"):
-                code = Path(out, f"{CONTRACT}_pb2{suffix}").read_text()
-                # Messages are found by the name of their module, for example by pickle.
-                code = code.replace("approvals.v1.approvals_pb2", "approval_client.proto")
-                (package / f"proto{suffix}").write_text(code)
+            subprocess.run([*protoc, *files], check=True)
+            for module in Path(out, CONTRACT).iterdir():
+                # The modules import each other, and pickle finds a message by its module's name.
+                code = re.sub(r"approvals\.v1(?= import |\.\w+_pb2)", "approval_client.proto", module.read_text())
+                (package / module.name).write_text(code)
+        exports = "".join(f"from .{file.stem}_pb2 import *\n" for file in files)
+        (package / "__init__.py").write_text(f'"""The messages of the API."""\n\n{exports}')
 
 
 setup(cmdclass={"build_py": BuildWithContract})

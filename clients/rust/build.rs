@@ -2,13 +2,17 @@
 
 use tonic_prost_build::{Config, configure};
 
-const PROTO: &str = "approvals/v1/approvals.proto";
+const SERVICES: [&str; 3] = [
+    "approvals/v1/approval_service.proto",
+    "approvals/v1/tool_calls.proto",
+    "approvals/v1/workspaces.proto",
+];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed=proto/{PROTO}");
+    println!("cargo:rerun-if-changed=proto/approvals");
     let mut config = Config::new();
     config.extern_path(".approvals.v1", "::approval_api::proto");
-    let descriptors = protox::compile([PROTO], ["proto"])?;
+    let descriptors = protox::compile(SERVICES, ["proto"])?;
     configure().build_server(false).compile_fds_with_config(descriptors, config)?;
     Ok(())
 }

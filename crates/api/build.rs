@@ -11,8 +11,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     use prost::Message;
 
-    const PROTO_FILES: [&str; 2] =
-        ["approvals/v1/approvals.proto", "approvals/v1/tool_calls.proto"];
+    /// These import the other files of the API.
+    const PROTO_FILES: [&str; 4] = [
+        "approvals/v1/approval_service.proto",
+        "approvals/v1/errors.proto",
+        "approvals/v1/tool_calls.proto",
+        "approvals/v1/workspaces.proto",
+    ];
 
     println!("cargo:rerun-if-changed=proto/approvals");
     let descriptors = protox::compile(PROTO_FILES, ["proto"])?;

@@ -141,7 +141,7 @@ impl Notice {
             ("Cannot be approved", escape(&obstacle)),
             ("More", more),
         ];
-        let is_severe = approval.state() == ApprovalState::Pending && approval.high_severity;
+        let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
         let severity = if is_severe { " (high severity)" } else { "" };
         let heading = heading(event);
         Self {

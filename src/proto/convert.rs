@@ -43,11 +43,12 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
         rule if rule.highlight.is_empty() => Highlights::default(),
         rule => Highlights::new(&operation.context, &presentation(rule)),
     };
-    proto::Approval {
+    let display = proto::DisplayHints {
+        severity: severity(policy.severity(&approval.request)).into(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
         highlights: highlights.found,
-        ..without_highlights(approval, policy)
-    }
+    };
+    proto::Approval { display: Some(display), ..without_highlights(approval, policy) }
 }
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
@@ -87,15 +88,11 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         cooldown_end_time: status.cooldown_end.map(timestamp),
         approvers_from: names(&request.approvers_from),
         condition: name(request.condition.as_ref()),
-        high_severity: policy.severity(request) == Severity::High,
-        stale_time: status.stale_time.map(timestamp),
-        series_key: request
-            .series
-            .and_then(|_| policy.actions().get(&operation.action)?.series_key.clone())
-            .unwrap_or_default(),
-        first_request_time: request.first_request_time.map(timestamp),
-        last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
-        restore_time: approval.restore_time.map(timestamp),
+        series: series_status(approval, policy),
+        display: Some(proto::DisplayHints {
+            severity: severity(policy.severity(request)).into(),
+            ..Default::default()
+        }),
         previous_denial_reason: name(approval.previous_denial.as_ref()),
         budget_excess: request.excess.as_deref().map(|over| {
             excess(
@@ -109,8 +106,29 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
             time: Some(timestamp(follow_up.time)),
             note: name(follow_up.note.as_ref()),
         }),
-        highlighted_lines: 0,
-        highlights: Vec::new(),
+    }
+}
+
+fn series_status(approval: &Approval, policy: &Policy) -> Option<proto::SeriesStatus> {
+    let (request, operation) = (&approval.request, &approval.request.operation);
+    let series = proto::SeriesStatus {
+        key_fields: request
+            .series
+            .and_then(|_| policy.actions().get(&operation.action)?.series_key.clone())
+            .unwrap_or_default(),
+        first_request_time: request.first_request_time.map(timestamp),
+        stale_time: approval.status.stale_time.map(timestamp),
+        last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
+        restore_time: approval.restore_time.map(timestamp),
+    };
+    // An erased approval has lost its series, but not its times.
+    (request.series.is_some() || series != proto::SeriesStatus::default()).then_some(series)
+}
+
+fn severity(severity: Severity) -> proto::Severity {
+    match severity {
+        Severity::Normal => proto::Severity::Normal,
+        Severity::High => proto::Severity::High,
     }
 }
 
@@ -128,8 +146,10 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
 /// Removes the last run from an approval that its requester reads. The title may name the
 /// parameters of another requester's operation.
 pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
-    if approval.requested_by == reader.as_str() {
-        approval.last_run = None;
+    if approval.requested_by == reader.as_str()
+        && let Some(series) = &mut approval.series
+    {
+        series.last_run = None;
     }
 }
 

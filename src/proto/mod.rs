@@ -1,4 +1,4 @@
-//! The gRPC services, as generated from `proto/approvals/v1/approvals.proto`.
+//! The gRPC services, as generated from `proto/approvals/v1`.
 //! [`approval_api::proto`] has their messages.
 
 use std::{

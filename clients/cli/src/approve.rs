@@ -125,7 +125,7 @@ async fn decide(
         let found = verdict.find(target).await?;
         let hash = match hashes.get(index) {
             // The hash does not show that the caller has seen what ran.
-            Some(_) if decision == Decision::Approve && found.stale_time.is_some() => {
+            Some(_) if decision == Decision::Approve && found.stale_time().is_some() => {
                 let why = "this request is stale, because another operation of its series ran: \
                            approve it on the page, or without --request-hash";
                 return Err(CommandFailure::new(Exit::StateChanged, why));
@@ -222,7 +222,7 @@ impl Verdict {
         let request = DecideRequest {
             namespace: self.authority.namespace.clone(),
             approval_id: shown.id.clone(),
-            last_run_id: shown.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
+            last_run_id: shown.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             decision: self.decision.into(),
             reason,
             request_hash,

@@ -314,7 +314,7 @@ impl Authority {
         if approval.state() != ApprovalState::Pending {
             return Ok(None);
         }
-        let found = match &approval.last_run {
+        let found = match approval.last_run() {
             Some(run) if !run.approval_id.is_empty() => self.get(&run.approval_id).await.map(Some),
             None if rule.series.is_empty() => {
                 let request = ListApprovalsRequest {
@@ -331,7 +331,7 @@ impl Authority {
         match found {
             Err(failure) if failure.exit == Exit::Refused => Ok(None),
             // The comparison says that the last run is not available.
-            Err(_) if approval.last_run.is_some() => Ok(None),
+            Err(_) if approval.last_run().is_some() => Ok(None),
             found => found,
         }
     }

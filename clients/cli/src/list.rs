@@ -184,7 +184,10 @@ impl Pending {
         let request = self.filter.request([ApprovalState::Pending].into_iter());
         let mut listed = authority.list(request, usize::MAX, Duration::MAX).await?;
         listed.approvals.sort_by_key(|approval| {
-            (!approval.high_severity, approval.expire_time.map(|time| (time.seconds, time.nanos)))
+            (
+                !approval.has_high_severity(),
+                approval.expire_time.map(|time| (time.seconds, time.nanos)),
+            )
         });
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => "nothing is pending\n".to_owned(),

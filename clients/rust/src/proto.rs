@@ -1,4 +1,4 @@
-//! The protobuf messages and gRPC clients, generated from `proto/approvals/v1/approvals.proto`.
+//! The protobuf messages and gRPC clients, generated from `proto/approvals/v1`.
 
 pub use approval_api::proto::*;
 pub use clients::*;

@@ -5,7 +5,7 @@
 
 import { type ModelMessage, type Tool, type ToolModelMessage, type ToolApprovalStatus, type ToolExecutionOptions, type ToolSet } from "ai";
 import { type Gate } from "./gate.js";
-import { ApprovalState } from "./gen/approvals/v1/approvals_pb.js";
+import { ApprovalState } from "./proto.js";
 import { Held, messageForModel } from "./held.js";
 import { type Operation } from "./operation.js";
 

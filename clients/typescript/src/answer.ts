@@ -2,7 +2,7 @@
 // matches the request.
 
 import { durationMs } from "@bufbuild/protobuf/wkt";
-import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./gen/approvals/v1/approvals_pb.js";
+import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./proto.js";
 import { Denied, InvalidResponse, Pending } from "./held.js";
 import { type ValidOperation } from "./operation.js";
 

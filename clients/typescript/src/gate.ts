@@ -11,7 +11,7 @@ import {
   type RequestApprovalResponse,
   OperationResult,
   type WatchApprovalsRequestSchema,
-} from "./gen/approvals/v1/approvals_pb.js";
+} from "./proto.js";
 import { type Operation, requestFor } from "./operation.js";
 import { Servers, type GateOptions } from "./servers.js";
 import { Subscription } from "./subscription.js";

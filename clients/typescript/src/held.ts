@@ -1,7 +1,7 @@
 // Why an operation must not be executed.
 
 import { type JsonObject, toJson } from "@bufbuild/protobuf";
-import { type Approval, ApprovalSchema, Decision } from "./gen/approvals/v1/approvals_pb.js";
+import { type Approval, ApprovalSchema, Decision } from "./proto.js";
 
 /** Do not execute the operation. */
 export class Held extends Error {

@@ -1,7 +1,7 @@
 /** Executes a destructive operation only after a person has approved it. */
 
 export { canonical, requestHash } from "./context.js";
-export * from "./gen/approvals/v1/approvals_pb.js";
+export * from "./proto.js";
 export { Gate, Permit } from "./gate.js";
 export { Closed, Denied, Held, InvalidOperation, InvalidResponse, messageForModel, Pending, Refused, Unavailable } from "./held.js";
 export { NOBODY, type Operation } from "./operation.js";

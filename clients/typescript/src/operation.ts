@@ -2,7 +2,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { canonical, requestHash } from "./context.js";
-import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./gen/approvals/v1/approvals_pb.js";
+import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
 import { InvalidOperation } from "./held.js";
 
 /** In place of a user: the backend acts for itself. */

@@ -7,7 +7,7 @@ import { connect as connectSecure, type ConnectionOptions } from "node:tls";
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { ApprovalService } from "./gen/approvals/v1/approvals_pb.js";
+import { ApprovalService } from "./proto.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { Closed, InvalidOperation, Refused, Unavailable } from "./held.js";
 import { Backoff } from "./backoff.js";

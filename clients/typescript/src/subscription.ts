@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { WatchStart, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./gen/approvals/v1/approvals_pb.js";
+import { WatchStart, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./proto.js";
 import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
 

@@ -122,8 +122,8 @@ impl Card {
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
             notices: notices(&summary),
-            is_stale: summary.stale_time.is_some(),
-            last_run_id: summary.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
+            is_stale: summary.stale_time().is_some(),
+            last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
@@ -184,11 +184,11 @@ impl Card {
 /// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
 fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let limit = summary.budget_excess.as_ref().map(proto::BudgetExcess::limit);
-    let is_repeated = summary.last_run.as_ref().is_some_and(|run| run.same_operation);
+    let is_repeated = summary.last_run().is_some_and(|run| run.same_operation);
     let flags = [
-        summary.stale_time.map(|_| "Stale".to_owned()),
+        summary.stale_time().map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
-        summary.restore_time.map(|_| "Backup restored".to_owned()),
+        summary.restore_time().map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
@@ -312,7 +312,8 @@ mod tests {
             (false, Some(Default::default()), "Backup restored"),
         ] {
             let last_run = Some(proto::Run { same_operation, ..Default::default() });
-            let summary = proto::Approval { last_run, restore_time, ..Default::default() };
+            let series = proto::SeriesStatus { last_run, restore_time, ..Default::default() };
+            let summary = proto::Approval { series: Some(series), ..Default::default() };
             assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
         }
     }

@@ -219,14 +219,15 @@ struct MethodSpec {
 
 fn calls() -> Vec<MethodSpec> {
     let set = FileDescriptorSet::decode(DESCRIPTORS).unwrap();
-    let file = set.file.iter().find(|file| file.package() == "approvals.v1").unwrap();
-    let methods = file
-        .service
-        .iter()
+    let files = || set.file.iter().filter(|file| file.package() == "approvals.v1");
+    let methods = files()
+        .flat_map(|file| &file.service)
+        .filter(|service| matches!(service.name(), "ApprovalService" | "WorkspaceService"))
         .flat_map(|service| service.method.iter().map(move |method| (service.name(), method)));
     let calls = methods.map(|(service, method)| {
         let input = method.input_type().rsplit('.').next().unwrap();
-        let message = file.message_type.iter().find(|message| message.name() == input).unwrap();
+        let mut messages = files().flat_map(|file| &file.message_type);
+        let message = messages.find(|message| message.name() == input).unwrap();
         let fields = message
             .field
             .iter()

@@ -40,21 +40,24 @@ async fn json_output_follows_the_proto_schema() {
     "namespace": "default",
     "workspaceId": "w1",
     "action": "delete_workspace",
-    "reason": "nobody has used it since May",
     "context": {
       "depth": 3,
       "share": 0.5
     },
     "requestHash": "HASH",
-    "state": "APPROVAL_STATE_PENDING",
     "requestedBy": "tokens:backend",
     "onBehalfOf": "sam@example.com",
+    "title": "Delete workspace w1",
+    "reason": "nobody has used it since May",
     "approvalsRequired": 1,
+    "policyDigest": "HASH",
+    "state": "APPROVAL_STATE_PENDING",
+    "version": 1,
     "createTime": "TIME",
     "expireTime": "TIME",
-    "policyDigest": "HASH",
-    "version": 1,
-    "title": "Delete workspace w1"
+    "display": {
+      "severity": "SEVERITY_NORMAL"
+    }
 "#;
     let shown = alice.runs(&["show", &approval.id, "--output", "json"]).await;
     let expected = format!("{{\n  \"approval\": {{\n{fields}  }}\n}}\n");

@@ -12,13 +12,16 @@ fn each_field_of_an_approval_is_shown_or_left_out_on_purpose() {
     let words = texts(&root().join("crates/api/src/display"));
     let shown = words + &read("clients/cli/src/output/describe.rs");
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
-    let approval = pool.get_message_by_name("approvals.v1.Approval").expect("a message");
-    for field in approval.fields() {
-        let name = field.name();
-        assert!(
-            shown.contains(&format!("approval.{name}")) || left_out.contains(&name),
-            "show {name} in crates/api/src/display/mod.rs. For a line of its own, also change \
-            clients/cli/src/output/describe.rs and src/inbox/templates/operation.html"
-        );
+    for (message, variable) in [("Approval", "approval"), ("SeriesStatus", "series")] {
+        let message = pool.get_message_by_name(&format!("approvals.v1.{message}"));
+        let message = message.expect("a message");
+        for field in message.fields() {
+            let name = field.name();
+            assert!(
+                shown.contains(&format!("{variable}.{name}")) || left_out.contains(&name),
+                "show {name} in crates/api/src/display/mod.rs. For a line of its own, also change \
+                clients/cli/src/output/describe.rs and src/inbox/templates/operation.html"
+            );
+        }
     }
 }

@@ -141,7 +141,7 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
     }
     assert_eq!(deploy(42).await.status, 200);
     let again = alice.get(&deploy(41).await.id()).await.expect("a new request");
-    assert!(again.stale_time.is_some(), "{again:?}");
+    assert!(again.stale_time().is_some(), "{again:?}");
     assert_eq!(backend.lines(), ["POST /deploy/prod?version=42"]);
 }
 

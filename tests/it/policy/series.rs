@@ -48,7 +48,7 @@ async fn approve_as_shown(approver: &Caller, shown: &Approval) -> Result<Approva
     let request = DecideRequest {
         approval_id: shown.id.clone(),
         decision: Decision::Approve.into(),
-        last_run_id: shown.last_run.as_ref().map(|run| run.id.clone()).unwrap_or_default(),
+        last_run_id: shown.last_run().map(|run| run.id.clone()).unwrap_or_default(),
         ..Default::default()
     };
     Ok(approver.approvals.clone().decide(request).await?.into_inner().approval.expect("it"))
@@ -145,18 +145,18 @@ async fn run_makes_all_other_open_requests_of_its_series_stale() {
     assert!(revoked.close_reason.contains("ask again"), "{revoked:?}");
     for id in [earlier, later] {
         let stale = scene.get(&id).await;
-        assert_eq!((stale.state(), stale.stale_time), (ApprovalState::Pending, ran.consume_time));
-        assert_eq!(stale.last_run.expect("a run").approval_id, ran.id);
+        assert_eq!((stale.state(), stale.stale_time()), (ApprovalState::Pending, ran.consume_time));
+        assert_eq!(stale.last_run().expect("a run").approval_id, ran.id);
     }
     for id in unaffected {
         assert_eq!(scene.get(&id).await.version, 1);
     }
     for (version, is_stale) in [(40, true), (42, false), (44, false)] {
-        assert_eq!(scene.request(version).await.stale_time.is_some(), is_stale, "{version}");
+        assert_eq!(scene.request(version).await.stale_time().is_some(), is_stale, "{version}");
     }
     // After a rollback that somebody wants, the operation starts afresh.
     scene.run(41).await;
-    assert_eq!(scene.request(41).await.stale_time, None);
+    assert_eq!(scene.request(41).await.stale_time(), None);
     let unnamed = backend.ask(request("prod", "deploy")).await.expect_err("no service");
     assert_eq!(refusal(&unnamed).1, "FIELD_INVALID");
 }
@@ -188,7 +188,7 @@ async fn run_on_a_budget_voids_only_verdicts_from_before_the_request_was_stale()
     scene.expect(100, Outcome::NotRequired).await;
     assert_eq!(scene.get(&approved).await.state(), ApprovalState::Revoked);
     let shown = scene.get(&pending).await;
-    assert!(shown.verdicts.is_empty() && shown.stale_time.is_some(), "{shown:?}");
+    assert!(shown.verdicts.is_empty() && shown.stale_time().is_some(), "{shown:?}");
     for (approver, version) in [(&scene.alice, 101), (&scene.bob, 102)] {
         approve_as_shown(approver, &shown).await.expect("only a budget was used since");
         scene.expect(version, Outcome::NotRequired).await;
@@ -204,10 +204,11 @@ async fn stale_request_is_approved_only_by_naming_a_current_run() {
     scene.expect(100, Outcome::NotRequired).await;
     scene.assert_refused_as_stale(&without_warning).await;
     let mut shown = scene.get(&without_warning.id).await;
-    scene.assert_refused_as_stale(&Approval { last_run: None, ..shown.clone() }).await;
+    scene.assert_refused_as_stale(&Approval { series: None, ..shown.clone() }).await;
     scene.run(42).await;
     scene.assert_refused_as_stale(&shown).await;
-    shown.last_run.as_mut().expect("a run").id.insert(0, '9');
+    let series = shown.series.as_mut().expect("a series");
+    series.last_run.as_mut().expect("a run").id.insert(0, '9');
     scene.assert_refused_as_stale(&shown).await;
     review_and_approve(&scene.bob, &shown.id).await;
 
@@ -228,8 +229,9 @@ async fn new_request_continues_one_that_closed_within_a_day() {
     scene.run(42).await;
     for (version, first) in [(39, None), (40, expired.create_time), (41, withdrawn.create_time)] {
         let again = scene.request(version).await;
-        assert_eq!(again.first_request_time, first, "{version}");
-        assert_eq!(again.stale_time.is_some(), first.is_some(), "{version}");
+        let series = again.series.expect("a series");
+        assert_eq!(series.first_request_time, first, "{version}");
+        assert_eq!(series.stale_time.is_some(), first.is_some(), "{version}");
     }
 }
 
@@ -271,13 +273,13 @@ async fn every_request_shows_the_last_run_and_its_result_to_approvers() {
             assert!(parts.iter().all(|part| out.contains(part)), "{out}");
         }
     }
-    assert_eq!(scene.backend.get(&stale).await.expect("its own").last_run, None);
+    assert_eq!(scene.backend.get(&stale).await.expect("its own").last_run(), None);
     for (subscriber, sees_it) in [(&scene.alice, true), (&scene.backend, false)] {
         let mut stream =
             subscriber.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
         let first = watch::next(&mut stream).await.message;
         let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
-        assert_eq!(first.last_run.is_some(), sees_it);
+        assert_eq!(first.last_run().is_some(), sees_it);
     }
 }
 
@@ -286,7 +288,7 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
     let scene = Scene::with("").await;
     let ran = scene.run(42).await;
     erase_and_cut(&scene.database, &ran.id, "3 days").await;
-    let run = scene.request(7).await.last_run.expect("a run");
+    let run = scene.request(7).await.last_run().cloned().expect("a run");
     assert_eq!((run.time, &*run.title), (ran.consume_time, ""));
 }
 
@@ -294,7 +296,7 @@ async fn last_run_survives_erase_and_retention_without_its_title() {
 async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let scene = Scene::with("").await;
     scene.run(40).await;
-    assert_eq!(scene.request(39).await.restore_time, None);
+    assert_eq!(scene.request(39).await.restore_time(), None);
     let restored = scene.database.restore_dump().await;
     let owner = restored.owners_store();
     owner.begin_new_history().await.expect("no server").end().await.expect("ended");
@@ -310,15 +312,15 @@ async fn request_warns_of_a_restore_until_its_series_runs_again() {
     let mut stream = scene.alice.watch(watch::from(WatchStart::Pending)).await.expect("a stream");
     let first = watch::next(&mut stream).await.message;
     let Some(Message::PendingApproval(first)) = first else { panic!("{first:?}") };
-    assert!(first.restore_time.is_some());
+    assert!(first.restore_time().is_some());
 
     scene.run(41).await;
-    assert_eq!(scene.request(43).await.restore_time, None);
+    assert_eq!(scene.request(43).await.restore_time(), None);
     // All runs of another series may have come after the backup.
     let out = shown(&held(&scene.backend, deploy("web", 1)).await).await;
     assert!(out.contains("A backup was restored at"), "{out}");
     let outside = held(&scene.backend, request("w1", "delete_workspace")).await;
-    assert_eq!(scene.get(&outside).await.restore_time, None);
+    assert_eq!(scene.get(&outside).await.series, None);
 }
 
 #[tokio::test]
@@ -351,8 +353,8 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
     execute(&scene.backend, &scene.alice, hotfix).await;
     assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
     let again = scene.request(41).await;
-    assert!(again.stale_time.is_some());
-    assert!(again.last_run.expect("a run").title.contains("without a second person"));
+    assert!(again.stale_time().is_some());
+    assert!(again.last_run().expect("a run").title.contains("without a second person"));
 }
 
 #[test]
@@ -382,7 +384,7 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
     scene.run(42).await;
     let named = RequireApprovalRequest { approval_id: old.clone(), ..deploy("api", 41) };
     assert_eq!(refusal(&scene.backend.ask(named).await.expect_err("revoked")).1, "NOT_APPROVED");
-    assert!(scene.request(41).await.stale_time.is_some());
+    assert!(scene.request(41).await.stale_time().is_some());
     assert_eq!(scene.get(&old).await.state(), ApprovalState::Revoked);
 }
 

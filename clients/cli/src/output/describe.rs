@@ -46,7 +46,8 @@ pub(crate) fn full(
     unchanged: Unchanged,
 ) -> Result<String, CommandFailure> {
     // The approval's own list also covers an unlisted action, whose rule is unknown here.
-    let rule = &ActionPolicy { highlight: approval.highlights.clone(), ..rule.clone() };
+    let highlight = display::highlighted_strings(approval).to_vec();
+    let rule = &ActionPolicy { highlight, ..rule.clone() };
     let context = canonical(approval)?;
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));
@@ -128,7 +129,7 @@ pub(crate) fn heading(approval: &Approval) -> String {
 }
 
 fn severity(approval: &Approval) -> &'static str {
-    if approval.high_severity { "[HIGH SEVERITY] " } else { "" }
+    if approval.has_high_severity() { "[HIGH SEVERITY] " } else { "" }
 }
 
 /// An operation after its approval's short id.

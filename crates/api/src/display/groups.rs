@@ -54,7 +54,7 @@ pub fn group<T>(items: Vec<T>, approval: impl Fn(&T) -> &Approval) -> Vec<Vec<T>
     let key = |item: &T| {
         let one = approval(item);
         let key = [&one.namespace, &one.action, &one.requested_by, &one.on_behalf_of];
-        (one.state() == ApprovalState::Pending && !one.high_severity)
+        (one.state() == ApprovalState::Pending && !one.has_high_severity())
             .then(|| key.map(String::clone))
     };
     let sizes = count(items.iter().filter_map(key));
@@ -222,6 +222,7 @@ fn count<T: Eq + std::hash::Hash>(items: impl Iterator<Item = T>) -> HashMap<T, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::{DisplayHints, Severity};
 
     fn positions(marks: Vec<bool>) -> Vec<usize> {
         (0..marks.len()).filter(|at| marks[*at]).collect()
@@ -314,7 +315,8 @@ mod tests {
             id: id.to_string(),
             state: ApprovalState::Pending.into(),
             on_behalf_of: requester.to_owned(),
-            high_severity: id == 3,
+            display: (id == 3)
+                .then(|| DisplayHints { severity: Severity::High.into(), ..Default::default() }),
             ..Default::default()
         };
         let requests = ["a", "b", "a", "a", "b", "a"].into_iter().enumerate().map(request);

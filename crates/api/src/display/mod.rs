@@ -261,13 +261,20 @@ pub fn denials(approval: &Approval) -> String {
 /// How many lines of the context contain one of the action's `highlight` strings. The approval
 /// need not have its context.
 pub fn highlight_count(approval: &Approval) -> usize {
-    usize::try_from(approval.highlighted_lines).unwrap_or_default()
+    let lines = approval.display.as_ref().map_or(0, |display| display.highlighted_lines);
+    usize::try_from(lines).unwrap_or_default()
+}
+
+/// The `highlight` strings that those lines contain.
+pub fn highlighted_strings(approval: &Approval) -> &[String] {
+    approval.display.as_ref().map(|display| display.highlights.as_slice()).unwrap_or_default()
 }
 
 /// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
 /// quotes only the policy, so it is safe to show where the context is not.
 pub fn highlights(approval: &Approval) -> String {
-    let found = approval.highlights.iter().map(|text| format!("\"{}\"", Visible(text.trim())));
+    let found =
+        highlighted_strings(approval).iter().map(|text| format!("\"{}\"", Visible(text.trim())));
     let found = found.collect::<Vec<_>>().join(" or ");
     match highlight_count(approval) {
         0 => String::new(),

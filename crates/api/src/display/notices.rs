@@ -6,7 +6,7 @@ use prost_types::Timestamp;
 use crate::{
     escape::{Sentence, Visible, prose},
     money::Unit,
-    proto::{self, Approval, ApprovalState, BudgetExcess, BudgetLimit, Run},
+    proto::{self, Approval, ApprovalState, BudgetExcess, BudgetLimit, Run, SeriesStatus},
 };
 
 /// A sentence that contains a time, which each front end formats in its own way.
@@ -35,10 +35,12 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     if approval.state() != ApprovalState::Pending {
         return approval.erase_time.map(erased).into_iter().collect();
     }
-    let last_run = approval.last_run.as_ref();
-    let replacing = last_run.filter(|run| approval.stale_time.is_some() && !run.same_operation);
-    let stale = approval.stale_time.map(|since| {
-        let first = if approval.first_request_time.is_some() { "first " } else { "" };
+    let no_series = SeriesStatus::default();
+    let series = approval.series.as_ref().unwrap_or(&no_series);
+    let last_run = series.last_run.as_ref();
+    let replacing = last_run.filter(|run| series.stale_time.is_some() && !run.same_operation);
+    let stale = series.stale_time.map(|since| {
+        let first = if series.first_request_time.is_some() { "first " } else { "" };
         let result = replacing.map_or("", result);
         Notice {
             before: format!("{} ran at ", title(replacing)),
@@ -51,7 +53,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         if run.same_operation {
             return already_ran(run.time, run.result());
         }
-        let subject = match approval.series_key.as_slice() {
+        let subject = match series.key_fields.as_slice() {
             [] => "workspace".to_owned(),
             fields => Visible(&fields.join(" and ")).to_string(),
         };
@@ -62,7 +64,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
             is_warning: false,
         }
     });
-    let restored = approval.restore_time.map(|time| Notice {
+    let restored = series.restore_time.map(|time| Notice {
         before: match last_run {
             Some(_) => "A backup was restored since the last known run, at ".to_owned(),
             None => "A backup was restored at ".to_owned(),
@@ -83,7 +85,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
 /// series, [`notices`] has this warning.
 pub fn repetition(approval: &Approval, earlier: &Approval) -> Option<Notice> {
     let is_repeated = approval.state() == ApprovalState::Pending
-        && approval.last_run.is_none()
+        && approval.last_run().is_none()
         && earlier.state() == ApprovalState::Consumed
         && earlier.request_hash == approval.request_hash;
     is_repeated.then(|| already_ran(earlier.close_time, earlier.result()))

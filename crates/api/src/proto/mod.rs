@@ -1,9 +1,9 @@
-//! The protobuf messages, generated from `proto/approvals/v1/approvals.proto`.
+//! The protobuf messages, generated from `proto/approvals/v1`.
 
 pub mod context;
 mod namespaced;
 mod object;
-mod subject;
+mod shortcuts;
 
 pub use messages::*;
 pub use namespaced::{NAMESPACE_KEY, Namespaced};

@@ -221,7 +221,7 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
             // As an approver does: read the request, then decide.
             let get = GetApprovalRequest { approval_id: approval_id.clone(), ..Default::default() };
             let shown = with_deadline(get, |request| approvals.get_approval(request)).await.ok();
-            let last_run = shown.and_then(|shown| shown.approval?.last_run);
+            let last_run = shown.and_then(|shown| shown.approval?.series?.last_run);
             let last_run_id = last_run.map(|run| run.id).unwrap_or_default();
             let request =
                 DecideRequest { approval_id, decision, reason, last_run_id, ..Default::default() };

@@ -45,7 +45,7 @@ impl Comparison {
             return None;
         }
         let is_pending = approval.state() == ApprovalState::Pending;
-        let run = approval.last_run.as_ref();
+        let run = approval.last_run();
         let (heading, not_compared) = match run {
             Some(_) => ("Compared with the last run", "Not compared with the last run"),
             None => (

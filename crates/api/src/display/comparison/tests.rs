@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     display::parameters::tests::{context, rule, script, visible},
-    proto::Run,
+    proto::{Run, SeriesStatus},
 };
 
 fn pending(id: &str, title: &str, value: &Value) -> (Approval, Context) {
@@ -55,7 +55,8 @@ fn missing_comparison_says_why() {
     let erased = (Approval { erase_time, ..earlier.0.clone() }, context(&json!({})));
     let after_run = |id: &str| {
         let last_run = Some(Run { approval_id: id.to_owned(), ..Run::default() });
-        (Approval { last_run, ..now.0.clone() }, now.1.clone())
+        let series = Some(SeriesStatus { last_run, ..SeriesStatus::default() });
+        (Approval { series, ..now.0.clone() }, now.1.clone())
     };
     let (plain, with_diff) = (ActionPolicy::default(), rule(&[]));
     for (now, earlier, rule, why) in [
@@ -79,6 +80,7 @@ fn missing_comparison_says_why() {
 fn decided_request_does_not_call_the_last_run_unavailable() {
     let last_run = Some(Run { approval_id: "1".to_owned(), ..Run::default() });
     let state = ApprovalState::Approved.into();
-    let approved = Approval { state, last_run, ..Approval::default() };
+    let series = Some(SeriesStatus { last_run, ..SeriesStatus::default() });
+    let approved = Approval { state, series, ..Approval::default() };
     assert_eq!(Comparison::new((&approved, &context(&json!({}))), None, &rule(&[])), None);
 }

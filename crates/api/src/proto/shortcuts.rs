@@ -1,0 +1,37 @@
+//! Shortcuts to the fields of nested messages.
+
+use prost_types::Timestamp;
+
+use super::{Approval, Event, Run, Severity, event::Subject};
+
+impl Approval {
+    /// When it became stale. `None` if it is not stale.
+    pub fn stale_time(&self) -> Option<Timestamp> {
+        self.series.as_ref()?.stale_time
+    }
+
+    /// The last operation that ran in its series, if there is one that the caller may see.
+    pub fn last_run(&self) -> Option<&Run> {
+        self.series.as_ref()?.last_run.as_ref()
+    }
+
+    /// When a backup was restored, if no operation of its series has run since.
+    pub fn restore_time(&self) -> Option<Timestamp> {
+        self.series.as_ref()?.restore_time
+    }
+
+    /// Whether the current policy gives it high severity.
+    pub fn has_high_severity(&self) -> bool {
+        self.display.as_ref().is_some_and(|display| display.severity() == Severity::High)
+    }
+}
+
+impl Event {
+    /// The approval as of this event. `None` if the event is about something else, such as a stop.
+    pub fn approval(&self) -> Option<&Approval> {
+        match &self.subject {
+            Some(Subject::Approval(approval)) => Some(approval),
+            _ => None,
+        }
+    }
+}
