@@ -139,7 +139,7 @@ impl Event {
 }
 
 /// An event of any kind.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant)] // Nearly all are the large one.
 pub enum Entry {
     /// About an approval.
