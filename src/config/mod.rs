@@ -324,7 +324,7 @@ impl Config {
         Ok(read)
     }
 
-    /// The files that it names and that must exist: the policy, tokens, keys, certificates and URLs.
+    /// The configured files that must exist: the policy, tokens, keys, certificates and URLs.
     pub fn files(&self) -> Vec<PathBuf> {
         let mut files = self.database.files();
         files.extend(self.policy.file.clone());

@@ -13,10 +13,13 @@
 //!     .reason("nobody has used it since May");
 //! match gate.require(operation).await {
 //!     Outcome::Permitted(permit) => {
-//!         let deleted = delete("w1").await;
-//!         permit.report(if deleted.is_ok() { OperationResult::Succeeded } else { OperationResult::Unknown }).await?;
+//!         let result = match delete("w1").await {
+//!             Ok(_) => OperationResult::Succeeded,
+//!             Err(_) => OperationResult::Unknown,
+//!         };
+//!         permit.report(result).await?;
 //!     }
-//!     Outcome::Held(Held::Pending(approval)) => println!("{} is waiting for approval", approval.id),
+//!     Outcome::Held(Held::Pending(approval)) => println!("{} is pending", approval.id),
 //!     Outcome::Held(held) => println!("held: {held}"),
 //! }
 //! # Ok(())

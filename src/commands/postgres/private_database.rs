@@ -188,7 +188,8 @@ fn missing(dir: &Path) -> Error {
     )
 }
 
-/// Opens a lock file or a marker. It never writes to an existing one, because the directory may not be ours.
+/// Opens a lock file or a marker. It never writes to an existing one, because the directory may
+/// not be ours.
 fn open_lock(path: &Path) -> Result<File> {
     match OpenOptions::new().write(true).create_new(true).mode(0o644).open(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => File::open(path),

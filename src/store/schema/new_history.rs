@@ -105,7 +105,7 @@ impl Store {
         self.change_mark(RELEASE_BUDGETS).await
     }
 
-    /// The revision at which a log ended in each backup that was restored, the oldest restore first.
+    /// The revision at which a log ended in each restored backup, the oldest restore first.
     /// It is 0 if the backup was older than the log.
     pub async fn restored_revisions(&self, namespace: &str) -> Result<Vec<i64>, StoreError> {
         let rows = self.reading_connection().await?.rows(RESTORED_REVISIONS, &[&namespace]).await?;

@@ -141,7 +141,7 @@ impl Covered<'_> {
         self.fields(text, |pair| Ok(pair.to_owned()))
     }
 
-    /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to all other pairs.
+    /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to other pairs.
     fn fields(
         &self,
         text: &str,
