@@ -48,9 +48,13 @@ pub fn signal(processes: &[i32], signal: Signal) {
 }
 
 fn is_running(pid: &i32) -> bool {
+    process_state(*pid).is_some_and(|state| !matches!(state, 'Z' | 'X'))
+}
+
+/// The state's letter, as in proc(5). `None` if there is no such process.
+fn process_state(pid: i32) -> Option<char> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let state = stat.rsplit(") ").next().and_then(|rest| rest.chars().next());
-    state.is_some_and(|state| !matches!(state, 'Z' | 'X'))
+    stat.rsplit(") ").next().and_then(|rest| rest.chars().next())
 }
 
 /// A cluster whose processes are there and do nothing, as behind a network that drops everything.
@@ -59,6 +63,12 @@ pub struct FrozenCluster(Vec<i32>);
 
 impl FrozenCluster {
     pub fn of(cluster: &Cluster) -> Self {
+        // The postmaster first, or it could start a backend that is missing from the list.
+        let postmaster = processes(cluster)[0];
+        signal(&[postmaster], Signal::SIGSTOP);
+        while process_state(postmaster).is_some_and(|state| state != 'T') {
+            std::thread::yield_now();
+        }
         let silence = Self(processes(cluster));
         signal(&silence.0, Signal::SIGSTOP);
         silence

@@ -1,11 +1,11 @@
 //! An approval that a check has consumed never disappears in silence.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use approval_authority::transport::tls;
 use approval_client::proto::{self, ApprovalState};
 use nix::sys::signal::Signal;
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
 use super::{Backend, DELETE, ROUTES, RawBackend, ReverseProxy, Scene, read_until};
 use crate::{
@@ -96,9 +96,12 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     let relayed = relayed(&scene).await;
     let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
     let recover_after = async |earlier: f64| {
-        while unknown().await <= earlier {
-            poll::pause().await;
-        }
+        let counted = async {
+            while unknown().await <= earlier {
+                poll::pause().await;
+            }
+        };
+        timeout(Duration::from_secs(60), counted).await.expect("an unknown outcome");
         commits.next(&[]);
     };
 
@@ -112,16 +115,18 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
     assert_eq!(scene.backend.count(), 1);
 
+    // A lost check leaves its approval without a result, so the key's next check is a repeated one.
+    let (mut client, _) = consume(&scene, &relayed, "idempotency-key: k1\r\n\r\n").await;
+    relayed.1.cut();
+    relayed.1.pause(false);
+    read_until(&mut client, "}").await;
+
     // Here the first answer is the unknown one. Without a retry, the client would get 503.
-    let proxy = &relayed.0;
-    let id = scene.approve(proxy, DELETE).await;
-    assert_eq!(proxy.send(DELETE, &[KEY], "").await.status, 200);
-    assert_eq!(scene.result(&id).await, proto::Result::Succeeded);
     let earlier = unknown().await;
     commits.each(|| CommitAction::AnswerLost);
-    let (answer, ()) = tokio::join!(proxy.send(DELETE, &[KEY], ""), recover_after(earlier));
+    let (answer, ()) = tokio::join!(relayed.0.send(DELETE, &[KEY], ""), recover_after(earlier));
     assert_eq!(answer.outcome(), "409 outcome_unknown");
-    assert_eq!(scene.backend.count(), 2);
+    assert_eq!(scene.backend.count(), 1);
 }
 
 #[tokio::test]

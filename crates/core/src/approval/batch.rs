@@ -355,8 +355,11 @@ fn open_approvals<'a>(
 /// Adds an earlier event of the batch to the inputs of a call in the same namespace.
 fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
     let (approval, operation) = (&event.approval, &event.approval.request.operation);
-    if event.is_request() && operation.workspace_id == call.operation.workspace_id {
-        inputs.pending += 1;
+    if operation.workspace_id == call.operation.workspace_id {
+        // A request that had timed out was not counted.
+        let ends_request = event.kind == EventKind::Expired && event.actor.is_some();
+        inputs.pending += u32::from(event.is_request());
+        inputs.pending = inputs.pending.saturating_sub(ends_request.into());
     }
     if operation.is_same_as(&call.operation) {
         inputs.open = approval.state().is_open().then(|| approval.clone());

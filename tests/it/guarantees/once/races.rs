@@ -92,12 +92,12 @@ async fn only_one_of_two_concurrent_verdicts_counts() {
         match (&yes, &no) {
             (Ok(first), Err(late)) => {
                 assert_eq!(first.state(), settled);
-                assert!(late.message().contains("APPROVED"), "{late:?}");
+                assert!(late.message().ends_with("it is approved"), "{late:?}");
             }
             (Err(late), Ok(first)) => {
                 denied += 1;
                 assert_eq!(first.state(), settled);
-                assert!(late.message().contains("DENIED"), "{late:?}");
+                assert!(late.message().ends_with("it is denied"), "{late:?}");
             }
             _ => panic!("run {run}: {yes:?} and {no:?}"),
         }
