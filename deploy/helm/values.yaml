@@ -30,7 +30,7 @@ evidence:
   secret: ""                          # evidence.key: the key from `approval-authority key new`; "" for no proofs
   claim: ""                           # a PersistentVolumeClaim that all servers can write to; required with a secret
 
-# Set to true for one upgrade after a restore, with no server running. It expires all open approvals. docs/runbook.md has the steps.
+# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals. docs/runbook.md has the steps.
 newHistory: false
 # With newHistory: start with every namespace stopped, because the backup lacks the latest stops.
 startStopped: false
