@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{Endpoint, KEYS, Received, Receiver, check_signature};
 use crate::{
+    cli::{Person, export::rows},
     database::Database,
     documents::recipe,
     harness::{Caller, id, request},
@@ -70,6 +71,31 @@ async fn webhook_gets_every_event_once_and_in_order() {
         assert_eq!(json["actor"].as_str().unwrap_or_default(), event.actor);
     }
     assert_eq!(received[0].json()["approval"]["title"], "Delete workspace w1");
+}
+
+#[tokio::test]
+async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop() {
+    let (database, mut receiver) = (Database::new().await, Receiver::new().await);
+    let endpoint = Endpoint::audit(&receiver);
+    let server = Process::with_config(&database.url, &policy_text(), &endpoint.config).await;
+    until_followed(&database, "audit").await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
+    let stopped = server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    let stop_id = stopped.into_inner().stop.expect("the stop").id;
+
+    for kind in ["EVENT_TYPE_REQUESTED", "EVENT_TYPE_STOPPED"] {
+        assert_eq!(receiver.next().await.json()["type"], kind);
+    }
+    let event = receiver.next().await.json();
+    assert_eq!(event["type"], "EVENT_TYPE_CANCELLED");
+    let cause = json!({ "cause": "CANCELLATION_CAUSE_STOP", "stopId": stop_id });
+    assert_eq!(event["approval"]["cancellation"], cause);
+    let export = ["list", "--since", "2000-01-01", "--output", "csv"];
+    let csv = Person::of("alice", server.address).runs(&export).await.out;
+    let row = rows(&csv).pop().expect("a row");
+    assert_eq!((&*row["outcome"], &row["stop_id"]), ("cancelled", &stop_id));
+    assert!(!format!("{event}{csv}").contains("a drill"), "{event}\n{csv}");
 }
 
 #[tokio::test]
