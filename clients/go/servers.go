@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "example.com/approvals/approvalsv1"
 )
@@ -151,15 +152,21 @@ func (s *servers) call(
 	}
 }
 
+// services lists the services of the API. Their messages are declared in other files.
+var services = []protoreflect.ServiceDescriptor{
+	pb.File_approvals_v1_approval_service_proto.Services().Get(0),
+	pb.File_approvals_v1_tool_calls_proto.Services().Get(0),
+	pb.File_approvals_v1_workspaces_proto.Services().Get(0),
+}
+
 // methodOf returns the path of the method that has this request.
 func methodOf(request, response proto.Message) (string, error) {
 	input, output := request.ProtoReflect().Descriptor(), response.ProtoReflect().Descriptor()
-	services := input.ParentFile().Services()
-	for i := range services.Len() {
-		methods := services.Get(i).Methods()
-		for j := range methods.Len() {
-			if method := methods.Get(j); method.Input() == input && method.Output() == output {
-				return fmt.Sprintf("/%s/%s", services.Get(i).FullName(), method.Name()), nil
+	for _, service := range services {
+		methods := service.Methods()
+		for i := range methods.Len() {
+			if method := methods.Get(i); method.Input() == input && method.Output() == output {
+				return fmt.Sprintf("/%s/%s", service.FullName(), method.Name()), nil
 			}
 		}
 	}
