@@ -290,9 +290,12 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
     ];
     let empty = "[defaults]\nrequire_reason = true\n[backends.git]\nmode = \"observe\"\n";
     let top_level = "[[routes]]\nrequest = \"PUT /{workspace_id}\"\naction = \"secret_write\"\n";
-    for text in [POLICY, empty, top_level] {
+    // Only a backend with `mcp.path` can have both routes and tools.
+    let (requests, tools) = lines.split_at(lines.len() - 2);
+    let cases = [(POLICY, &lines[..]), (empty, requests), (empty, tools), (top_level, requests)];
+    for (text, lines) in cases {
         let before = policy(text);
-        let pasted = policy(&format!("{text}{}", toml(&report(&before, &before, &lines))));
+        let pasted = policy(&format!("{text}{}", toml(&report(&before, &before, lines))));
         assert!(
             before.actions().iter().all(|(name, rule)| pasted.actions().get(name) == Some(rule))
         );
@@ -307,7 +310,7 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
                 Treatment::Refused(why) => panic!("{line}: {why:?}\n{text}"),
             }
         }
-        assert_eq!(toml(&report(&pasted, &before, &lines)), "", "nothing is suggested twice");
+        assert_eq!(toml(&report(&pasted, &before, lines)), "", "nothing is suggested twice");
     }
 }
 
