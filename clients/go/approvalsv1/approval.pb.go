@@ -210,7 +210,7 @@ func (OperationResult) EnumDescriptor() ([]byte, []int) {
 	return file_approvals_v1_approval_proto_rawDescGZIP(), []int{2}
 }
 
-// What cancelled an approval.
+// The cause of a cancellation.
 type CancellationCause int32
 
 const (
@@ -407,7 +407,7 @@ type Approval struct {
 	PreviousDenialReason string `protobuf:"bytes,35,opt,name=previous_denial_reason,json=previousDenialReason,proto3" json:"previous_denial_reason,omitempty"`
 	// Its place in its series; unset if it belongs to none.
 	Series *SeriesStatus `protobuf:"bytes,36,opt,name=series,proto3" json:"series,omitempty"`
-	// What to emphasise for approvers.
+	// Hints for showing the request to approvers.
 	Display       *DisplayHints `protobuf:"bytes,37,opt,name=display,proto3" json:"display,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -787,7 +787,7 @@ func (x *Verdict) GetGroups() []string {
 // Why an approval was cancelled.
 type Cancellation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What cancelled it.
+	// Whether a stop or a restore cancelled the approval.
 	Cause CancellationCause `protobuf:"varint,1,opt,name=cause,proto3,enum=approvals.v1.CancellationCause" json:"cause,omitempty"`
 	// The id of the stop. Empty for other causes.
 	StopId        string `protobuf:"bytes,2,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
@@ -1085,8 +1085,8 @@ func (x *Run) GetSameOperation() bool {
 	return false
 }
 
-// What the current policy emphasises about an approval. No decision of the gate
-// depends on it.
+// Display hints from the current policy. No decision of the gate depends on
+// them.
 type DisplayHints struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its severity. Show requests of high severity first.

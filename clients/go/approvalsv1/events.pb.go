@@ -487,7 +487,7 @@ type Event struct {
 	// The actor's reason for a verdict, a withdrawal, a revocation, a stop or a
 	// resume, or the details of a result. Empty if there is none.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
-	// What the event is about.
+	// The subject of the event.
 	//
 	// Types that are valid to be assigned to Subject:
 	//

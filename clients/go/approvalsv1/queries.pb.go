@@ -205,7 +205,7 @@ type ListApprovalsRequest struct {
 	// Whether to list budget uses. All filters except states apply to
 	// them, and they count towards page_size.
 	BudgetUses BudgetUses `protobuf:"varint,11,opt,name=budget_uses,json=budgetUses,proto3,enum=approvals.v1.BudgetUses" json:"budget_uses,omitempty"`
-	// Only what is older than the approval or budget use with this id. Empty: all.
+	// Only items older than the approval or budget use with this id. Empty: all.
 	BeforeId      string `protobuf:"bytes,12,opt,name=before_id,json=beforeId,proto3" json:"before_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// What to do with a message.
+// Tells the caller how to handle a message.
 type ToolCallOutcome int32
 
 const (

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Denied, Error, operation::ValidOperation};
 use crate::proto::{Approval, ApprovalState, Outcome, RequireApprovalResponse};
 
-/// What a valid response means.
+/// The meaning of a valid response.
 #[derive(Debug)]
 pub enum Answer {
     /// Permission, with the approval that was used, or with none if the policy requires none.

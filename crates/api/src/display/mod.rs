@@ -118,7 +118,7 @@ pub fn state_word(state: ApprovalState) -> &'static str {
     }
 }
 
-/// What followed the final state: the denial was lifted, or a result was reported with a detail.
+/// The change after the final state: a lifted denial, or a result that was reported with a detail.
 pub fn follow_up(approval: &Approval) -> Option<Line> {
     let FollowUp { actor: by, time, note } = approval.follow_up.as_ref()?;
     let word = match approval.state() {

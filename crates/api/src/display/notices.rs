@@ -1,4 +1,4 @@
-//! Notices at the top of a request: what ran before, the budget limit it exceeds, and its erasure.
+//! Notices at the top of a request: earlier runs, the budget limit it exceeds, and its erasure.
 
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;

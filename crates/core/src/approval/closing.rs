@@ -19,7 +19,7 @@ pub struct Closing {
 }
 
 impl Approval {
-    /// Who closed it, when and why. None while it is open.
+    /// The actor, time and reason of its closing. None while it is open.
     pub fn closing(&self) -> Option<Closing> {
         match self.state() {
             State::Pending | State::Approved => None,

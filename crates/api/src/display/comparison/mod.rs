@@ -27,7 +27,7 @@ pub struct Comparison {
     /// The size of the diff, or why there is none. Escaped.
     pub summary: String,
     pub changes: Option<Block>,
-    /// What the earlier request reveals about a pending one. Show it with the [`notices`].
+    /// A warning about a pending request, based on the earlier one. Show it with the [`notices`].
     pub warning: Option<Notice>,
 }
 
