@@ -6,6 +6,7 @@ pub mod gitea;
 pub mod issuer;
 pub mod poll;
 pub mod port;
+pub mod program;
 pub mod proxy;
 pub mod relay;
 pub mod rng;

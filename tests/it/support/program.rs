@@ -1,0 +1,21 @@
+//! The two programs under test.
+
+use std::path::{Path, PathBuf};
+
+/// The path of `approval-authority`.
+pub const SERVER: &str = env!("CARGO_BIN_EXE_approval-authority");
+
+/// The path of `approvalctl`.
+///
+/// Cargo only names the binaries of the package under test, so this one is found next to the
+/// server. `cargo test --workspace` builds it.
+pub fn ctl() -> PathBuf {
+    let path = Path::new(SERVER).with_file_name("approvalctl");
+    assert!(path.exists(), "{} is missing: run the tests with --workspace", path.display());
+    path
+}
+
+/// The directory that holds both programs, for the `PATH` of a shell.
+pub fn directory() -> PathBuf {
+    ctl().parent().expect("a directory").to_owned()
+}
