@@ -161,7 +161,8 @@ impl Site {
             clients + self.bench.server_cpu() + self.bench.database_cpu()
         };
         let (before, mut run) = (cpu(), Run::default());
-        let mut client = Command::new(CURRENT_BINARY)
+        let mut client = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)))
+            .arg("history")
             .args(arguments)
             .args(["--server", &self.bench.servers[0].address])
             .env("APPROVAL_AUTHORITY_TOKEN", "viewer-token-for-benches")

@@ -1,7 +1,7 @@
 //! Measures the service for proxies with requests that need no approval: beside an empty call, and
 //! through a real Envoy with and without its filter. Compare only ratios of one run.
 //!
-//! The part `builtin` compares the processor time and the memory of `approval-authority proxy` with
+//! The part `builtin` compares the processor time and the memory of `approvalctl proxy` with
 //! those of Envoy.
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
@@ -265,9 +265,9 @@ async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Fig
     .await
 }
 
-/// `approval-authority proxy`, with its token in a file as in a deployment.
+/// `approvalctl proxy`, with its token in a file as in a deployment.
 async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) -> (Child, String) {
-    let mut command = Command::new(CURRENT_BINARY);
+    let mut command = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)));
     command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]).args(options);
     command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
     command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);

@@ -40,6 +40,13 @@ use tonic::{
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
 
+/// The `approvalctl` next to a build of the server.
+pub fn approvalctl(server: &Path) -> PathBuf {
+    let path = server.with_file_name("approvalctl");
+    assert!(path.exists(), "{} is missing: build it with the server", path.display());
+    path
+}
+
 const BINDINGS: &str = r#"
 [[bindings]]
 role = "requester"

@@ -214,7 +214,9 @@ impl Site {
         let dir = tempfile::tempdir().expect("a directory");
         deployment(self.work, self.size, 0).write(dir.path(), "");
         let before = children();
-        let mut command = Command::new(&self.binary);
+        // A baseline may be a single program that has all commands.
+        let ctl = self.binary.with_file_name("approvalctl");
+        let mut command = Command::new(if ctl.exists() { &ctl } else { &self.binary });
         command.args(["policy", "check"]).arg(dir.path().join("policy.toml"));
         let status = command.stdout(Stdio::null()).stderr(Stdio::null()).status();
         assert!(status.expect("the binary").success());

@@ -93,7 +93,7 @@ impl Traffic {
                 template = group.target,
                 headers = names.headers.join(" "),
                 query = names.query.join(" "),
-                "the policy does not allow this kind of request; see `approval-authority observed`"
+                "the policy does not allow this kind of request; see `approvalctl observed`"
             );
         }
         let count = Count::once(Timestamp::now(), names);

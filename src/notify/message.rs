@@ -111,7 +111,7 @@ impl Notice {
         };
         let more = match link {
             Some(_) => String::new(),
-            None => format!("approval-authority show {}", request.id),
+            None => format!("approvalctl show {}", request.id),
         };
         let obstacle = match approval.state() {
             ApprovalState::Pending => policy.obstacle(&event.approval).unwrap_or_default(),
@@ -197,7 +197,7 @@ impl Notice {
         if public_url.is_none() {
             details.push((
                 "More",
-                format!("approval-authority pending --action {}", first.approval.action),
+                format!("approvalctl pending --action {}", first.approval.action),
             ));
         }
         let has_own_warning = |one: &&Self| {

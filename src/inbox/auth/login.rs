@@ -1,7 +1,7 @@
 //! Signing in and out.
 //!
 //! The browser keeps the state of a login in a cookie, so any server can finish what another began.
-//! `approval-authority login` starts a login for a terminal. It never shares the verifier, so the
+//! `approvalctl login` starts a login for a terminal. It never shares the verifier, so the
 //! code that the browser hands over is useless to anyone else.
 
 use std::{
@@ -146,7 +146,7 @@ pub(in crate::inbox) async fn start_terminal_login(
     let is_challenge = challenge.len() == 43
         && challenge.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-' || c == b'_');
     let (Ok(port), true) = (port, is_challenge) else {
-        let text = "Run approval-authority login again, and open the address that it prints.";
+        let text = "Run approvalctl login again, and open the address that it prints.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "This link is incomplete", text));
     };
     let force_login = !query.get("again").is_empty();

@@ -31,8 +31,8 @@ impl Rejection {
         let ApprovalSummary { id, namespace, url, previous_denial, .. } = approval;
         let place = match namespace.as_str() {
             _ if !url.is_empty() => format!("at {url}"),
-            "default" => format!("with `approval-authority approve {id}`"),
-            _ => format!("with `approval-authority approve {id} --namespace {namespace}`"),
+            "default" => format!("with `approvalctl approve {id}`"),
+            _ => format!("with `approvalctl approve {id} --namespace {namespace}`"),
         };
         format!(
             "Nothing was executed, because this request needs an approval.{previous_denial}{} Repeat the same \

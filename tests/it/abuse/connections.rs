@@ -166,7 +166,7 @@ async fn a_server_survives_running_out_of_file_descriptors() {
         .arg("-c")
         .arg(format!("ulimit -Sn 64 && ulimit -Hn {MAX_OPEN_FILES} && exec \"$@\""))
         .arg("sh");
-    command.arg(env!("CARGO_BIN_EXE_approval-authority")).arg("serve").arg("--config").arg(config);
+    command.arg(crate::program::SERVER).arg("serve").arg("--config").arg(config);
     command.kill_on_drop(true).stderr(Stdio::null());
     let (_child, address) = start(command).await;
     let mut flood = Vec::new();

@@ -221,7 +221,7 @@ async fn dev_exits_when_its_terminal_closes() {
     let dir = Dev::new_dir();
     let dev = format!(
         "exec {} dev --listen 127.0.0.1:0 --data-dir {}",
-        env!("CARGO_BIN_EXE_approval-authority"),
+        crate::program::SERVER,
         dir.display()
     );
     // `script` gives it a terminal, which ends with `script`.
@@ -240,7 +240,7 @@ async fn dev_exits_when_its_terminal_closes() {
 }
 
 #[tokio::test]
-async fn explain_finds_the_policy_and_the_database_in_the_directory_of_dev() {
+async fn explain_finds_the_policy_in_the_directory_of_dev() {
     let dev = Dev::start_fresh().await;
     let file = dev.dir.join("policy.toml");
     let restarts = r#"
@@ -255,11 +255,10 @@ action = "restart"
 "#;
     std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts)
         .expect("written");
-    let mut command = program();
-    command.args(["explain", "POST", "/restart/w1", "--principal", "tokens:workspace-server"]);
+    let mut command = super::bare(&["policy", "explain", "POST", "/restart/w1"]);
     let output = command.current_dir(&dev.dir).output().await.expect("the program");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-    assert!(text.starts_with("allow: restart in w1") && text.contains("3 of 3 calls"), "{text}");
+    assert!(text.starts_with("allow: restart in w1, within a budget"), "{text}");
 }
 
 #[tokio::test]

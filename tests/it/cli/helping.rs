@@ -4,55 +4,73 @@ use std::path::Path;
 
 use tokio::process::Command;
 
-use super::{bare, run};
+use super::{bare, bare_server, run};
 use crate::documents::texts;
 
-const GROUPS: [&str; 5] = ["Get started", "Decide", "Gate", "Operate", "Audit"];
+type Start = fn(&[&str]) -> Command;
 
-/// The commands that a help text lists.
+const PROGRAMS: [(&str, Start); 2] = [("approval-authority", bare_server), ("approvalctl", bare)];
+
+/// The commands that a help text lists before its arguments and options.
 fn commands(help: &str) -> Vec<String> {
-    let is_list = |section: &&str| {
-        let heading = section.lines().next().and_then(|line| line.strip_suffix(':'));
-        heading.is_some_and(|heading| heading == "Commands" || GROUPS.contains(&heading))
-    };
-    let lines = help.split("\n\n").filter(is_list).flat_map(str::lines);
-    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let sections = help.split("\n\n").skip_while(|section| !section.starts_with("Usage:")).skip(1);
+    let lists = sections.take_while(|it| !it.starts_with("Arguments:") && !it.starts_with("Options:"));
+    let names = lists.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !name.is_empty() && *name != "help").map(str::to_owned).collect()
 }
 
 #[tokio::test]
 async fn help_lists_commands_in_groups_within_80_columns() {
-    let help = run(bare(&["--help"])).await.out;
-    let (list, _) = help.split_once("\nOptions:\n").expect(&help);
-    let headings: Vec<&str> = list.lines().filter_map(|line| line.strip_suffix(':')).collect();
-    assert_eq!(headings, GROUPS, "{help}");
-    let too_long: Vec<&str> = list.lines().filter(|line| line.len() > 80).collect();
-    assert!(too_long.is_empty(), "shorten the first sentence: {too_long:#?}");
+    for (_, start) in PROGRAMS {
+        let help = run(start(&["--help"])).await.out;
+        let (list, _) = help.split_once("\nOptions:\n").expect(&help);
+        let headings: Vec<&str> = list.lines().filter_map(|line| line.strip_suffix(':')).collect();
+        assert!(headings.len() >= 2 && !headings.contains(&"Commands"), "{help}");
+        let too_long: Vec<&str> = list.lines().filter(|line| line.len() > 80).collect();
+        assert!(too_long.is_empty(), "shorten the first sentence: {too_long:#?}");
+    }
 }
 
 #[tokio::test]
 async fn every_command_has_an_example_in_its_help() {
-    let help = run(bare(&["--help"])).await.out;
-    let mut left: Vec<Vec<String>> = commands(&help).into_iter().map(|name| vec![name]).collect();
-    let mut seen = 0;
-    while let Some(command) = left.pop() {
-        let arguments: Vec<&str> = command.iter().map(String::as_str).chain(["--help"]).collect();
-        let help = run(bare(&arguments)).await.out;
-        let below = commands(&help);
-        left.extend(below.iter().map(|name| [&command[..], std::slice::from_ref(name)].concat()));
-        let example = format!("\n  approval-authority {}", command.join(" "));
-        assert!(!below.is_empty() || help.contains(&example), "{command:?}: {help}");
-        seen += 1;
+    for (program, start) in PROGRAMS {
+        let (mut left, mut seen) = (vec![Vec::<String>::new()], 0);
+        while let Some(command) = left.pop() {
+            let arguments: Vec<&str> = command.iter().map(String::as_str).chain(["--help"]).collect();
+            let help = run(start(&arguments)).await.out;
+            let below = commands(&help);
+            left.extend(below.iter().map(|name| [&command[..], std::slice::from_ref(name)].concat()));
+            let example = format!("\n  {program} {}", command.join(" "));
+            assert!(!below.is_empty() || help.contains(&example), "{command:?}: {help}");
+            seen += 1;
+        }
+        assert!(seen >= 15, "{program} has {seen} commands");
     }
-    assert!(seen >= 15, "{seen} commands");
 }
 
 #[tokio::test]
 async fn docs_mention_every_command() {
     let pages = texts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
-    for command in commands(&run(bare(&["--help"])).await.out) {
-        let is_named = |before| pages.contains(&format!("{before}{command}"));
-        assert!(is_named("`") || is_named("approval-authority "), "{command} is missing in docs/");
+    for (program, start) in PROGRAMS {
+        for command in commands(&run(start(&["--help"])).await.out) {
+            let is_named = |before: &str| pages.contains(&format!("{before}{command}"));
+            assert!(is_named("`") || is_named(&format!("{program} ")), "{command} is missing in docs/");
+        }
+    }
+}
+
+#[tokio::test]
+async fn command_of_the_other_program_gets_a_pointer_to_it() {
+    let [server, ctl] = PROGRAMS;
+    for ((owner, start_owner), (_, start_other)) in [(server, ctl), (ctl, server)] {
+        for command in commands(&run(start_owner(&["--help"])).await.out) {
+            if ["completions", "man"].contains(&command.as_str()) {
+                continue;
+            }
+            let ran = run(start_other(&[command.as_str()])).await;
+            assert_eq!((ran.code, ran.err.lines().count()), (Some(2), 1), "{command}: {ran:?}");
+            assert!(ran.err.contains(&format!("{owner} {command}")), "{command}: {ran:?}");
+        }
     }
 }
 
@@ -60,7 +78,7 @@ async fn docs_mention_every_command() {
 const COMPLETIONS: &[(&str, &str)] = &[
     ("app", "approve"),
     ("approve --req", "--request-hash"),
-    ("list --state with", "withdrawn"),
+    ("history list --state with", "withdrawn"),
     ("policy ch", "check"),
 ];
 
@@ -72,9 +90,9 @@ async fn bash_completes() {
     std::fs::write(dir.path().join("script"), script.out).expect("written");
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
-    let ask = r#"source ./script; COMP_WORDS=(approval-authority "$@"); COMP_CWORD=$#
-        set -- $(complete -p approval-authority | grep -o -- '-F [^ ]*')
-        "$2" approval-authority "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
+    let ask = r#"source ./script; COMP_WORDS=(approvalctl "$@"); COMP_CWORD=$#
+        set -- $(complete -p approvalctl | grep -o -- '-F [^ ]*')
+        "$2" approvalctl "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
     for (words, offered) in COMPLETIONS {
         let mut bash = Command::new("bash");
         bash.args(["-c", ask, "bash"]).args(words.split(' ')).current_dir(dir.path());
@@ -94,6 +112,8 @@ async fn the_manual_pages_can_be_read() {
     let ran = run(bare(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     let page =
-        std::fs::read_to_string(man_dir.join("approval-authority-approve.1")).expect("a page");
+        std::fs::read_to_string(man_dir.join("approvalctl-approve.1")).expect("a page");
+    let ran = run(bare_server(&["man", "--dir", &man_dir.display().to_string()])).await;
+    assert!(man_dir.join("approval-authority-serve.1").exists(), "{ran:?}");
     assert!(page.contains("Examples:") && page.contains("request\\-hash"), "{page}");
 }

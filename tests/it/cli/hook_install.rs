@@ -28,7 +28,7 @@ const JSON_SETTINGS: &str = r#"{
     "hooks": {
         "PreToolUse": [
             {
-                "hooks": [{ "type": "command", "command": "echo approval-authority hook is next" }]
+                "hooks": [{ "type": "command", "command": "echo approvalctl hook is next" }]
             }
         ]
     },
@@ -153,6 +153,7 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
     let (_database, server) = server().await;
     let (home, person) = (Home::new(), Person::of("backend", server.address));
     let handler = |command: &str| json!({ "type": "command", "command": command });
+    // An entry that names the server is replaced, too.
     let handlers = [handler("approval-authority hook --workspace old"), handler("true")];
     let settings = json!({ "hooks": { "PreToolUse": [{ "hooks": handlers }] } });
     let target = home.write("dotfiles/claude.json", &settings.to_string());

@@ -1,4 +1,4 @@
-//! The CLI commands, run as the real binary against a real server.
+//! The CLI commands, run as the real binaries against a real server.
 
 use std::{
     fs::File,
@@ -18,6 +18,7 @@ use tokio::{
 use crate::{
     gate::Token,
     harness::{TestServer, request},
+    program::approvalctl,
     server::program,
 };
 
@@ -81,9 +82,17 @@ impl Person {
     }
 }
 
-/// The binary, without the environment variables of this test run.
+/// `approvalctl`, without the environment variables of this test run.
 pub fn bare(arguments: &[&str]) -> Command {
-    let mut command = program();
+    isolated(approvalctl(), arguments)
+}
+
+/// `approval-authority`, without the environment variables of this test run.
+pub fn bare_server(arguments: &[&str]) -> Command {
+    isolated(program(), arguments)
+}
+
+fn isolated(mut command: Command, arguments: &[&str]) -> Command {
     for name in ["NO_COLOR", "CLICOLOR", "CLICOLOR_FORCE", "CI", "DISPLAY", "WAYLAND_DISPLAY"] {
         command.env_remove(name);
     }

@@ -63,8 +63,8 @@ async fn json_output_follows_the_proto_schema() {
     let expected = format!("{{\n  \"approval\": {{\n{fields}  }}\n}}\n");
     assert_eq!(scrubbed(&shown.out, &approval), expected);
 
-    for command in ["pending", "list"] {
-        let listed = alice.runs(&[command, "-o", "json"]).await;
+    for command in [&["pending"][..], &["history", "list"]] {
+        let listed = alice.runs(&[command, &["-o", "json"]].concat()).await;
         let listed: serde_json::Value = serde_json::from_str(&listed.out).expect("JSON");
         let shown: serde_json::Value = serde_json::from_str(&shown.out).expect("JSON");
         assert_eq!(listed["approvals"], serde_json::json!([shown["approval"]]));
@@ -83,7 +83,7 @@ async fn json_output_follows_the_proto_schema() {
     ],
 "#;
     assert!(decided.contains(verdicts), "{decided}");
-    let revoke = ["revoke", &approval.id, "--reason", "the wrong one", "-o", "json"];
+    let revoke = ["approval", "revoke", &approval.id, "--reason", "the wrong one", "-o", "json"];
     let revoked = alice.runs(&revoke).await;
     assert!(revoked.out.contains(r#""state": "APPROVAL_STATE_REVOKED""#), "{revoked:?}");
     let ask = ["require", "w1", "list_secrets", "-o", "json"];
@@ -113,7 +113,7 @@ async fn lists_show_requester_operation_reason_and_time() {
     let listed = alice.runs(&["pending"]).await.out;
     assert!(listed.starts_with(short(&approval)), "the first to expire is at the top: {listed}");
     server.caller("bob").await.deny(&second.id).await;
-    let listed = alice.runs(&["list"]).await.out;
+    let listed = alice.runs(&["history", "list"]).await.out;
     let lines: Vec<&str> = listed.lines().collect();
     assert_eq!(lines.len(), 2, "{listed}");
     let denied = format!("{}   denied     Write a secret in w2  requested ", short(&second));
@@ -122,9 +122,9 @@ async fn lists_show_requester_operation_reason_and_time() {
     assert!(lines[0].contains("  denied by tokens:bob, "), "{listed}");
     assert!(lines[0].ends_with(": \"as discussed\""), "{listed}");
     assert!(lines[1].starts_with(&format!("{}   pending  ", short(&approval))), "{listed}");
-    let denied = alice.runs(&["list", "--state", "denied", "--action", "secret_write"]).await.out;
+    let denied = alice.runs(&["history", "list", "--state", "denied", "--action", "secret_write"]).await.out;
     assert!(denied.contains(short(&second)) && !denied.contains(short(&approval)), "{denied}");
-    let newest = alice.runs(&["list", "--limit", "1"]).await.out;
+    let newest = alice.runs(&["history", "list", "--limit", "1"]).await.out;
     assert!(newest.contains(short(&second)) && !newest.contains(short(&approval)), "{newest}");
     let elsewhere = alice.runs(&["pending", "--workspace", "w2"]).await.out;
     assert_eq!(elsewhere, "nothing is pending\n");
@@ -175,7 +175,7 @@ policy     HASH
 
     // The end of a closed approval matters most.
     server.caller("bob").await.approve(&approval.id).await;
-    alice.runs(&["revoke", &approval.id, "--reason", "the wrong one"]).await;
+    alice.runs(&["approval", "revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
     let state = "\
 state      revoked by tokens:alice, DAY TIME: the wrong one
@@ -183,7 +183,7 @@ approved   by tokens:bob, DAY TIME: as discussed
 ";
     let expected = format!("Delete workspace w1\n\n{state}{operation}{ids}");
     assert_eq!(without_times(&shown, &approval), expected);
-    let listed = alice.runs(&["list"]).await.out;
+    let listed = alice.runs(&["history", "list"]).await.out;
     assert!(listed.ends_with(": \"the wrong one\"\n"), "{listed}");
     assert!(listed.contains("  revoked by tokens:alice, "), "{listed}");
 }
@@ -195,7 +195,7 @@ async fn times_are_in_the_time_zone_of_the_reader() {
     let alice = Person::of("alice", server.address);
     let created = approval.create_time.expect("a time").seconds;
     for (zone, hours) in [("UTC", 0), ("<+05>-5", 5), ("Asia/Tokyo", 9)] {
-        let mut command = alice.command(&["list"]);
+        let mut command = alice.command(&["history", "list"]);
         command.env("TZ", zone);
         let time = jiff::Timestamp::from_second(created + hours * 3600).expect("a time");
         let expected = time.strftime("requested %-d %b %H:%M by").to_string();
@@ -220,18 +220,18 @@ async fn all_pages_of_a_list_are_read() {
     }
     asking.join_all().await;
     let alice = Person::of("alice", server.address);
-    for command in ["pending", "list"] {
-        let listed = alice.runs(&[command]).await.out;
+    for command in [&["pending"][..], &["history", "list"]] {
+        let listed = alice.runs(command).await.out;
         assert_eq!(listed.lines().count(), 510);
     }
 
     // None is approved, so `revoke` looks among the newest of all.
-    let listed = alice.runs(&["list", "--output", "json"]).await.out;
+    let listed = alice.runs(&["history", "list", "--output", "json"]).await.out;
     let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
     let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
-    let found = alice.runs(&["revoke", &id(0), "--reason", "x"]).await;
+    let found = alice.runs(&["approval", "revoke", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is pending"), "{found:?}");
-    let too_old = alice.runs(&["revoke", &id(509), "--reason", "x"]).await;
+    let too_old = alice.runs(&["approval", "revoke", &id(509), "--reason", "x"]).await;
     assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
 }
 

@@ -84,9 +84,9 @@ async fn each_error_reason_has_its_exit_code() {
     let another = ["approve", &one.id, "--request-hash", &own.request_hash];
     let approve_own = ["approve", &own.id, "--request-hash", &own.request_hash];
     let confirm = ["approve", &confirmed.id, "--request-hash", &confirmed.request_hash];
-    let revoke = ["revoke", &one.id, "--reason", "a slip"];
-    let lift = ["lift-denial", &one.id, "--reason", "a slip"];
-    let settle = ["report-result", &one.id, "--result", "failed", "--reason", "it is there"];
+    let revoke = ["approval", "revoke", &one.id, "--reason", "a slip"];
+    let lift = ["approval", "lift-denial", &one.id, "--reason", "a slip"];
+    let settle = ["approval", "report-result", &one.id, "--result", "failed", "--reason", "it is there"];
     runs.run_cases(&[
         (Reason::FieldInvalid, 2, "alice", &["pending", "--action", "No"], "request is invalid"),
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),
@@ -94,7 +94,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::ApprovalNotFound, 1, "alice", &["show", nobody], "no such approval"),
         (Reason::NotAnApprover, 5, "viewer", &approve, "you have no approver role"),
         (Reason::SelfApproval, 5, "alice", &approve_own, "on_behalf_of could refer to you; if"),
-        (Reason::LoginRequired, 4, "alice", &confirm, "run `approval-authority login --again`"),
+        (Reason::LoginRequired, 4, "alice", &confirm, "run `approvalctl login --again`"),
         (Reason::HashMismatch, 6, "alice", &another, "request_hash does not match this approval"),
         (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is pending"),
         (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is pending"),
@@ -137,12 +137,12 @@ async fn each_error_reason_has_its_exit_code() {
     }
     let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
     runs.run_cases(&[
-        (Reason::TooManyCalls, 7, "alice", &["watch"], "too many calls or streams"),
+        (Reason::TooManyCalls, 7, "alice", &["history", "watch"], "too many calls or streams"),
         (
             Reason::CursorInvalid,
             2,
             "bob",
-            &["watch", "--after", "x"],
+            &["history", "watch", "--after", "x"],
             "does not belong to this namespace",
         ),
     ])
@@ -151,11 +151,11 @@ async fn each_error_reason_has_its_exit_code() {
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
     owner.batch_execute(cut).await.expect("cut");
-    let expired = ["watch", "--after", &first.cursor];
+    let expired = ["history", "watch", "--after", &first.cursor];
     runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "has expired")]).await;
     let new_history = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     owner.batch_execute(new_history).await.expect("another history");
-    let changed = ["watch", "--after", &second.cursor];
+    let changed = ["history", "watch", "--after", &second.cursor];
     runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "history has changed")]).await;
 
     let stop = ["stop", "--workspace", "w9", "--reason", "an agent runs wild"];

@@ -139,7 +139,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     };
     let nobody = approve("delete_workspace").await;
     assert_eq!(nobody.code, Some(4), "{nobody:?}");
-    assert!(nobody.err.contains("`approval-authority login URL`"), "{nobody:?}");
+    assert!(nobody.err.contains("`approvalctl login URL`"), "{nobody:?}");
 
     let an_hour_ago = jiff::Timestamp::now().as_second() - 3600;
     *provider.forged.lock().expect("no panic") = json!({"auth_time": an_hour_ago});
@@ -163,7 +163,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     // The login is too old for some decisions. Another one, at the same page, is fresh.
     let stale = approve("deprovision_workspace").await;
     assert_eq!(stale.code, Some(4), "{stale:?}");
-    assert!(stale.err.contains("`approval-authority login --again`"), "{stale:?}");
+    assert!(stale.err.contains("`approvalctl login --again`"), "{stale:?}");
     *provider.forged.lock().expect("no panic") = json!({});
     let again = home.logs_in(&["--again"], Url::to_string).await;
     assert!(again.address.starts_with(&page) && again.address.ends_with("&again=1"));
@@ -186,7 +186,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     std::fs::write(home.token(), token).expect("written");
     let expired = approve("delete_workspace").await;
     assert_eq!(expired.code, Some(4), "{expired:?}");
-    let advice = format!("your login has expired: run `approval-authority login {page}`");
+    let advice = format!("your login has expired: run `approvalctl login {page}`");
     assert!(expired.err.contains(&advice), "{expired:?}");
 }
 

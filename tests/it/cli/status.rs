@@ -30,9 +30,9 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
         "using      the token in ",
         "groups     tokens:approvers\n",
         "role       approver in all workspaces, for all actions\n",
-        "pending    2 requests; see `approval-authority pending`\n",
+        "pending    2 requests; see `approvalctl pending`\n",
         "stopped    everything in w3, by tokens:bob, ",
-        &*format!("`approval-authority resume {}`", &stop_id[28..]),
+        &*format!("`approvalctl resume {}`", &stop_id[28..]),
     ] {
         assert!(ran.out.contains(line), "{line:?} in {}", ran.out);
     }
@@ -79,7 +79,7 @@ async fn status_says_what_to_do_about_a_problem() {
     };
     for (token, server, code, advice) in [
         ("alice-token-for-tests", "127.0.0.1:1", 7, "--server"),
-        ("", &*address, 4, "`approval-authority login URL`"),
+        ("", &*address, 4, "`approvalctl login URL`"),
         (
             "unknown",
             &*address,

@@ -1,4 +1,4 @@
-//! `watch` across server restarts.
+//! `history watch` across server restarts.
 
 use std::{process::Stdio, time::Duration};
 
@@ -21,7 +21,7 @@ struct Watcher {
 
 impl Watcher {
     fn start(person: &Person, arguments: &[&str]) -> Self {
-        let mut command = person.command(&[&["watch"], arguments].concat());
+        let mut command = person.command(&[&["history", "watch"], arguments].concat());
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -104,7 +104,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
     };
     let one = id(&backend.ask(hostile).await.expect("an answer"));
     let viewer = Person::of("viewer", server.address);
-    let mut terminal = Terminal::start(viewer.command(&["watch", "--from", "oldest"]));
+    let mut terminal = Terminal::start(viewer.command(&["history", "watch", "--from", "oldest"]));
     terminal
         .shows(r#"Delete workspace w1\u{200d}  by tokens:backend: "\u{1b}[2J\u{202e}\n""#)
         .await;
@@ -121,7 +121,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
         next.contains("approved") && next.contains("by tokens:alice: \"as discussed\""),
         "{next}"
     );
-    let revoke = ["revoke", &one, "--reason", "a slip"];
+    let revoke = ["approval", "revoke", &one, "--reason", "a slip"];
     assert_eq!(Person::of("bob", server.address).runs(&revoke).await.code, Some(0));
     let last = after.line().await;
     assert!(last.contains("revoked") && last.contains("by tokens:bob: \"a slip\""), "{last}");

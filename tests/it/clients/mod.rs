@@ -55,7 +55,7 @@ async fn run(language: &str) {
     let servers_json = json!({
         "authority": format!("http://{}", server.address),
         "tokens": { "backend": backend.path(), "approver": approver.path() },
-        "binary": env!("CARGO_BIN_EXE_approval-authority"),
+        "binary": crate::program::ctl(),
         "port": crate::port::free_port().to_string(),
         "endpoints": urls,
         "secure": {

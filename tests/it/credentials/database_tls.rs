@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     certificates::{Authority, Certified, expired},
-    cli::{bare, run},
+    cli::{bare_server, run},
     database::{cluster_dir, connect, installation},
     server::{Process, write_deployment},
 };
@@ -196,7 +196,7 @@ async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
     let (dir, bin) = (secured.dir.path(), installation().bin().to_owned());
     write_deployment(dir, &secured.url(NAME, "sslmode=require"), "");
     let run_with = async |bin: &Path, command: &str| {
-        let mut command = bare(&[command, "backup.tar.gz"]);
+        let mut command = bare_server(&[command, "backup.tar.gz"]);
         command.current_dir(dir).env("PG_BIN", bin).env("SSL_CERT_FILE", secured.ca());
         run(command).await
     };

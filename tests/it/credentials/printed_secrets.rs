@@ -29,6 +29,7 @@ use crate::{
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
+    program::approvalctl,
     server::{Process, policy_text, program, tokens_text},
     telemetry::{collector::Collector, get},
 };
@@ -139,7 +140,7 @@ impl Scene {
     }
 
     fn command(&self, arguments: &[&str], file: &Path) -> Command {
-        let mut command = program();
+        let mut command = if arguments[0] == "policy" { approvalctl() } else { program() };
         command.args(arguments).arg(file).env("RUST_LOG", "trace").kill_on_drop(true);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command

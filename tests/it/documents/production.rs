@@ -1,7 +1,5 @@
 //! The guide for production and the runbook's restore, run with a real PostgreSQL.
 
-use std::path::Path;
-
 use approval_authority::commands::postgres::{Cluster, Keep};
 use tokio::process::Command;
 
@@ -25,12 +23,12 @@ fn restore(guide: &str) -> String {
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
     let ask =
-        "approval-authority require --server $first --token-file backend.token w2 secret_write";
+        "approvalctl require --server $first --token-file backend.token w2 secret_write";
     format!(
         "{ask}
         alice=\"--server $first --token-file alice.token w2\"
-        hash=$(approval-authority show $alice --output json | grep requestHash | cut -d '\"' -f 4)
-        approval-authority approve $alice --request-hash $hash
+        hash=$(approvalctl show $alice --output json | grep requestHash | cut -d '\"' -f 4)
+        approvalctl approve $alice --request-hash $hash
         {dump}
         {ask}; echo before the restore: $?
         kill %1 %2; wait
@@ -61,7 +59,7 @@ async fn two_server_deployment_guide_works() {
     let socket = dir.join("socket");
     let work = tempfile::tempdir().expect("a directory");
     let program =
-        Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("a directory");
+        crate::program::directory();
     let path = std::env::var("PATH").expect("a PATH");
     let mut bash = Command::new("bash");
     bash.args(["-c", &format!("{script}\nkill $(jobs -p); wait; echo the end")])

@@ -1,6 +1,6 @@
 //! Two cells behind one Envoy, as in `examples/cells`.
 
-use std::{net::SocketAddr, path::Path, process::Stdio, time::Duration};
+use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use approval_client::{
     Gate,
@@ -41,7 +41,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
         .expect("written");
     let program =
-        Path::new(env!("CARGO_BIN_EXE_approval-authority")).parent().expect("a directory");
+        crate::program::directory();
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
 
     // Everything ends when the standard input of this shell is closed, however the test ends.
@@ -67,7 +67,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
 
     // `show` also asks for the policy, and that request has no namespace.
     let show =
-        ". /tmp/cell-1/env; approval-authority show --server 127.0.0.1:10000 --namespace acme w1";
+        ". /tmp/cell-1/env; approvalctl show --server 127.0.0.1:10000 --namespace acme w1";
     let shown = bash(&here(show)).output().await.expect("a shell");
     assert!(shown.status.success(), "{shown:?}");
 

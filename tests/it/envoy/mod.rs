@@ -183,7 +183,7 @@ async fn execute(
 #[derive(Clone, Copy, Debug)]
 pub enum Front {
     Envoy,
-    /// `approval-authority proxy`
+    /// `approvalctl proxy`
     Builtin,
 }
 

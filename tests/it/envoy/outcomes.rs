@@ -23,7 +23,7 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
         "reason": "DELETE /workspaces/w1",
         "message": format!(
             "Nothing was executed, because this request needs an approval. Repeat the same request \
-             once a person has approved it with `approval-authority approve {}`",
+             once a person has approved it with `approvalctl approve {}`",
             held.id()
         ),
     });

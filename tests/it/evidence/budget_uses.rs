@@ -16,7 +16,7 @@ const PRIVATE_TEXTS: [&str; 3] = ["A-17", "sam", "arrived broken"];
 async fn receipt(site: &Site, id: &str, file: &str) -> String {
     let written = site.run(&["receipt", id, "--output", file]).await;
     assert!(written.status.success(), "{written:?}");
-    let checked = site.run(&["receipt", "check", file, "--key", &site.key]).await;
+    let checked = site.verify(&[file, "--key", &site.key]).await;
     assert!(checked.status.success(), "{checked:?}");
     let mut python = tokio::process::Command::new("python3");
     python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py"));
@@ -42,7 +42,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let file = std::fs::read_to_string(site.file("before.json")).expect("a receipt");
     for (old, new) in [("A-17", "A-18"), ("refunds", "rebates")] {
         std::fs::write(site.file("forged.json"), file.replace(old, new)).expect("written");
-        let checked = site.run(&["receipt", "check", "forged.json", "--key", &site.key]).await;
+        let checked = site.verify(&["forged.json", "--key", &site.key]).await;
         assert_eq!(checked.status.code(), Some(1), "{checked:?}");
     }
 

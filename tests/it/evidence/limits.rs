@@ -49,7 +49,7 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
 
     assert!(site.run(&[&write[..], &["after.json"]].concat()).await.status.success());
     for file in ["before.json", "after.json"] {
-        let check = site.run(&["receipt", "check", file, "--key", &site.key]).await;
+        let check = site.verify(&[file, "--key", &site.key]).await;
         let text = String::from_utf8(check.stdout).expect("text");
         assert_eq!(check.status.code(), Some(0), "{file}: {text}");
         assert_eq!(text.contains("tokens:alice"), file == "before.json", "{text}");
@@ -86,7 +86,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     assert_eq!((counts.verified, counts.deleted), (4, 4));
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(3));
     assert_eq!(site.run(&["receipt", &new, "--output", "r.json"]).await.status.code(), Some(0));
-    let check = site.run(&["receipt", "check", "r.json", "--key", &site.key]).await;
+    let check = site.verify(&["r.json", "--key", &site.key]).await;
     assert_eq!(check.status.code(), Some(0), "{check:?}");
     assert_eq!(site.run(&["receipt", &old]).await.status.code(), Some(1));
     drop(server);

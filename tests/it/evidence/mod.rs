@@ -24,6 +24,7 @@ use tempfile::TempDir;
 use crate::{
     database::Database,
     harness::{id, request},
+    program::approvalctl,
     server::{Process, program, write_deployment},
 };
 
@@ -67,6 +68,13 @@ impl Site {
     async fn run(&self, arguments: &[&str]) -> Output {
         let mut command = program();
         command.current_dir(self.dir.path()).args(arguments);
+        command.output().await.expect("the program")
+    }
+
+    /// Runs `approvalctl verify` in the deployment's directory.
+    async fn verify(&self, arguments: &[&str]) -> Output {
+        let mut command = approvalctl();
+        command.current_dir(self.dir.path()).arg("verify").args(arguments);
         command.output().await.expect("the program")
     }
 

@@ -35,7 +35,7 @@ impl Site {
             .replace(" approval-authority ", " \"$0\" ");
         std::fs::write(self.file("owner_url"), &self.database.owner_url).expect("written");
         let mut shell = tokio::process::Command::new("sh");
-        shell.args(["-c", &command, env!("CARGO_BIN_EXE_approval-authority")]);
+        shell.args(["-c", &command, crate::program::SERVER]);
         shell.current_dir(self.dir.path()).kill_on_drop(true);
         shell.output().await.expect("a shell")
     }

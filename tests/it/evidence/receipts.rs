@@ -37,8 +37,8 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     assert_eq!((code, &*text), (Some(0), "wrote r.json\n"));
     // Without the configuration, and so without the database.
     std::fs::remove_file(site.file("approval-authority.toml")).expect("removed");
-    let check = ["receipt", "check", "r.json", "--key", &site.key];
-    let (code, text) = code_and_output(&site.run(&check).await);
+    let check = ["r.json", "--key", &site.key];
+    let (code, text) = code_and_output(&site.verify(&check).await);
     assert_eq!(code, Some(0), "{text}");
     for words in [
         "tokens:backend requested delete_workspace in w1 for sam@example.com: because",
@@ -63,7 +63,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
     let receipt = std::fs::read_to_string(site.file("r.json")).expect("text");
     let forged = receipt.replace("tokens:alice", "tokens:carol");
     std::fs::write(site.file("r.json"), forged).expect("written");
-    assert_eq!(code_and_output(&site.run(&check).await).0, Some(1));
+    assert_eq!(code_and_output(&site.verify(&check).await).0, Some(1));
     assert_eq!(python().await.0, Some(1));
 }
 
@@ -73,13 +73,13 @@ async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
     let server = site.server().await;
     let approval = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     server.caller("alice").await.approve(&approval).await;
-    let withdraw = ["withdraw", &approval, "--reason", "not needed"];
+    let withdraw = ["approval", "withdraw", &approval, "--reason", "not needed"];
     let ran = Person::of("backend", server.address).runs(&withdraw).await;
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
     site.until_signed().await;
 
     site.run(&["receipt", &approval, "--output", "r.json"]).await;
-    let check = site.run(&["receipt", "check", "r.json", "--key", &site.key]).await;
+    let check = site.verify(&["r.json", "--key", &site.key]).await;
     let (code, text) = code_and_output(&check);
     assert_eq!(code, Some(0), "{text}");
     for words in ["tokens:alice approved", "tokens:backend withdrew the request: not needed"] {
@@ -106,7 +106,7 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
     site.until_signed().await;
 
     site.run(&["receipt", &approval, "--output", "r.json"]).await;
-    let check = site.run(&["receipt", "check", "r.json", "--key", &site.key]).await;
+    let check = site.verify(&["r.json", "--key", &site.key]).await;
     let (_, text) = code_and_output(&check);
     for words in [
         "not covered by the budget \"small refunds\": 15 requested, 190 of 200 used since",
@@ -157,8 +157,8 @@ async fn a_new_key_leaves_old_receipts_valid() {
     assert!(site.run(&[&write[..], &["new.json"]].concat()).await.status.success());
     let check = async |file: &str, keys: &[&str]| {
         let keys = keys.iter().flat_map(|key| ["--key", *key]);
-        let check: Vec<&str> = ["receipt", "check", file].into_iter().chain(keys).collect();
-        site.run(&check).await.status.code()
+        let check: Vec<&str> = [file].into_iter().chain(keys).collect();
+        site.verify(&check).await.status.code()
     };
     for (file, keys, code) in [
         ("old.json", &[&*old][..], 0),

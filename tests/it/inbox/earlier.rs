@@ -86,6 +86,6 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
         check(&view, &["were erased at", "someone (erased)"], &misleading);
     }
     let viewer = Person::of("viewer", site.process.address);
-    let row = rows(&viewer.runs(&["list", "--output", "csv"]).await.out).remove(0);
+    let row = rows(&viewer.runs(&["history", "list", "--output", "csv"]).await.out).remove(0);
     assert!(row["context"].is_empty() && !row["erased_utc"].is_empty(), "{row:?}");
 }

@@ -1,4 +1,4 @@
-//! `approval-authority mcp`, between MCP clients and servers that speak stdio.
+//! `approvalctl mcp`, between MCP clients and servers that speak stdio.
 
 use std::{process::Stdio, time::Duration};
 

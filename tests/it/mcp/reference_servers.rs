@@ -29,7 +29,7 @@ fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer 
     let args: Vec<&str> =
         documented.chain(options.iter().copied()).chain(["--", &server]).collect();
     let env = json!({ "MEMORY_FILE_PATH": dir.path().join("memory.jsonl") });
-    let command = env!("CARGO_BIN_EXE_approval-authority");
+    let command = crate::program::ctl();
     let settings = json!({ "command": command, "args": args, "env": env, "stderr": "ignore" });
     let mut node = Command::new("node");
     node.arg(root().join("tests/it/mcp/client.mjs"));

@@ -206,7 +206,7 @@ async fn dev_sends_ntfy_notifications() {
     let mut phone = Receiver::new().await;
     let topic = format!("http://{}/approvals-1", phone.address);
     let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
-    let ask = "approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
+    let ask = "approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
     assert!(read("docs/notifications.md").contains(ask));
     let socket = dev.dir.join("postgres/socket");
     let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
@@ -234,7 +234,7 @@ async fn people_can_be_notified_of_decisions() {
     alice.deny(&id).await;
     let message = format!(
         "Requested by: tokens:backend\nWhere: w1\nBy: tokens:alice\nWhy: as discussed\n\
-         More: approval-authority show {id}"
+         More: approvalctl show {id}"
     );
     let title = "Denied: Delete workspace w1";
     let expected = json!({"topic": "on-call", "title": title, "message": message});

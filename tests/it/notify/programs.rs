@@ -91,7 +91,7 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
     assert_eq!(event["type"], "EVENT_TYPE_CANCELLED");
     let cause = json!({ "cause": "CANCELLATION_CAUSE_STOP", "stopId": stop_id });
     assert_eq!(event["approval"]["cancellation"], cause);
-    let export = ["list", "--since", "2000-01-01", "--output", "csv"];
+    let export = ["history", "list", "--since", "2000-01-01", "--output", "csv"];
     let csv = Person::of("alice", server.address).runs(&export).await.out;
     let row = rows(&csv).pop().expect("a row");
     assert_eq!((&*row["outcome"], &row["stop_id"]), ("cancelled", &stop_id));

@@ -95,7 +95,7 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
         (&["--action", "secret_write"], false, false),
         (&["--workspace", "w2"], false, false),
     ] {
-        let out = person.runs(&[&["list"], filter].concat()).await.out;
+        let out = person.runs(&[&["history", "list"], filter].concat()).await.out;
         let shown =
             ["allowed    Refund order A-17", "within the budget refunds, amount 15", &context];
         assert_eq!(shown.map(|text| out.contains(text)), [has_use; 3], "{filter:?}: {out}");
@@ -109,7 +109,7 @@ async fn amount_of_a_use_is_listed_as_money() {
     let server =
         TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
     use_budget(&server.caller("backend").await, super::budgets::refund("w1", 14.99)).await;
-    let out = Person::of("alice", server.address).runs(&["list"]).await.out;
+    let out = Person::of("alice", server.address).runs(&["history", "list"]).await.out;
     assert!(out.contains("amount 14.99 EUR"), "{out}");
 }
 

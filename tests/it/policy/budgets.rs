@@ -264,34 +264,16 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
 }
 
 #[tokio::test]
-async fn explain_shows_the_remaining_budget_and_compare_states_its_limits() {
+async fn explain_and_compare_say_that_they_ignore_the_use_of_a_budget() {
     let database = Database::new().await;
     let server = Process::with_policy(&database.url, &policy()).await;
     use_190(&server.caller("backend").await).await;
-    let explain = async |more: &[&str]| {
-        let mut command = bare(&[
-            "explain",
-            "--action",
-            "refund",
-            "--workspace",
-            "w1",
-            "--context",
-            r#"{"amount": 15, "currency": "EUR"}"#,
-        ]);
-        command.args(more).arg("--config").arg(server.file("approval-authority.toml"));
-        run(command).await.out
-    };
-    let unused = explain(&[]).await;
-    assert!(
-        unused.starts_with("allow: refund in w1, within a budget")
-            && unused.contains("--principal"),
-        "{unused}"
-    );
-    let used = explain(&["--principal", "tokens:backend"]).await;
-    assert!(
-        used.starts_with("hold: ") && used.contains("10 of 200 EUR, and 40 of 50 calls"),
-        "{used}"
-    );
+    let mut explain = bare(&["policy", "explain", "--action", "refund", "--workspace", "w1"]);
+    explain.args(["--context", r#"{"amount": 15, "currency": "EUR"}"#, "--config"]);
+    explain.arg(server.file("approval-authority.toml"));
+    let explained = run(explain).await.out;
+    assert!(explained.starts_with("allow: refund in w1, within a budget"), "{explained}");
+    assert!(explained.contains("unused"), "{explained}");
     let file = server.file("policy.toml").display().to_string();
     let compared = Person::of("alice", server.address).runs(&["policy", "compare", &file]).await;
     assert!(compared.out.contains("cannot predict"), "{}", compared.out);

@@ -8,7 +8,8 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
-    server::{Process, policy_text, program, tokens_text},
+    program::approvalctl,
+    server::{Process, policy_text, tokens_text},
 };
 
 /// Two people for a refund, of two groups. Milder terms for small ones.
@@ -138,7 +139,7 @@ async fn another_policy_is_compared_with_past_requests() {
         "unlisted_actions = \"refuse\"\n"
     );
     let (new, token) = (write("new.toml", &new), write("token", "viewer-token-for-tests"));
-    let mut command = program();
+    let mut command = approvalctl();
     command.args(["policy", "compare"]).arg(new).arg("--token-file").arg(token);
     command.args(["--server", &process.address.to_string(), "--since", "1h"]);
     let output = command.output().await.expect("the program");

@@ -4,10 +4,10 @@ use std::{path::Path, process::Output};
 
 use approval_core::policy::file;
 
-use crate::server::program;
+use crate::program::approvalctl;
 
 async fn check(file: &Path) -> Output {
-    program().args(["policy", "check"]).arg(file).output().await.expect("the program")
+    approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
 }
 
 /// Checks a policy with this text, under the name `policy.toml`.
@@ -166,7 +166,7 @@ allow = true
         let tokens =
             format!("[[tokens]]\nsubject = \"a\"\nsha256 = \"{hash}\"\ngroups = [\"{group}\"]\n");
         write("tokens.toml", &tokens);
-        let mut command = program();
+        let mut command = approvalctl();
         command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
         let output = command.output().await.expect("the program");
         let printed = String::from_utf8(output.stdout).expect("text");

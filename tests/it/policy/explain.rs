@@ -1,8 +1,8 @@
-//! `explain`: prints what happens to an HTTP request behind a proxy.
+//! `policy explain`: prints what happens to an HTTP request behind a proxy.
 
 use std::path::Path;
 
-use crate::server::program;
+use crate::program::approvalctl;
 
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
@@ -24,8 +24,8 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
         "call.json",
         r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"delete_database","arguments":{"project":"p1"}}}"#,
     );
-    let mut command = program();
-    command.arg("explain").arg("--config").arg(config).args(arguments);
+    let mut command = approvalctl();
+    command.args(["policy", "explain", "--config"]).arg(config).args(arguments);
     let output = command.current_dir(dir.path()).output().await.expect("the program");
     let text = [output.stdout, output.stderr].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
@@ -137,7 +137,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}"))
             .expect("written");
-        let output = program().args(["policy", "check", "--config"]).arg(&config).output().await;
+        let output = approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
         let output = output.expect("the program");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");
@@ -149,7 +149,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
 #[tokio::test]
 async fn policy_check_prints_the_routes_and_tools() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
-    let output = program().args(["policy", "check"]).arg(example).output().await;
+    let output = approvalctl().args(["policy", "check"]).arg(example).output().await;
     let text = String::from_utf8(output.expect("the program").stdout).expect("text");
     let (_, table) = text.split_once("\nREQUEST ").expect("a table");
     let rows: Vec<Vec<&str>> = table
@@ -183,8 +183,8 @@ async fn policy_check_prints_the_routes_and_tools() {
 #[tokio::test]
 async fn policy_given_as_the_configuration_is_recognised() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
-    for command in [&["explain", "GET", "/"][..], &["policy", "check"]] {
-        let output = program().args(command).arg("--config").arg(&example).output().await;
+    for command in [&["policy", "explain", "GET", "/"][..], &["policy", "check"]] {
+        let output = approvalctl().args(command).arg("--config").arg(&example).output().await;
         let output = output.expect("the program");
         let text = String::from_utf8(output.stderr).expect("text");
         assert_eq!(output.status.code(), Some(1), "{text}");
@@ -205,7 +205,7 @@ allow = true
     let check = async |policy: &str| {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, policy).expect("written");
-        let output = program().args(["policy", "check"]).arg(file.path()).output().await;
+        let output = approvalctl().args(["policy", "check"]).arg(file.path()).output().await;
         let output = output.expect("the program");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("text")

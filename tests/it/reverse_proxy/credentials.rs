@@ -8,7 +8,7 @@ use super::{
     DELETE, ReverseProxy, Scene,
     waiting::{approvals, until_waiting},
 };
-use crate::server::{program, until};
+use crate::{program::approvalctl, server::until};
 
 const TOKEN: &str = "client-token-for-tests";
 const BEARER: (&str, &str) = ("authorization", "Bearer client-token-for-tests");
@@ -124,7 +124,7 @@ async fn sighup_reloads_both_files_also_for_waiting_requests() {
 async fn proxy_does_not_start_with_unsafe_headers_or_without_a_client_token() {
     let files = Files::new();
     let error = async |has_token: bool| {
-        let mut proxy = program();
+        let mut proxy = approvalctl();
         proxy.args(["proxy", "--to", "http://127.0.0.1:1", "--user-header", "x-user"]);
         proxy.args(["--backend-headers", &files.path("headers")]);
         if has_token {

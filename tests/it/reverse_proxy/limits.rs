@@ -13,7 +13,7 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
     // This leaves room for 16 connections.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]);
-    limited.arg(env!("CARGO_BIN_EXE_approval-authority")).kill_on_drop(true);
+    limited.arg(crate::program::ctl()).kill_on_drop(true);
     let to = format!("http://{}", backend.address());
     let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
     let proxy = ReverseProxy::run(limited, scene.server.address, &arguments).await;

@@ -1,4 +1,4 @@
-//! `approval-authority proxy`, as a process between raw sockets and a backend that records what it
+//! `approvalctl proxy`, as a process between raw sockets and a backend that records what it
 //! gets. The tests of ways around the gate are in `envoy`, and run through this proxy, too.
 
 use std::{
@@ -32,7 +32,8 @@ use crate::{
     envoy::{Answer, HELD, send},
     harness::Caller,
     poll,
-    server::{Process, log_of, policy_text, program, start},
+    program::approvalctl,
+    server::{Process, log_of, policy_text, start},
 };
 
 mod credentials;
@@ -96,7 +97,7 @@ impl ReverseProxy {
     }
 
     pub async fn with(authority: SocketAddr, arguments: &[&str]) -> Self {
-        Self::run(program(), authority, arguments).await
+        Self::run(approvalctl(), authority, arguments).await
     }
 
     async fn run(mut command: Command, authority: SocketAddr, arguments: &[&str]) -> Self {

@@ -116,7 +116,7 @@ async fn gate_an_api_guide_works() {
     let blocks = guide.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
     let blocks: Vec<_> = blocks.map(|(kind, text)| (kind.to_owned(), text.to_owned())).collect();
 
-    let programs = [env!("CARGO_BIN_EXE_approval-authority").to_owned(), tool("tea")];
+    let programs = [crate::program::ctl().display().to_string(), tool("tea")];
     let dirs =
         programs.map(|path| Path::new(&path).parent().expect("a file").display().to_string());
     let path = format!("{}:{}", dirs.join(":"), std::env::var("PATH").expect("a PATH"));
@@ -145,7 +145,7 @@ async fn gate_an_api_guide_works() {
     // While the backend is observed, no call fails and nobody is asked.
     reader.follow(&["sh"]).await;
     assert_eq!(states(&alice).await, []);
-    reader.wait_until("approval-authority observed | grep -q '1  gitea_issue_create_issue'").await;
+    reader.wait_until("approvalctl observed | grep -q '1  gitea_issue_create_issue'").await;
     reader.follow(&["console", "sh", "diff", "diff", "diff", "sh", "sh"]).await;
     assert_eq!(states(&alice).await, []);
 
@@ -186,11 +186,11 @@ async fn draft_passes_the_check_beside_the_policy_of_init() {
     let mut policy = installation.read("policy.toml");
     for backend in ["shop", "billing"] {
         let arguments = ["policy", "draft", "--openapi", "api.json", "--backend", backend];
-        policy += &installation.run(&arguments).await.out;
+        policy += &installation.ctl(&arguments).await.out;
     }
     fs::write(installation.dir.join("policy.toml"), policy).expect("written");
     let checked =
-        installation.run(&["policy", "check", "--config", "approval-authority.toml"]).await;
+        installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
     assert_eq!(checked.code, Some(0), "{checked:?}");
     assert!(checked.out.contains("billing_delete_a_id"), "{checked:?}");
 }

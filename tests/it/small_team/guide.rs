@@ -48,10 +48,12 @@ fn word<'a>(output: &'a str, prefix: &str) -> &'a str {
 /// The programs that the guide installs, and a `PATH` with them.
 fn programs() -> (TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
-    let binary = env!("CARGO_BIN_EXE_approval-authority").to_owned();
-    for (name, path) in
-        [("approval-authority", binary), ("caddy", tool("caddy")), ("grpcurl", tool("grpcurl"))]
-    {
+    for (name, path) in [
+        ("approval-authority", crate::program::SERVER.into()),
+        ("approvalctl", crate::program::ctl()),
+        ("caddy", tool("caddy").into()),
+        ("grpcurl", tool("grpcurl").into()),
+    ] {
         std::os::unix::fs::symlink(path, dir.path().join(name)).expect("linked");
     }
     let scp = dir.path().join("scp");
@@ -177,7 +179,7 @@ async fn small_team_guide_works() {
 
     // It ran once: the next attempt is a new request.
     laptop.run(&format!("{hook} &")).await;
-    let pending = "approval-authority pending --output json --token-file viewer.token";
+    let pending = "approvalctl pending --output json --token-file viewer.token";
     let pending = format!("APPROVAL_AUTHORITY_CA={ca} {pending} --server {url}");
     let second = format!("until {pending} | grep '\"id\"' >second; do sleep 0.1; done");
     server.run(&second).await;
@@ -219,7 +221,7 @@ async fn small_team_guide_works() {
     phone.sign_in_with_passkey(&link).await;
     phone.see(COMMAND).await;
     server.run(&blocks("Back it up").concat()).await;
-    server.run(&format!("approval-authority invite bob; test ! -e postgres; {stop}")).await;
+    server.run(&format!("approval-authority passkeys invite bob; test ! -e postgres; {stop}")).await;
 }
 
 #[tokio::test]

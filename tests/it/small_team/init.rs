@@ -38,7 +38,7 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
     assert!(output.out.contains("  https://ntfy.example.com/approvals-"), "{output:?}");
     assert!(installation.read("approval-authority.toml").contains("events = \"400d\""));
     let checked =
-        installation.run(&["policy", "check", "--config", "approval-authority.toml"]).await;
+        installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
     assert_eq!((checked.code, checked.err.as_str()), (Some(0), ""));
 }
 
@@ -111,7 +111,7 @@ async fn external_database_gets_a_restricted_login() {
     }
     let service = connect(&service_url).await;
     assert!(service.batch_execute("DELETE FROM approval_authority.events").await.is_err());
-    for command in [&["migrate"][..], &["invite", "alice"], &["passkeys", "remove", "alice"]] {
+    for command in [&["migrate"][..], &["passkeys", "invite", "alice"], &["passkeys", "remove", "alice"]] {
         let output = installation.run(command).await;
         assert_eq!(output.code, Some(0), "it finds the owner's login: {output:?}");
     }

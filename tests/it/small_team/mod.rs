@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
-    cli::{CommandOutput, bare, run},
+    cli::{CommandOutput, bare, bare_server, run},
     harness::Caller,
     server::start,
 };
@@ -66,7 +66,7 @@ impl Installation {
 
     /// A command in the directory. A server listens on any free ports.
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = bare(arguments);
+        let mut command = bare_server(arguments);
         for listener in ["SERVER", "ADMIN", "INBOX"] {
             command.env(format!("APPROVAL_AUTHORITY_{listener}__LISTEN"), "127.0.0.1:0");
         }
@@ -76,6 +76,13 @@ impl Installation {
 
     async fn run(&self, arguments: &[&str]) -> CommandOutput {
         run(self.command(arguments)).await
+    }
+
+    /// Runs `approvalctl` in the directory.
+    async fn ctl(&self, arguments: &[&str]) -> CommandOutput {
+        let mut command = bare(arguments);
+        command.current_dir(&self.dir);
+        run(command).await
     }
 
     async fn serve(&self) -> (Child, SocketAddr) {

@@ -88,7 +88,7 @@ async fn serve_ends_a_postgres_that_does_not_shut_down() {
 async fn owners_commands_work_before_beside_and_after_serve() {
     let installation = Installation::new(&[]).await;
     let invite = async || {
-        let output = installation.run(&["invite", "alice"]).await;
+        let output = installation.run(&["passkeys", "invite", "alice"]).await;
         assert_eq!(output.code, Some(0), "{output:?}");
     };
     let ((), (server, _), ()) = tokio::join!(invite(), installation.serve(), invite());

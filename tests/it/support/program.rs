@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use tokio::process::Command;
+
 /// The path of `approval-authority`.
 pub const SERVER: &str = env!("CARGO_BIN_EXE_approval-authority");
 
@@ -13,6 +15,13 @@ pub fn ctl() -> PathBuf {
     let path = Path::new(SERVER).with_file_name("approvalctl");
     assert!(path.exists(), "{} is missing: run the tests with --workspace", path.display());
     path
+}
+
+/// Runs `approvalctl` without a log, and kills it when dropped.
+pub fn approvalctl() -> Command {
+    let mut command = Command::new(ctl());
+    command.kill_on_drop(true).env("RUST_LOG", "off");
+    command
 }
 
 /// The directory that holds both programs, for the `PATH` of a shell.

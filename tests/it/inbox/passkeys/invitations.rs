@@ -22,7 +22,7 @@ fn fields_of(link: &str) -> Fields {
 async fn invitation_registers_one_passkey() {
     let mut site = Site::new().await;
     let Some(mut phone) = new_phone().await else { return };
-    let printed = site.run(&["invite", "maria"]).await;
+    let printed = site.run(&["passkeys", "invite", "maria"]).await;
     assert!(printed.contains("▄▄▄▄▄"), "a QR code: {printed}");
     let link = printed.lines().last().expect("a link");
     let invitation = fields_of(link);
@@ -106,8 +106,8 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
         assert!(!output.status.success() && error.contains(why), "{error}");
     };
     let Database { url, owner_url, .. } = &site.database;
-    fails(url, &["invite", "maria"], "schema owner's").await;
-    fails(owner_url, &["invite", "mallory"], "invite one of: maria, noor").await;
+    fails(url, &["passkeys", "invite", "maria"], "schema owner's").await;
+    fails(owner_url, &["passkeys", "invite", "mallory"], "invite one of: maria, noor").await;
     fails(owner_url, &["passkeys", "remove", "maria"], "no passkey or invitation").await;
     assert_eq!(site.count("passkeys").await, 0);
 

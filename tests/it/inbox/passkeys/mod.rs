@@ -97,7 +97,7 @@ impl Site {
 
     /// The link of a new invitation.
     async fn invite(&self, name: &str) -> String {
-        self.run(&["invite", name]).await.lines().last().expect("a link").to_owned()
+        self.run(&["passkeys", "invite", name]).await.lines().last().expect("a link").to_owned()
     }
 
     /// A phone that has a new passkey and is signed in.

@@ -97,7 +97,7 @@ impl<'a> Adviser<'a> {
                 never("the body is compressed, malformed or ambiguous")
             }
             Some(RefusalRule::LookalikePath) => Advice::text(
-                "A segment that is not stored resembles a gated route. Run `approval-authority \
+                "A segment that is not stored resembles a gated route. Run `approvalctl policy \
                  explain` with the real path.",
             ),
             Some(RefusalRule::IncompleteBody) => Advice::text(
@@ -106,7 +106,7 @@ impl<'a> Adviser<'a> {
             ),
             Some(RefusalRule::InvalidOperation) => Advice::text(
                 "A value that the route or its action needs is missing, invalid or cannot be \
-                 hidden. Run `approval-authority explain` with the real request.",
+                 hidden. Run `approvalctl policy explain` with the real request.",
             ),
             Some(RefusalRule::UnknownUser) => {
                 Advice::text("The proxy did not identify a valid user. Check proxy.on_behalf_of.")
