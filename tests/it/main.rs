@@ -30,7 +30,8 @@ mod telemetry;
 use guarantees::nothing_is_lost::watch;
 use production::processes;
 use support::{
-    certificates, database, gitea, issuer, poll, port, program, proxy, relay, rng, server, service, tool,
+    certificates, database, gitea, issuer, poll, port, program, proxy, relay, rng, server, service,
+    tool,
 };
 
 #[allow(dead_code)] // its main()

@@ -78,7 +78,8 @@ async fn row_says_what_ran_and_who_allowed_it() {
     };
     use_budget(&backend, formulas).await;
 
-    let export = Person::of("viewer", server.address).runs(&["history", "list", "--output", "csv"]).await;
+    let export =
+        Person::of("viewer", server.address).runs(&["history", "list", "--output", "csv"]).await;
     assert_eq!((export.code, export.err.as_str()), (Some(0), ""));
     let [used, denied, consumed] = &rows(&export.out)[..] else { panic!("{}", export.out) };
     for (column, expected) in [

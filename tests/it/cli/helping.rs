@@ -14,8 +14,10 @@ const PROGRAMS: [(&str, Start); 2] = [("approval-authority", bare_server), ("app
 /// The commands that a help text lists before its arguments and options.
 fn commands(help: &str) -> Vec<String> {
     let sections = help.split("\n\n").skip_while(|section| !section.starts_with("Usage:")).skip(1);
-    let lists = sections.take_while(|it| !it.starts_with("Arguments:") && !it.starts_with("Options:"));
-    let names = lists.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let lists =
+        sections.take_while(|it| !it.starts_with("Arguments:") && !it.starts_with("Options:"));
+    let names =
+        lists.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     names.filter(|name| !name.is_empty() && *name != "help").map(str::to_owned).collect()
 }
 
@@ -36,10 +38,13 @@ async fn every_command_has_an_example_in_its_help() {
     for (program, start) in PROGRAMS {
         let (mut left, mut seen) = (vec![Vec::<String>::new()], 0);
         while let Some(command) = left.pop() {
-            let arguments: Vec<&str> = command.iter().map(String::as_str).chain(["--help"]).collect();
+            let arguments: Vec<&str> =
+                command.iter().map(String::as_str).chain(["--help"]).collect();
             let help = run(start(&arguments)).await.out;
             let below = commands(&help);
-            left.extend(below.iter().map(|name| [&command[..], std::slice::from_ref(name)].concat()));
+            left.extend(
+                below.iter().map(|name| [&command[..], std::slice::from_ref(name)].concat()),
+            );
             let example = format!("\n  {program} {}", command.join(" "));
             assert!(!below.is_empty() || help.contains(&example), "{command:?}: {help}");
             seen += 1;
@@ -54,7 +59,10 @@ async fn docs_mention_every_command() {
     for (program, start) in PROGRAMS {
         for command in commands(&run(start(&["--help"])).await.out) {
             let is_named = |before: &str| pages.contains(&format!("{before}{command}"));
-            assert!(is_named("`") || is_named(&format!("{program} ")), "{command} is missing in docs/");
+            assert!(
+                is_named("`") || is_named(&format!("{program} ")),
+                "{command} is missing in docs/"
+            );
         }
     }
 }
@@ -111,8 +119,7 @@ async fn the_manual_pages_can_be_read() {
     let man_dir = dir.path().join("man1");
     let ran = run(bare(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    let page =
-        std::fs::read_to_string(man_dir.join("approvalctl-approve.1")).expect("a page");
+    let page = std::fs::read_to_string(man_dir.join("approvalctl-approve.1")).expect("a page");
     let ran = run(bare_server(&["man", "--dir", &man_dir.display().to_string()])).await;
     assert!(man_dir.join("approval-authority-serve.1").exists(), "{ran:?}");
     assert!(page.contains("Examples:") && page.contains("request\\-hash"), "{page}");

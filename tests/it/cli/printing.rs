@@ -122,7 +122,8 @@ async fn lists_show_requester_operation_reason_and_time() {
     assert!(lines[0].contains("  denied by tokens:bob, "), "{listed}");
     assert!(lines[0].ends_with(": \"as discussed\""), "{listed}");
     assert!(lines[1].starts_with(&format!("{}   pending  ", short(&approval))), "{listed}");
-    let denied = alice.runs(&["history", "list", "--state", "denied", "--action", "secret_write"]).await.out;
+    let denied =
+        alice.runs(&["history", "list", "--state", "denied", "--action", "secret_write"]).await.out;
     assert!(denied.contains(short(&second)) && !denied.contains(short(&approval)), "{denied}");
     let newest = alice.runs(&["history", "list", "--limit", "1"]).await.out;
     assert!(newest.contains(short(&second)) && !newest.contains(short(&approval)), "{newest}");

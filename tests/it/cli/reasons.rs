@@ -86,7 +86,8 @@ async fn each_error_reason_has_its_exit_code() {
     let confirm = ["approve", &confirmed.id, "--request-hash", &confirmed.request_hash];
     let revoke = ["approval", "revoke", &one.id, "--reason", "a slip"];
     let lift = ["approval", "lift-denial", &one.id, "--reason", "a slip"];
-    let settle = ["approval", "report-result", &one.id, "--result", "failed", "--reason", "it is there"];
+    let settle =
+        ["approval", "report-result", &one.id, "--result", "failed", "--reason", "it is there"];
     runs.run_cases(&[
         (Reason::FieldInvalid, 2, "alice", &["pending", "--action", "No"], "request is invalid"),
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),

@@ -60,7 +60,10 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     }
     assert!(!text.contains("tokens:") && all.err.is_empty(), "{all:?}");
 
-    for ran in [tree.runs(&["history", "stats"]).await, viewer.runs(&["history", "stats", "--workspace", "tree"]).await] {
+    for ran in [
+        tree.runs(&["history", "stats"]).await,
+        viewer.runs(&["history", "stats", "--workspace", "tree"]).await,
+    ] {
         assert!(ran.out.contains("requests: 412 ") && !ran.out.contains("deploy"), "{ran:?}");
     }
     let hidden = tree.runs(&["history", "stats", "--workspace", "w1"]).await;
@@ -229,14 +232,16 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     };
     let (viewer, since, until) = (Person::of("viewer", server.address), day(-32), day(2));
     let run = async |command, format| {
-        viewer.runs(&["history", command, "--since", &since, "--until", &until, "--output", format]).await
+        viewer
+            .runs(&["history", command, "--since", &since, "--until", &until, "--output", format])
+            .await
     };
     let exported = from_the_export(&run("list", "csv").await.out);
     let stats: Value = serde_json::from_str(&run("stats", "json").await.out).expect("JSON");
     let mut groups = BTreeMap::from([("total", &stats["total"])]);
     for (list, key) in [("days", "date"), ("actions", "action")] {
         let list = stats[list].as_array().expect("a list");
-        groups.extend(list.iter().map(|one| (one[key].as_str().expect("a key"), &one["history", "stats"])));
+        groups.extend(list.iter().map(|one| (one[key].as_str().expect("a key"), &one["stats"])));
     }
     let counts = |stats: &Value| FIELDS.map(|field| stats[field].as_i64().unwrap_or(0));
     let mut counted: Counts =

@@ -22,8 +22,7 @@ fn restore(guide: &str) -> String {
         migrate.replace("OWNER_FILE", "owner_url").replace(" FILE", " approval-authority.toml");
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
-    let ask =
-        "approvalctl require --server $first --token-file backend.token w2 secret_write";
+    let ask = "approvalctl require --server $first --token-file backend.token w2 secret_write";
     format!(
         "{ask}
         alice=\"--server $first --token-file alice.token w2\"
@@ -58,8 +57,7 @@ async fn two_server_deployment_guide_works() {
         Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
     let socket = dir.join("socket");
     let work = tempfile::tempdir().expect("a directory");
-    let program =
-        crate::program::directory();
+    let program = crate::program::directory();
     let path = std::env::var("PATH").expect("a PATH");
     let mut bash = Command::new("bash");
     bash.args(["-c", &format!("{script}\nkill $(jobs -p); wait; echo the end")])

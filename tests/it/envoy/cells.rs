@@ -40,8 +40,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     };
     std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
         .expect("written");
-    let program =
-        crate::program::directory();
+    let program = crate::program::directory();
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
 
     // Everything ends when the standard input of this shell is closed, however the test ends.
@@ -66,8 +65,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
     assert_eq!(without_ids(&output), without_ids(&expected.collect::<Vec<_>>().join("\n")));
 
     // `show` also asks for the policy, and that request has no namespace.
-    let show =
-        ". /tmp/cell-1/env; approvalctl show --server 127.0.0.1:10000 --namespace acme w1";
+    let show = ". /tmp/cell-1/env; approvalctl show --server 127.0.0.1:10000 --namespace acme w1";
     let shown = bash(&here(show)).output().await.expect("a shell");
     assert!(shown.status.success(), "{shown:?}");
 

@@ -45,7 +45,8 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     check(&alice.read("/history?words=a-3+broken").await, &["A-3"], &["A-1", "A-2"]);
     check(&carol.read("/history").await, &["A-3"], &["A-1", "A-2"]);
 
-    let terminal = Person::of("alice", site.process.address).runs(&["history", "list", "-o", "csv"]).await;
+    let terminal =
+        Person::of("alice", site.process.address).runs(&["history", "list", "-o", "csv"]).await;
     assert_eq!(orders(&terminal.out), ["A-4", "A-3", "A-2", "<A-1>"]);
     assert_eq!(alice.read("/history.csv").await.trim_start_matches('\u{feff}'), terminal.out);
     assert_eq!(orders(&alice.read(link).await), ["A-3", "<A-1>"]);

@@ -137,7 +137,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
         std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
         std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}"))
             .expect("written");
-        let output = approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
+        let output =
+            approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
         let output = output.expect("the program");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");

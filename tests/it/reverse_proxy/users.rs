@@ -1,11 +1,7 @@
 //! `--user` and `--user-header`.
 
 use super::{DELETE, ROUTES, Scene};
-use crate::{
-    envoy::HELD,
-    program::approvalctl,
-    server::policy_text,
-};
+use crate::{envoy::HELD, program::approvalctl, server::policy_text};
 
 /// Its name sounds secret, and the authority has no redaction key.
 const HEADER: &str = "x-auth-request-user";

@@ -155,7 +155,9 @@ async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
     assert!(!site.dir.join("viewer.token").exists());
 
     fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
-    for command in [&["serve"][..], &["passkeys", "invite", "alice"], &["migrate"], &["backup", ARCHIVE]] {
+    for command in
+        [&["serve"][..], &["passkeys", "invite", "alice"], &["migrate"], &["backup", ARCHIVE]]
+    {
         assert_refused(&site.run(command).await, "is missing or empty");
         assert!(!site.dir.join("postgres").exists(), "{command:?}");
     }

@@ -221,7 +221,9 @@ async fn small_team_guide_works() {
     phone.sign_in_with_passkey(&link).await;
     phone.see(COMMAND).await;
     server.run(&blocks("Back it up").concat()).await;
-    server.run(&format!("approval-authority passkeys invite bob; test ! -e postgres; {stop}")).await;
+    server
+        .run(&format!("approval-authority passkeys invite bob; test ! -e postgres; {stop}"))
+        .await;
 }
 
 #[tokio::test]

@@ -111,7 +111,9 @@ async fn external_database_gets_a_restricted_login() {
     }
     let service = connect(&service_url).await;
     assert!(service.batch_execute("DELETE FROM approval_authority.events").await.is_err());
-    for command in [&["migrate"][..], &["passkeys", "invite", "alice"], &["passkeys", "remove", "alice"]] {
+    for command in
+        [&["migrate"][..], &["passkeys", "invite", "alice"], &["passkeys", "remove", "alice"]]
+    {
         let output = installation.run(command).await;
         assert_eq!(output.code, Some(0), "it finds the owner's login: {output:?}");
     }
