@@ -265,3 +265,17 @@ fn due(since: Instant, last_message: Option<Instant>) -> Instant {
     let gathered = since + BATCH_WINDOW;
     last_message.map_or(gathered, |last| gathered.max(last + MIN_MESSAGE_INTERVAL))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_is_due_after_both_the_window_and_the_interval() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        assert_eq!(due(at(1), None), at(3));
+        assert_eq!(due(at(1), Some(start)), at(30));
+        assert_eq!(due(at(29), Some(start)), at(31));
+    }
+}

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, refusal, request},
-    server::LIMITS,
+    server::{LIMITS, ServerBuilder},
 };
 
 const CALLS_PER_PRINCIPAL: u32 = 3;
@@ -28,7 +28,7 @@ async fn server(unread: Duration) -> (Database, TestServer) {
         ..LIMITS
     };
     let database = Database::new().await;
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     (database, server)
 }
 

@@ -16,12 +16,12 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, refusal, request},
-    server::LIMITS,
+    server::{LIMITS, ServerBuilder},
 };
 
 async fn server(limits: Limits) -> (Database, TestServer) {
     let database = Database::new().await;
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     (database, server)
 }
 

@@ -20,13 +20,13 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, request},
-    server::{LIMITS, start, write_deployment},
+    server::{LIMITS, ServerBuilder, start, write_deployment},
 };
 
 async fn server(connections: usize) -> (Database, TestServer) {
     let database = Database::new().await;
     let limits = Limits { connections, ..LIMITS };
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     (database, server)
 }
 
@@ -62,7 +62,7 @@ async fn connections_without_a_complete_request_are_closed() {
 async fn connections_without_a_ping_response_are_closed() {
     let database = Database::new().await;
     let limits = Limits { ping_interval: Duration::from_secs(3), ..LIMITS };
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let [mut gone, mut quiet] =
         [Peer::new(server.address, &[]).await, Peer::new(server.address, &[]).await];
     for peer in [&mut gone, &mut quiet] {

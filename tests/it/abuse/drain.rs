@@ -13,7 +13,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     harness::TestServer,
-    server::{Process, write_deployment},
+    server::{Process, ServerBuilder, write_deployment},
 };
 
 const DRAIN_GRACE: (&str, &str) = ("SERVER__DRAIN_GRACE", "2s");
@@ -27,7 +27,7 @@ async fn ends(process: &mut Process) {
 #[tokio::test]
 async fn drain_finishes_despite_silent_and_stalled_peers() {
     let database = Database::new().await;
-    let mut process = Process::with_settings(&database.url, &[DRAIN_GRACE]).await;
+    let mut process = ServerBuilder::new(&database.url).settings(&[DRAIN_GRACE]).spawn().await;
     let _silent = TcpStream::connect(process.address).await.expect("accepted");
     let mut reads_nothing = Peer::new(process.address, &[]).await;
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(10_000);

@@ -13,7 +13,7 @@ use super::{
         token,
     },
 };
-use crate::{database::Database, harness::TestServer, server::Process};
+use crate::{database::Database, harness::TestServer, server::ServerBuilder};
 
 /// The memory that a flood may use, in KiB. It is generous, because allocators keep freed memory.
 const MAX_MEMORY_KIB: i64 = 64 * 1024;
@@ -26,7 +26,7 @@ const PEERS: usize = 4;
 /// barely grow.
 async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: usize) {
     let database = Database::new().await;
-    let server = Process::serve(&database.url).await;
+    let server = ServerBuilder::new(&database.url).spawn().await;
     assert_others_are_served(server.address).await;
     let before = server.resident_kib();
     let mut flooding = tokio::task::JoinSet::new();

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{id, request},
-    server::Process,
+    server::{Process, ServerBuilder},
     watch,
 };
 
@@ -115,7 +115,7 @@ fn ask(workspace: String, context: Struct) -> RequireApprovalRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_with_256_mib_survives_worst_case_callers() {
     let database = Database::new().await;
-    let server = Process::with_memory(&database.url, MEMORY_LIMIT_MIB).await;
+    let server = ServerBuilder::new(&database.url).max_memory_mib(MEMORY_LIMIT_MIB).spawn().await;
     let backend = server.caller("backend").await;
     for number in 0..20 {
         let hostile = ask(format!("objects-{number}"), small_objects(8_000));

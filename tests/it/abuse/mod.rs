@@ -39,7 +39,7 @@ async fn check_health(address: SocketAddr) {
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waited = timeout(TEST_TIMEOUT, async {
         while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            crate::poll::pause().await;
         }
     });
     waited.await.unwrap_or_else(|_| panic!("it never comes to this: {what}"));

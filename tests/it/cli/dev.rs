@@ -212,7 +212,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     kill(Pid::from_raw(dev.child.id().expect("running").cast_signed()), Signal::SIGHUP)
         .expect("signalled");
     while digest().await == before {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
 }
 
@@ -234,7 +234,7 @@ async fn dev_exits_when_its_terminal_closes() {
     assert!(postgres.exists());
     terminal.kill().await.expect("killed");
     while postgres.exists() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
     std::fs::remove_dir_all(dir).expect("removed");
 }

@@ -14,7 +14,7 @@ use crate::{
     database::Database,
     documents::read,
     harness::Caller,
-    server::{TestServer, policy_text},
+    server::{ServerBuilder, TestServer, policy_text},
 };
 
 const HELD_MESSAGE: &str = "Held. Do not repeat it now";
@@ -66,7 +66,7 @@ pub(super) fn refusal(ran: &CommandOutput) -> &str {
 pub(super) async fn server() -> (Database, TestServer) {
     let database = Database::new().await;
     let policy = format!("{}\n{}", policy_text(), actions());
-    let server = TestServer::with_inbox(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).inbox().start().await;
     (database, server)
 }
 

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     database::Database,
     harness::binding,
-    server::{TestServer, policy_text},
+    server::{ServerBuilder, policy_text},
 };
 
 const CLAUDE_FILE: &str = ".claude/settings.json";
@@ -199,7 +199,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
     let run_command = actions().split("[actions.use_tool]").next().expect("a part").to_owned();
     let roles = binding("requester", "alice", "workspaces = [\"prod\"]");
     let policy = format!("{}\n{run_command}\n{roles}", policy_text());
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (home, agent) = (Home::new(), Person::of("backend", server.address));
     let offline = Person::of("backend", ([127, 0, 0, 1], 1).into());
     for (person, arguments, words) in [

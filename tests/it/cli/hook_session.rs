@@ -16,7 +16,7 @@ use crate::{
     guarantees::fail_closed::stops::stop,
     harness::Caller,
     poll,
-    server::{Process, TestServer, policy_text},
+    server::{ServerBuilder, TestServer, policy_text},
 };
 
 const STOP: &str = r#"{"hook_event_name": "Stop", "session_id": "s1"}"#;
@@ -241,14 +241,18 @@ async fn emergency_stop_ends_a_waiting_call() {
 async fn wake_outlasts_a_crash_of_the_server() {
     let mut session = Session::start().await;
     let url = session.database.url.clone();
-    let mut server = Process::with_policy(&url, &format!("{}\n{}", policy_text(), actions())).await;
+    let mut server =
+        ServerBuilder::new(&url).policy(&format!("{}\n{}", policy_text(), actions())).spawn().await;
     session.agent = Person::of("backend", server.address);
     let id = session.hold(&shell("one")).await;
     let (woken, _restarted) = tokio::join!(session.wake("claude", "1h"), async {
         session.until_recorded("waiter", 1).await;
         server.child.kill().await.expect("killed");
         session.alice.approve(&id).await;
-        Process::with_settings(&url, &[("SERVER__LISTEN", &server.address.to_string())]).await
+        ServerBuilder::new(&url)
+            .settings(&[("SERVER__LISTEN", &server.address.to_string())])
+            .spawn()
+            .await
     });
     assert!(woken.err.starts_with("Approved."), "{woken:?}");
 }
@@ -262,7 +266,10 @@ async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
     let (woken, _started) = tokio::join!(session.wake("claude", "1h"), async {
         session.until_recorded("waiter", 1).await;
         session.alice.approve(&id).await;
-        Process::with_settings(&session.database.url, &[("SERVER__LISTEN", &address)]).await
+        ServerBuilder::new(&session.database.url)
+            .settings(&[("SERVER__LISTEN", &address)])
+            .spawn()
+            .await
     });
     assert!(woken.err.starts_with("Approved."), "{woken:?}");
 }

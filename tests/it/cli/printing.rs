@@ -7,7 +7,7 @@ use super::{Person, Terminal, asked, pending, run, short};
 use crate::{
     database::Database,
     harness::{TestServer, context, request},
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
 };
 
 /// Replaces values that differ between runs with placeholders.
@@ -256,7 +256,7 @@ async fn high_severity_request_is_listed_first_and_labelled() {
     const HIGH_SEVERITY_LINE: &str = "[HIGH SEVERITY] Drop database in prod";
     let database = Database::new().await;
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     pending(&server, "w1").await;
     asked(&server, request("prod", "drop_database")).await;
     let alice = Person::of("alice", server.address);

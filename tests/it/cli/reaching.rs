@@ -3,7 +3,7 @@
 use rcgen::{BasicConstraints, CertificateParams, IsCa};
 
 use super::{Person, bare, run};
-use crate::{certificates::Authority, database::Database, gate::Token, server::Process};
+use crate::{certificates::Authority, database::Database, gate::Token, server::ServerBuilder};
 
 #[tokio::test]
 async fn tls_verifies_the_server_and_may_authenticate_the_person() {
@@ -11,7 +11,8 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     let (servers, people) = (Authority::new("servers"), Authority::new("people"));
     let shown = servers.certify(&["localhost"]);
     let viewer = ("viewer", "carla.test");
-    let server = Process::with_certificates(&database.url, &shown, &people, viewer).await;
+    let server =
+        ServerBuilder::new(&database.url).certificates(&shown, &people, viewer).spawn().await;
 
     let own = tempfile::tempdir().expect("a directory");
     let file = |name: &str| own.path().join(name).display().to_string();
@@ -52,7 +53,8 @@ async fn usual_mistakes_with_tls_have_advice() {
     let servers = Authority::new("servers");
     let shown = servers.certify_with(&["localhost"], of_an_authority);
     let viewer = ("viewer", "carla.test");
-    let server = Process::with_certificates(&database.url, &shown, &servers, viewer).await;
+    let server =
+        ServerBuilder::new(&database.url).certificates(&shown, &servers, viewer).spawn().await;
     let token = Token::of("alice");
     let ca = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(ca.path(), servers.pem()).expect("written");

@@ -8,7 +8,7 @@ use super::Person;
 use crate::{
     database::Database,
     harness::request,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
     watch,
 };
 
@@ -64,7 +64,7 @@ async fn each_error_reason_has_its_exit_code() {
         )
         .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
     let limits = "[limits]\ncalls_per_principal = 8\n";
-    let server = Process::with_config(&database.url, &policy, limits).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(limits).spawn().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let ask = async |request: RequireApprovalRequest| {
         let answer = backend.ask(request).await.expect("an answer");

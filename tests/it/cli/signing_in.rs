@@ -16,7 +16,7 @@ use crate::{
         provider::{Provider, SECRET},
     },
     issuer::encoded,
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
 };
 
 /// A server with an inbox page, on which alice at the provider can decide. Deprovisioning needs a
@@ -27,8 +27,11 @@ async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
         actions = [\"*\"]\n";
     let deprovision = "[actions.deprovision_workspace]";
     let policy = policy_text().replace(deprovision, &format!("{deprovision}\nconfirm = \"login\""));
-    let process =
-        Process::with_config(&database.url, &(policy + binding), &provider.config(address)).await;
+    let process = ServerBuilder::new(&database.url)
+        .policy(&(policy + binding))
+        .config(&provider.config(address))
+        .spawn()
+        .await;
     process.write("client-secret", SECRET);
     (process, format!("http://{address}"), provider)
 }

@@ -17,7 +17,7 @@ use crate::{
     documents::recipe,
     harness::{Caller, TestServer, id},
     policy::budgets::refund,
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
 };
 
 /// Closed approvals of the last 28 days: 412 of `run_command` in the workspace `tree`, all approved
@@ -213,8 +213,10 @@ fn from_the_export(csv: &str) -> Counts {
 async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let database = Database::new().await;
     database.move_clock("-720 hours").await;
-    let server =
-        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&(policy_text() + &recipe("Budgets")))
+        .start()
+        .await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     for days_ago in (0..=30).rev() {
         one_day(&database, [&backend, &alice], days_ago).await;

@@ -7,7 +7,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::stop,
     harness::{TestServer, binding},
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
 };
 
 async fn status_json(subject: &str, server: &TestServer) -> Value {
@@ -44,7 +44,7 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
 async fn requester_sees_only_the_stops_that_refuse_its_calls() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (admin, alice) = (server.caller("admin").await, server.caller("alice").await);
     for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
         admin.put_workspace(workspace, parent).await.expect("put");

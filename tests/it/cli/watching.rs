@@ -11,7 +11,7 @@ use crate::{
     database::Database,
     harness::id,
     port::unused_address,
-    server::{Process, log_of, until},
+    server::{ServerBuilder, log_of, until},
 };
 
 struct Watcher {
@@ -52,7 +52,7 @@ impl Watcher {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let database = Database::new().await;
-    let mut server = Process::serve(&database.url).await;
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
     let address = server.address;
     let backend = server.caller("backend").await;
     let before = id(&backend.require("w1", "delete_workspace").await);
@@ -74,7 +74,8 @@ async fn a_watch_survives_a_killed_server_and_prints_each_event_once() {
     let lost = until(&mut log_lines, "retrying").await;
     assert!(!lost.join("\n").contains("status:"), "plain words: {lost:?}");
     let listen = address.to_string();
-    let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
+    let server =
+        ServerBuilder::new(&database.url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
     server.caller("alice").await.deny(&during).await;
     let third = text.line().await;
     assert!(third.contains("denied") && third.contains(&short(&during)), "{third}");
@@ -136,6 +137,7 @@ async fn a_watch_waits_for_a_server_that_is_not_up_yet() {
     until(&mut log_lines, "retrying").await;
     let database = Database::new().await;
     let listen = address.to_string();
-    let _server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
+    let _server =
+        ServerBuilder::new(&database.url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
     until(&mut log_lines, "connected").await;
 }

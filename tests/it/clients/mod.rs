@@ -12,8 +12,7 @@ use crate::{
     database::Database,
     documents::read,
     gate::Token,
-    harness::TestServer,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
 };
 
 mod endpoints;
@@ -42,12 +41,16 @@ workspace_id = "arguments:/workspace"
 /// Runs `clients/LANGUAGE/test`, with the servers that `clients/conformance/README.md` describes.
 async fn run(language: &str) {
     let (database, endpoints) = tokio::join!(Database::new(), Endpoints::open());
-    let server =
-        TestServer::with_inbox(&database.url, &format!("{}{ACTIONS}", policy_text())).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&format!("{}{ACTIONS}", policy_text()))
+        .inbox()
+        .start()
+        .await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
     let (shown, own) = (authority.certify(&[SERVER_NAME]), clients.certify(&["backend.test"]));
     let requester = ("requester", "backend.test");
-    let secure = Process::with_certificates(&database.url, &shown, &clients, requester).await;
+    let secure =
+        ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
     let (backend, approver) = (Token::of("backend"), Token::of("alice"));
     let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
     let urls: Map<String, Value> =

@@ -14,7 +14,7 @@ use tonic::{Code, Status, Streaming};
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
-    server::{LIMITS, policy_text, tokens_text},
+    server::{LIMITS, ServerBuilder, policy_text, tokens_text},
 };
 
 async fn watch(caller: &Caller) -> Result<Streaming<WatchApprovalsResponse>, Status> {
@@ -131,7 +131,7 @@ async fn waiting_call_that_loses_its_permission_is_not_allowed() {
 async fn streams_are_counted_for_each_principal_and_for_all() {
     let database = Database::new().await;
     let limits = Limits { calls: 4, calls_per_principal: 2, ..LIMITS };
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
     let first = watch(&alice).await.expect("one");
     let _second = watch(&alice).await.expect("two");

@@ -30,7 +30,7 @@ use crate::{
     harness::{Caller, context, id, request},
     issuer::{Key, published},
     program::approvalctl,
-    server::{Process, policy_text, program, tokens_text},
+    server::{ServerBuilder, policy_text, program, tokens_text},
     telemetry::{collector::Collector, get},
 };
 
@@ -386,7 +386,7 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
 #[tokio::test]
 async fn names_from_callers_are_escaped_in_the_log() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.caller("admin").await;
     let (root, leaf) = ("root\u{202e}toor", "leaf\u{200b}\u{3164}");
     admin.put_workspace(root, "").await.expect("put");

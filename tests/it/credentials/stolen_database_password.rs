@@ -19,7 +19,7 @@ use crate::{
     database::{Database, cluster_dir, connect, installation, store},
     harness::{TestServer, id},
     processes::refuses,
-    server::{Process, write_deployment},
+    server::{ServerBuilder, write_deployment},
     service::{Service, call},
 };
 
@@ -355,7 +355,7 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
 #[tokio::test]
 async fn serve_reports_what_is_wrong_with_its_database_login() {
     let database = Database::new().await;
-    let mut as_owner = Process::serve(&database.owner_url).await;
+    let mut as_owner = ServerBuilder::new(&database.owner_url).spawn().await;
     as_owner.logs("the database role authority can change events").await;
 
     let create = "CREATE ROLE newcomer LOGIN";

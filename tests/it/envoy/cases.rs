@@ -6,8 +6,8 @@ use super::{Backend, Envoy, Front, HELD, Scene, with_each_front};
 use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
-    harness::{TestServer, request},
-    server::{Process, policy_text, tokens_text},
+    harness::request,
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 const REFUNDS: &str = r#"
@@ -27,8 +27,10 @@ context = { amount = "body:/amount", currency = "body:/currency" }
 #[tokio::test]
 async fn a_small_refund_passes_if_the_route_names_all_of_it() {
     let database = Database::new().await;
-    let server =
-        TestServer::with_policy(&database.url, &format!("{}{REFUNDS}", policy_text())).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&format!("{}{REFUNDS}", policy_text()))
+        .start()
+        .await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |query: &str, body: &str| {
@@ -55,7 +57,7 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
     // The name sounds secret, and there is no redaction key.
     let config = "[proxy]\non_behalf_of = \"header:x-auth-request-user\"\n";
-    let server = Process::with_config(&database.url, &policy, config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |body: &str| {
@@ -83,7 +85,8 @@ async fn repeated_key_cannot_exceed_a_budget() {
         "allow = true",
         "allow = true\nbudget = { name = 'small', max_calls = 2, window = '1h' }",
     );
-    let server = TestServer::with_policy(&database.url, &(policy_text() + &refunds)).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&(policy_text() + &refunds)).start().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     for (key, outcome) in [("a", "200"), ("a", "409 repeated"), ("b", "200"), ("c", HELD)] {
@@ -100,7 +103,7 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 1, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let headers = [("content-type", "application/json")];
@@ -131,7 +134,7 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
         action = "deploy"
 "#;
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, &(policy_text() + deploys)).await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + deploys)).start().await;
     let (backend, alice) = (Backend::start().await, server.caller("alice").await);
     let envoy = Envoy::start(server.address, backend.address).await;
     let deploy =
@@ -150,7 +153,7 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (backend, alice) = (Backend::start().await, server.caller("alice").await);
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |query: &str| {

@@ -7,7 +7,11 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 
 use super::{Answer, Backend, CONFIG, Envoy, HELD, policy};
-use crate::{database::Database, harness::Caller, server::Process};
+use crate::{
+    database::Database,
+    harness::Caller,
+    server::{Process, ServerBuilder},
+};
 
 /// Every credential in these tests contains this string.
 const SECRET: &str = "hunter";
@@ -47,8 +51,11 @@ impl Deployment {
 
     async fn with(config: &str, key: Option<NamedTempFile>) -> Self {
         let database = Database::new().await;
-        let server =
-            Process::with_config(&database.url, &(policy() + PRESIGNED_ROUTE), config).await;
+        let server = ServerBuilder::new(&database.url)
+            .policy(&(policy() + PRESIGNED_ROUTE))
+            .config(config)
+            .spawn()
+            .await;
         let backend = Backend::start().await;
         let envoy = Envoy::start(server.address, backend.address).await;
         let alice = server.caller("alice").await;

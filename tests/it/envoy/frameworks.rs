@@ -11,6 +11,7 @@ use crate::{
     database::Database,
     harness::{Caller, TestServer},
     port::free_port,
+    server::ServerBuilder,
     tool::tool,
 };
 
@@ -46,7 +47,7 @@ async fn scene(
     let allowed =
         allowed.map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
     let policy = policy() + &allowed.collect::<String>();
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let envoy = Envoy::or_builtin(front, server.address, backend).await;
     (database, server, envoy)
 }
@@ -60,7 +61,7 @@ async fn observed_scene(backend: SocketAddr, allowed: &[&str]) -> (Database, Tes
         .map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
     let policy = observed(&(policy() + &allowed.collect::<String>()));
     let policy = policy.replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let envoy = Envoy::for_backend("api", server.address, backend).await;
     (database, server, envoy)
 }

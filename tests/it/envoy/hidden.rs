@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Backend, CONFIG, Envoy, policy};
-use crate::{database::Database, server::Process};
+use crate::{database::Database, server::ServerBuilder};
 
 const SECRETS: &str = r#"
 [[routes]]
@@ -26,7 +26,11 @@ async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
     std::fs::write(&key, "k".repeat(32)).expect("written");
     let keys = format!("[proxy]\npending_status = 423\nredaction_key_file = {:?}", key.path());
     let config = CONFIG.replace("[proxy]", &keys);
-    let mut server = Process::with_config(&database.url, &(policy() + SECRETS), &config).await;
+    let mut server = ServerBuilder::new(&database.url)
+        .policy(&(policy() + SECRETS))
+        .config(&config)
+        .spawn()
+        .await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let write = async |value: &str, token: &str| {
@@ -78,7 +82,11 @@ ignore = ["header:x-shop-token"]
     std::fs::write(&key, "k".repeat(32)).expect("written");
     let config =
         CONFIG.replace("[proxy]", &format!("[proxy]\nredaction_key_file = {:?}", key.path()));
-    let server = Process::with_config(&database.url, &(policy() + REFUNDS), &config).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&(policy() + REFUNDS))
+        .config(&config)
+        .spawn()
+        .await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let headers = [("content-type", "application/json"), ("x-shop-token", "hunter2")];

@@ -23,7 +23,7 @@ use crate::{
     documents::section,
     harness::{Caller, TestServer},
     reverse_proxy::ReverseProxy,
-    server::{log_of, policy_text, until},
+    server::{ServerBuilder, log_of, policy_text, until},
     tool::tool,
 };
 
@@ -369,7 +369,7 @@ impl Scene {
 
     pub async fn behind(front: Front) -> Self {
         let database = Database::new().await;
-        let server = TestServer::with_policy(&database.url, &policy()).await;
+        let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
         let backend = Backend::start().await;
         let envoy = Envoy::or_builtin(front, server.address, backend.address).await;
         let alice = server.caller("alice").await;
@@ -388,7 +388,7 @@ impl Scene {
     /// failures.
     pub async fn with(edits: &[(&str, &str)], failures: usize) -> Self {
         let database = Database::new().await;
-        let server = TestServer::with_policy(&database.url, &policy()).await;
+        let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
         let backend = Backend::that_fails(failures).await;
         let envoy = Envoy::with(server.address, backend.address, edits).await;
         let alice = server.caller("alice").await;

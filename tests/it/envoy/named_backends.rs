@@ -6,7 +6,7 @@ use super::{Backend, Envoy, HELD, naming};
 use crate::{
     database::Database,
     harness::{TestServer, binding},
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 const ROUTES: &str = r#"
@@ -48,7 +48,7 @@ struct Scene {
 impl Scene {
     async fn new(policy: &str) -> Self {
         let database = Database::new().await;
-        let server = TestServer::with_policy(&database.url, policy).await;
+        let server = ServerBuilder::new(&database.url).policy(policy).start().await;
         let backend = Backend::start().await;
         let envoy = |name| Envoy::for_backend(name, server.address, backend.address);
         let (blue, green) = tokio::join!(envoy("blue"), envoy("green"));
@@ -115,7 +115,8 @@ async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
     let requester =
         binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, &(policy("") + ROUTES + &requester)).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&(policy("") + ROUTES + &requester)).start().await;
     let backend = Backend::start().await;
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
     let stranger = Envoy::with(server.address, backend.address, &[token]).await;

@@ -13,9 +13,9 @@ use nix::sys::signal::Signal;
 use super::{Backend, CONFIG, Envoy, Front, HELD, Scene, policy, with_each_front};
 use crate::{
     database::{cluster_dir, deploy, installation},
-    harness::{Caller, TestServer},
+    harness::Caller,
     processes::{processes, signal},
-    server::Process,
+    server::ServerBuilder,
 };
 
 /// Gated requests, of which every second is approved.
@@ -52,7 +52,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let policy = policy();
-    let server = async || Process::with_config(&url, &policy, CONFIG).await;
+    let server = async || ServerBuilder::new(&url).policy(&policy).config(CONFIG).spawn().await;
     let (first, second) = tokio::join!(server(), server());
     let backend = Backend::start().await;
     let one =
@@ -157,7 +157,7 @@ async fn without_the_database_only_ungated_requests_pass() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
-    let server = TestServer::with_policy(&url, &policy()).await;
+    let server = ServerBuilder::new(&url).policy(&policy()).start().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let held = envoy.delete("w1").await;

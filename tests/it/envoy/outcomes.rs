@@ -8,6 +8,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
+    server::ServerBuilder,
 };
 
 async fn an_approved_request_reaches_the_backend_once(front: Front) {
@@ -49,7 +50,7 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
 #[tokio::test]
 async fn message_of_a_held_request_links_to_the_inbox() {
     let database = Database::new().await;
-    let server = TestServer::with_inbox(&database.url, &policy()).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).inbox().start().await;
     let envoy = Envoy::start(server.address, Backend::start().await.address).await;
     let held = envoy.delete("w1").await;
     let (message, page) = (held.json()["message"].to_string(), format!("/approvals/{}", held.id()));
@@ -160,7 +161,7 @@ async fn approval_does_not_match_another_header(front: Front) {
 #[tokio::test]
 async fn the_proxy_needs_the_requester_role() {
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, &policy()).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
     let backend = Backend::start().await;
     for token in ["alice-token-for-tests", "nobody", ""] {
         let token = ("Bearer %ENVIRONMENT(BACKEND)%", &*format!("Bearer {token}"));

@@ -12,8 +12,7 @@ use tokio::{
 use super::{Envoy, Front, Scene, policy, send, with_each_front};
 use crate::{
     database::Database,
-    harness::TestServer,
-    server::{log_of, until},
+    server::{ServerBuilder, log_of, until},
     tool::tool,
 };
 
@@ -94,7 +93,7 @@ async fn a_model_reads_that_a_call_waits_for_an_approval() {
 #[tokio::test]
 async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     let database = Database::new().await;
-    let authority = TestServer::with_inbox(&database.url, &policy()).await;
+    let authority = ServerBuilder::new(&database.url).policy(&policy()).inbox().start().await;
     let python = tool("python-mcp");
     let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(authority.address, server.address).await;
@@ -149,7 +148,7 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
 async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
     let database = Database::new().await;
     let policy = policy() + "[[tools]]\ntool = \"list_*\"\nallow = true\n";
-    let authority = TestServer::with_policy(&database.url, &policy).await;
+    let authority = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let server = McpServer::start(&tool("python-mcp"), "tests/it/envoy/backends/versions.py").await;
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async |address, account, params: &Value| {

@@ -9,7 +9,7 @@ use crate::{
     database::Database,
     documents::section,
     issuer::{Key, published},
-    server::Process,
+    server::{Process, ServerBuilder},
 };
 
 /// The position of the ext_authz filter in Envoy's configuration.
@@ -19,7 +19,7 @@ const FILTER: &str = "          - name: envoy.filters.http.ext_authz\n";
 async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend, Envoy) {
     let database = Database::new().await;
     let config = format!("[proxy]\non_behalf_of = \"{on_behalf_of}\"\n");
-    let server = Process::with_config(&database.url, &policy(), &config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).config(&config).spawn().await;
     let backend = Backend::start().await;
     let filter: String = filter.lines().map(|line| format!("          {line}\n")).collect();
     let edits = [
@@ -53,7 +53,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 #[tokio::test]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
-    let server = Process::with_policy(&database.url, &policy()).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
     let backend = Backend::start().await;
     let envoy = Envoy::start(server.address, backend.address).await;
     for line in ["GET /", "DELETE /workspaces/w1"] {
@@ -109,7 +109,8 @@ async fn proxy_can_authenticate_with_a_certificate() {
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
     let shown = authority.certify(&["approvals.example.com"]);
     let requester = ("requester", "proxy.test");
-    let mut server = Process::with_certificates(&database.url, &shown, &clients, requester).await;
+    let mut server =
+        ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
     let binding = "\n[[bindings]]\nrole = \"requester\"\nprincipals = [\"mtls:proxy.test\"]\nworkspaces = [\"*\"]\n";
     server.write("policy.toml", &format!("{}{binding}", policy()));
     server.signal(Signal::SIGHUP);

@@ -29,7 +29,7 @@ pub async fn until_it_listens(port: u16) {
     let until = Instant::now() + Duration::from_secs(60);
     while TcpStream::connect(SocketAddr::from(([127, 0, 0, 1], port))).await.is_err() {
         assert!(Instant::now() < until, "nobody listens on {port}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
 }
 

@@ -6,7 +6,7 @@ use approval_core::evidence::VerifyError;
 use super::{CONFIG, Site, one_operation};
 use crate::{
     harness::id,
-    server::{Process, program, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
 };
 
 /// Runs `erase` as the owner. Returns the exit code and the errors.
@@ -113,7 +113,7 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
     drop(server);
-    one_operation(&Process::serve(&site.database.url).await, "w2").await;
+    one_operation(&ServerBuilder::new(&site.database.url).spawn().await, "w2").await;
     for (clock, unsigned, late) in [("0 seconds", 4, 0), ("2 minutes", 0, 4)] {
         site.database.move_clock(clock).await;
         let counts = site.audit(&site.database.store(), &tree).await.expect("verified");
@@ -128,7 +128,7 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
 async fn events_from_before_the_proofs_are_counted_and_not_verified() {
     let site = Site::new().await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "there is nothing to verify");
-    let without = Process::serve(&site.database.url).await;
+    let without = ServerBuilder::new(&site.database.url).spawn().await;
     let old = one_operation(&without, "w1").await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "nothing is signed");
     let server = site.server().await;

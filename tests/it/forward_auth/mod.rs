@@ -24,7 +24,7 @@ use crate::{
     documents::read,
     envoy::{Answer, exchange},
     harness::Caller,
-    server::{Process, log_of, policy_text, until},
+    server::{Process, ServerBuilder, log_of, policy_text, until},
     tool::tool,
 };
 
@@ -147,7 +147,7 @@ impl Scene {
     }
 
     async fn on(url: &str, config: &str) -> Self {
-        let server = Process::with_config(url, &policy(), config).await;
+        let server = ServerBuilder::new(url).policy(&policy()).config(config).spawn().await;
         Self { backend: Backend::start().await, alice: server.caller("alice").await, server }
     }
 

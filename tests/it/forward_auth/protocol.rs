@@ -10,7 +10,7 @@ use crate::{
     certificates::Authority,
     database::Database,
     envoy::{Answer, exchange},
-    server::Process,
+    server::ServerBuilder,
 };
 
 const CHECK: [(&str, &str); 6] = [
@@ -77,7 +77,8 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
     let database = Database::new().await;
     let (servers, clients) = (Authority::new("servers"), Authority::new("clients"));
     let (shown, role) = (servers.certify(&["localhost"]), ("requester", "proxy.test"));
-    let mut server = Process::with_certificates(&database.url, &shown, &clients, role).await;
+    let mut server =
+        ServerBuilder::new(&database.url).certificates(&shown, &clients, role).spawn().await;
     let binding = "[[bindings]]\nrole = \"requester\"\nprincipals = [\"mtls:proxy.test\"]\nworkspaces = [\"*\"]\n";
     server.write("policy.toml", &(policy() + binding));
     server.signal(Signal::SIGHUP);

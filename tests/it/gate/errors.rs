@@ -12,8 +12,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    harness::TestServer,
-    server::{LIMITS, policy_text},
+    server::{LIMITS, ServerBuilder, policy_text},
 };
 
 async fn error_of(server: SocketAddr, subject: &str, asked: Operation) -> Error {
@@ -27,7 +26,7 @@ async fn refused_operations_are_held_with_their_reason() {
     let policy =
         policy_text().replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
     let policy = policy.replace("max_pending = 100", "max_pending = 1");
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     pending(gate(server.address).await.require(operation("w1")).await);
     for (subject, asked, reason) in [
         ("nobody", operation("w1"), "UNAUTHENTICATED"),
@@ -62,7 +61,7 @@ async fn invalid_operations_are_held_without_a_call() {
 async fn an_overloaded_authority_holds_operations() {
     let database = Database::new().await;
     let limits = approval_authority::transport::limits::Limits { calls: 0, ..LIMITS };
-    let server = TestServer::with_limits(&database.url, limits).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let error = error_of(server.address, "backend", operation("w1")).await;
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     assert_eq!(error.reason(), "OVERLOADED");

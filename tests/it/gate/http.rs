@@ -27,7 +27,7 @@ use super::{
     fake::{Fake, approved_response},
     gate,
 };
-use crate::{database::Database, harness::Caller, server::Process, watch, workspace_server};
+use crate::{database::Database, harness::Caller, server::ServerBuilder, watch, workspace_server};
 
 /// Serves it on a port of its own; returns its URL.
 async fn serve(app: Router) -> String {
@@ -75,7 +75,7 @@ async fn reported(viewer: &Caller, id: &str) -> proto::OperationResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_example_deletes_a_workspace_after_an_approval() {
     let database = Database::new().await;
-    let mut server = Process::serve(&database.url).await;
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
     let app = workspace_server::app(gate(server.address).await, ["w1", "w2", "a b"]);
     let url = serve(app).await;
     let (alice, viewer) = (server.caller("alice").await, server.caller("viewer").await);

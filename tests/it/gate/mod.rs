@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     harness::TestServer,
     proxy::{CommitAction, Proxy},
-    server::{Process, policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
 
@@ -175,8 +175,10 @@ async fn a_gate_waits_for_the_decision() {
 async fn a_call_without_a_response_is_repeated_and_consumes_once() {
     let database = Database::new().await;
     let proxy = Proxy::new(&database.url).await;
-    let (mut behind, beside) =
-        tokio::join!(Process::serve(&proxy.url), Process::serve(&database.url));
+    let (mut behind, beside) = tokio::join!(
+        ServerBuilder::new(&proxy.url).spawn(),
+        ServerBuilder::new(&database.url).spawn()
+    );
     let gate = gate_of("backend", &[behind.address, beside.address], |gate| gate).await;
     let id = pending(gate.require(operation("w1")).await);
     beside.caller("alice").await.approve(&id).await;
@@ -197,7 +199,7 @@ async fn a_call_without_a_response_is_repeated_and_consumes_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_over() {
     let database = Database::new().await;
-    let mut server = Process::serve(&database.url).await;
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
     let address = server.address;
     let alice = server.caller("alice").await;
     let waits =
@@ -214,7 +216,8 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
 
     let listen = address.to_string();
-    let server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
+    let server =
+        ServerBuilder::new(&database.url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
     server.caller("alice").await.decide(&id, Decision::Approve).await.expect("approved");
     assert_eq!(let_through(gate.require(operation("w1")).await), id);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use approval_client::{Builder, Error, Gate};
 
 use super::{Token, call_error, operation, pending};
-use crate::{certificates::Authority, database::Database, server::Process};
+use crate::{certificates::Authority, database::Database, server::ServerBuilder};
 
 const SERVER_NAME: &str = "approvals.test";
 
@@ -15,7 +15,8 @@ async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
     let shown = authority.certify(&[SERVER_NAME]);
     let requester = ("requester", "backend.test");
-    let server = Process::with_certificates(&database.url, &shown, &clients, requester).await;
+    let server =
+        ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
 
     let to = || Gate::builder(format!("https://{}", server.address)).server_name(SERVER_NAME);
     let trusting = || to().ca_certificates(authority.pem()).deadline(Duration::from_secs(30));

@@ -16,7 +16,7 @@ use crate::{
     harness::{TestServer, id},
     port::unused_address,
     relay::Relay,
-    server::Process,
+    server::ServerBuilder,
     watch::{after, from},
 };
 
@@ -45,7 +45,7 @@ async fn event(subscription: &mut Subscription) -> (proto::Event, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscription_survives_a_server_shutdown() {
     let database = Database::new().await;
-    let mut server = Process::serve(&database.url).await;
+    let mut server = ServerBuilder::new(&database.url).spawn().await;
     let address = server.address;
     let pending = id(&server.caller("backend").await.require("w0", "delete_workspace").await);
     let gate = viewer(address).await;
@@ -72,7 +72,10 @@ async fn subscription_survives_a_server_shutdown() {
         }
         server.child.kill().await.expect("killed");
         let listen = address.to_string();
-        server = Process::with_settings(&database.url, &[("SERVER__LISTEN", &listen)]).await;
+        server = ServerBuilder::new(&database.url)
+            .settings(&[("SERVER__LISTEN", &listen)])
+            .spawn()
+            .await;
     }
     // A new subscription resumes from the stored cursor.
     let (event, cursor) = event(&mut gate.subscribe(after(&cursors[3]))).await;

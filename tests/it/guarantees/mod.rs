@@ -1,10 +1,9 @@
-//! The guarantees of the README, each in the module of its name. `history`, `model` and `patroni`
-//! check all of them together.
+//! The guarantees of the README, each in the module of its name. `history` and `patroni` check all
+//! of them together.
 
 mod exactly_this;
 pub mod fail_closed;
 pub mod history;
-mod model;
 mod no_means_no;
 mod no_self_approval;
 pub mod nothing_is_lost;

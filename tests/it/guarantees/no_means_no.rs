@@ -8,7 +8,7 @@ use approval_client::proto::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, context, id, outcome_and_state, refusal, request, request_with},
-    server::{Process, policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
     watch::events,
 };
 
@@ -147,7 +147,10 @@ async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
     let database = Database::new().await;
-    let (one, two) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+    let (one, two) = tokio::join!(
+        ServerBuilder::new(&database.url).spawn(),
+        ServerBuilder::new(&database.url).spawn()
+    );
     let (backend, alice, bob) =
         (one.caller("backend").await, one.caller("alice").await, two.caller("bob").await);
     for run in 0..30 {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder},
 };
 
 #[tokio::test]
@@ -56,7 +56,7 @@ fn ports(process: &Process) -> usize {
 #[tokio::test]
 async fn disabled_inbox_opens_no_port() {
     let site = Site::new().await;
-    let without = Process::serve(&site.database.url).await;
+    let without = ServerBuilder::new(&site.database.url).spawn().await;
     assert_eq!((ports(&site.process), ports(&without)), (3, 2));
 }
 
@@ -66,7 +66,7 @@ async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
     let (local, public) = (format!("http://{address}"), "https://approvals.example.com");
     let config = provider.config(address).replace(&local, public);
     let database = Database::new().await;
-    let process = Process::with_config(&database.url, &policy_text(), &config).await;
+    let process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     process.write("client-secret", &format!("{SECRET}\n"));
     let client = Client::builder().redirect(Policy::none()).no_proxy().build().expect("a client");
     let login = client.get(format!("{local}/login")).header(header::HOST, "approvals.example.com");

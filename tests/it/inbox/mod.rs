@@ -34,7 +34,7 @@ use self::{
 use crate::{
     database::Database,
     harness::{Caller, id, request},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
 };
 
 /// Makes the approvers of the provider approvers of the service.
@@ -74,9 +74,11 @@ impl Site {
         let database = Database::new().await;
         let hosts = "link_hosts = [\"git.example.com\"]";
         let policy = format!("{hosts}\n{}{APPROVERS}{more}", policy_text());
-        let process =
-            Process::with_config(&database.url, &policy, &(provider.config(address) + config))
-                .await;
+        let process = ServerBuilder::new(&database.url)
+            .policy(&policy)
+            .config(&(provider.config(address) + config))
+            .spawn()
+            .await;
         process.write("client-secret", &format!("{SECRET}\n"));
         let backend = process.caller("backend").await;
         Self { address, process, provider, backend, database }

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
     tool::{listening, tool},
 };
 
@@ -37,7 +37,11 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
         let database = Database::new().await;
         let policy = format!("{}{APPROVERS}[actions.wipe]\nconfirm = \"login\"\n", policy_text());
-        let server = Process::with_config(&database.url, &policy, &config(&issuer, inbox)).await;
+        let server = ServerBuilder::new(&database.url)
+            .policy(&policy)
+            .config(&config(&issuer, inbox))
+            .spawn()
+            .await;
         server.write("client-secret", SECRET);
         server.caller("backend").await.require("w1", "wipe").await;
 

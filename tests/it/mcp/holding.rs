@@ -8,7 +8,7 @@ use crate::{
     database::Database,
     gate::Token,
     guarantees::fail_closed::stops::stop,
-    server::{Process, policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
     telemetry::numbers,
 };
 
@@ -224,7 +224,7 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
 async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     let database = Database::new().await;
     // The configuration has no `proxy.on_behalf_of`.
-    let mut server = Process::with_policy(&database.url, &policy()).await;
+    let mut server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
     let (admin, token) = (server.admin().await, Token::of("backend"));
     let mut client = Peer::start(wrapper(&server.address.to_string(), &token, &[], &["cat"]));
     let ping = json!({ "jsonrpc": "2.0", "id": 0, "method": "ping" });

@@ -17,7 +17,7 @@ use crate::{
     gate::Token,
     harness::{Caller, TestServer},
     poll,
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
 };
 
 mod both_paths;
@@ -47,7 +47,7 @@ impl Scene {
 
     async fn with_policy(policy: &str) -> Self {
         let database = Database::new().await;
-        let server = TestServer::with_policy(&database.url, policy).await;
+        let server = ServerBuilder::new(&database.url).policy(policy).start().await;
         let alice = server.caller("alice").await;
         Self { server, alice, token: Token::of("backend"), database }
     }

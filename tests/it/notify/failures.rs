@@ -9,7 +9,7 @@ use super::{Endpoint, INBOX, Receiver, programs::until_followed};
 use crate::{
     database::Database,
     harness::{id, request},
-    server::{Process, policy_text},
+    server::ServerBuilder,
     telemetry::get,
 };
 
@@ -78,7 +78,7 @@ async fn refused_message_does_not_block_the_next() {
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
     let config = [INBOX, &endpoint.config].concat();
-    let mut server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let mut server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
     let (admin, mut alice) = (server.admin().await, server.caller("alice").await);
     let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
@@ -157,7 +157,7 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     let server = endpoint.server(&database.url).await;
     until_followed(&database, "audit").await;
     server.stop().await;
-    let without = Process::serve(&database.url).await;
+    let without = ServerBuilder::new(&database.url).spawn().await;
     let (backend, alice) = (without.caller("backend").await, without.caller("alice").await);
     alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await;
     backend.require("w2", "delete_workspace").await;

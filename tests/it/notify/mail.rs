@@ -11,7 +11,11 @@ use tokio::{
 
 use super::{Endpoint, programs::until_followed};
 use crate::{
-    certificates::Authority, database::Database, harness::request, server::Process, tool::tool,
+    certificates::Authority,
+    database::Database,
+    harness::request,
+    server::{Process, ServerBuilder},
+    tool::tool,
 };
 
 struct MailServer {
@@ -60,7 +64,11 @@ impl Site {
         let people = format!("from = \"Approvals <approvals@example.com>\"\nto = {people:?}");
         let endpoint = Endpoint::new("mail", "email", &url, &people);
         let variables = [("SSL_CERT_FILE", trusted.to_str().expect("text"))];
-        let server = Process::with_variables(&database.url, &endpoint.config, &variables).await;
+        let server = ServerBuilder::new(&database.url)
+            .config(&endpoint.config)
+            .variables(&variables)
+            .spawn()
+            .await;
         until_followed(&database, "mail").await;
         Self { mail, server, _database: database, _dir: dir, _endpoint: endpoint }
     }

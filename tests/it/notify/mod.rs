@@ -4,7 +4,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::server::{Process, policy_text};
+use crate::server::{Process, ServerBuilder};
 
 mod commands;
 mod failures;
@@ -68,7 +68,7 @@ impl Endpoint {
 
     /// A server that notifies this endpoint.
     pub async fn server(&self, url: &str) -> Process {
-        Process::with_config(url, &policy_text(), &self.config).await
+        ServerBuilder::new(url).config(&self.config).spawn().await
     }
 }
 

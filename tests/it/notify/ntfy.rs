@@ -10,7 +10,7 @@ use crate::{
     database::Database,
     harness::{id, request},
     inbox::address,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
     tool::{listening, optional_tool},
 };
 
@@ -23,7 +23,7 @@ async fn message(options: &[&str]) -> Option<Value> {
     let endpoint = Endpoint::new("phone", "ntfy", &topic, "");
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
     let config = [INBOX, &endpoint.config].concat();
-    let server = Process::with_config(&database.url, &policy, &config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "phone").await;
     let mut asked = request("prod", "drop_database");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");

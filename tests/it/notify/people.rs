@@ -1,7 +1,7 @@
 //! People's channels: few messages, with all that is needed to act, and nothing that a requester
 //! could add.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
 use axum::http::StatusCode;
@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     documents::read,
     harness::{id, request},
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
 };
 
 /// Less than the 30 s between two messages, and far more than a message takes without them.
@@ -36,7 +36,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let for_program = "events = [\"*\"]\nworkspaces = [\"org\"]";
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
     let config = [INBOX, &of_team.config, &of_org.config, &of_program.config].concat();
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     let (admin, backend) = (server.caller("admin").await, server.caller("backend").await);
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -99,7 +99,7 @@ async fn burst_is_one_message_without_decided_requests() {
     let url = format!("http://:tk_abc@{}/ntfy/on-call_1", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
     let config = [INBOX, &endpoint.config].concat();
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     phone.answers(StatusCode::BAD_GATEWAY, None);
@@ -117,7 +117,6 @@ async fn burst_is_one_message_without_decided_requests() {
     phone.next().await;
     phone.answers(StatusCode::OK, None);
     let taken = phone.next_taken().await;
-    let first_message = Instant::now();
     let message = taken.json();
     let text = message["message"].as_str().expect("a text");
     assert_eq!(message["title"], "58 requests are waiting for a decision");
@@ -125,12 +124,12 @@ async fn burst_is_one_message_without_decided_requests() {
         "Delete workspace: 58 requests from backend\nUnlike the rest: Delete workspace prod\n";
     assert!(text.starts_with(group) && text.contains("> and 54 more\n"), "{text}");
 
-    // The next ones wait, so that the phone does not ring all the time.
+    // The next ones wait for the interval, or until the approvers have dealt with the message.
     let second = id(&backend.require("second", "delete_workspace").await);
     let decided = id(&backend.require("decided", "delete_workspace").await);
     alice.deny(&decided).await;
+    join_all(ids[2..].iter().map(|id| alice.approve(id))).await;
     let taken = phone.next().await;
-    assert!(first_message.elapsed() > Duration::from_secs(25), "{:?}", first_message.elapsed());
     // The documented shape of a message in JSON, which is posted to the server and not to the
     // topic.
     assert_eq!(taken.path, "/ntfy/");
@@ -152,7 +151,8 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
     let mut phone = Receiver::new().await;
     let endpoint = Endpoint::new("phone", "ntfy", &format!("http://{}/on-call", phone.address), "");
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
-    let server = Process::with_config(&database.url, &policy, &endpoint.config).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
     until_followed(&database, "phone").await;
     let (mut backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let mut next_title = async || phone.next().await.json()["title"].to_string();
@@ -188,7 +188,7 @@ async fn high_severity_request_has_the_highest_priority() {
     let mut chat = Receiver::new().await;
     let of_chat = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let config = format!("{}{}", endpoint.config, of_chat.config);
-    let server = Process::with_config(&database.url, &policy, &config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "chat").await;
     until_followed(&database, "phone").await;
     server.caller("backend").await.require("prod", "drop_database").await;
@@ -251,7 +251,7 @@ async fn stop_is_notified_immediately() {
     // Regardless of its event filter.
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"REQUESTED\"]");
     let config = [INBOX, &endpoint.config].concat();
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
     let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
     backend.require("w1", "delete_workspace").await;
@@ -282,7 +282,7 @@ async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "workspaces = [\"w2\"]");
     let config = [INBOX, &endpoint.config].concat();
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
     let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
     let stop = StopRequest { requester, reason, ..Default::default() };

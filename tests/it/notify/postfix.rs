@@ -11,7 +11,7 @@ use super::{Endpoint, programs::until_followed};
 use crate::{
     database::Database,
     inbox::address,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
     tool::{listening, optional_tool},
 };
 
@@ -28,7 +28,8 @@ async fn a_strict_postfix_delivers_the_mail() {
     let endpoint = Endpoint::new("mail", "email", &format!("smtp://{address}"), people);
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
     let database = Database::new().await;
-    let server = Process::with_config(&database.url, &policy, &endpoint.config).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
     until_followed(&database, "mail").await;
     server.caller("backend").await.require("決済", "drop_database").await;
 

@@ -17,7 +17,7 @@ use crate::{
     documents::recipe,
     harness::{Caller, id, request},
     policy::budgets::refund,
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
 };
 
 /// Asks, approves and consumes: three events.
@@ -77,7 +77,7 @@ async fn webhook_gets_every_event_once_and_in_order() {
 async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop() {
     let (database, mut receiver) = (Database::new().await, Receiver::new().await);
     let endpoint = Endpoint::audit(&receiver);
-    let server = Process::with_config(&database.url, &policy_text(), &endpoint.config).await;
+    let server = ServerBuilder::new(&database.url).config(&endpoint.config).spawn().await;
     until_followed(&database, "audit").await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
@@ -110,7 +110,7 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let config =
         format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
     let policy = policy_text() + &recipe("Budgets");
-    let server = Process::with_config(&database.url, &policy, &config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
     let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -170,7 +170,7 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let selection = "events = [\"*\"]\nworkspaces = [\"w2\"]";
     let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
     let config = format!("{}{}", audit.config, filtered.config);
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
     let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
@@ -196,7 +196,7 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
-    let before = Process::serve(&database.url).await;
+    let before = ServerBuilder::new(&database.url).spawn().await;
     before.caller("backend").await.require("before", "delete_workspace").await;
     before.stop().await;
 

@@ -9,7 +9,7 @@ use crate::{
     database::Database,
     harness::{id, request},
     inbox::browser::{Browser, PHONE},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder},
     tool::tool,
 };
 
@@ -46,7 +46,7 @@ async fn start(database: &Database) -> (Process, Receiver, Endpoint) {
     let endpoint =
         Endpoint::new("ops", "teams", &format!("http://{}{TARGET}", channel.address), "");
     let config = [INBOX, &endpoint.config].concat();
-    let server = Process::with_config(&database.url, &policy_text(), &config).await;
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(database, "ops").await;
     (server, channel, endpoint)
 }

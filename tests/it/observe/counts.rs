@@ -9,7 +9,7 @@ use crate::{
     cli::Person,
     harness::binding,
     poll,
-    server::{TestServer, tokens_text},
+    server::{ServerBuilder, tokens_text},
 };
 
 const STORED: &str =
@@ -73,7 +73,7 @@ async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
 #[tokio::test]
 async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() {
     let (database, first, proxy) = start(&observing()).await;
-    let second = TestServer::with_policy(&database.url, &observing()).await;
+    let second = ServerBuilder::new(&database.url).policy(&observing()).start().await;
     let proxies = [proxy, second.caller("backend").await];
     let viewers = [first.caller("viewer").await, second.caller("viewer").await];
     for proxy in &proxies {

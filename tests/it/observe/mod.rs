@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     envoy::exchange,
     harness::Caller,
-    server::{TestServer, policy_text},
+    server::{ServerBuilder, TestServer, policy_text},
 };
 
 mod counts;
@@ -70,7 +70,7 @@ fn enforcing() -> String {
 
 async fn start(policy: &str) -> (Database, TestServer, Caller) {
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, policy).await;
+    let server = ServerBuilder::new(&database.url).policy(policy).start().await;
     let proxy = server.caller("backend").await;
     (database, server, proxy)
 }

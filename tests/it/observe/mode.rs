@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     poll,
-    server::{Process, tokens_text},
+    server::{ServerBuilder, tokens_text},
     telemetry::numbers,
 };
 
@@ -112,7 +112,8 @@ async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
     let database = Database::new().await;
     let policy = observing().replace("= \"secret_write\"", "= \"secret_write\"\nenforce = true");
     let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
-    let mut process = Process::with_config(&database.url, &policy, config).await;
+    let mut process =
+        ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
     let (address, admin) = (process.address, process.admin().await);
     for (line, user, status) in [
         (DELETE, "sam", 200),

@@ -15,6 +15,7 @@ use crate::{
     database::Database,
     harness::{Caller, TestServer},
     rng::Rng,
+    server::ServerBuilder,
     service::{Service, call},
     watch::from,
 };
@@ -220,7 +221,7 @@ async fn every_list_equals_a_simple_search() {
     let held = StoredApprovals::drawn(&mut rng);
     let database = Database::new().await;
     held.write(&database).await;
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let (viewer, tree) = (server.caller("viewer").await, server.caller("tree-approver").await);
 
     let mut found = 0;
@@ -287,7 +288,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
         FROM generate_series(1, {IN_TREE} + {OUTSIDE_TREE}) AS n CROSS JOIN (SELECT clock_timestamp() AS time) AS t"
     );
     database.connect().await.batch_execute(&fill).await.expect("filled");
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let tree = server.caller("tree-approver").await;
     let mut list = ListApprovalsRequest {
         states: vec![ApprovalState::Pending.into()],

@@ -9,7 +9,7 @@ use crate::{
     harness::request,
     notify::{Endpoint, receiver::Receiver},
     poll,
-    server::{Process, write_deployment},
+    server::{Process, ServerBuilder, write_deployment},
 };
 
 /// Enough for the longest time between two sweeps.
@@ -63,7 +63,7 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
     evidence::new_key(dir.path()).await;
     let _server = Process::of(dir).await;
     // The wake-ups come from another server, which neither signs nor notifies.
-    let other = Process::serve(&database.url).await;
+    let other = ServerBuilder::new(&database.url).spawn().await;
     let backend = other.caller("backend").await;
 
     // A sweep can fall into an attempt, but not into all of them.

@@ -8,7 +8,8 @@ use tokio_postgres::Client;
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id},
+    harness::{Caller, id},
+    server::ServerBuilder,
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
@@ -109,7 +110,7 @@ async fn warm_up(backend: &Caller, alice: &Caller) {
 async fn statements_per_call_do_not_regress() {
     let database = Database::new().await;
     let mut statements = Statements::of(&database).await;
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     warm_up(&backend, &alice).await;
     statements.since().await;

@@ -16,7 +16,8 @@ use tokio::time::timeout;
 use super::plans::fill;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
-    harness::{TestServer, id},
+    harness::id,
+    server::ServerBuilder,
 };
 
 const WRITERS: usize = 8;
@@ -45,7 +46,7 @@ async fn visits(database: &Database) -> BTreeMap<String, i64> {
 /// Runs a third of the operations on a server of its own, since sessions report their statistics
 /// when they end.
 async fn third(database: &Database, number: usize) -> Duration {
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let began = Instant::now();
     let writers = (0..WRITERS).map(|writer| {
@@ -66,7 +67,7 @@ async fn third(database: &Database, number: usize) -> Duration {
     let sessions = "SELECT count(*) FROM pg_stat_activity
         WHERE datname = current_database() AND application_name = 'approval-authority'";
     while database.count(sessions).await > 0 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
     took
 }

@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     guarantees::nothing_is_lost::event,
     harness::{Caller, TestServer, binding, id, refusal, request},
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 const MINE: &str = "workspaces = [\"mine\"]";
@@ -24,7 +24,7 @@ const MINE: &str = "workspaces = [\"mine\"]";
 async fn with(bindings: &[String]) -> (Database, TestServer) {
     let database = Database::new().await;
     let policy = format!("{}{}", policy_text(), bindings.concat());
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     (database, server)
 }
 

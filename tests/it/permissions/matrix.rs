@@ -23,7 +23,7 @@ use super::calls;
 use crate::{
     database::Database,
     harness::{BINDINGS, Caller, TestServer, binding, context, id, refusal, request},
-    server::tokens_text,
+    server::{ServerBuilder, tokens_text},
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
@@ -197,7 +197,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     let policy =
         format!("{BUILT_IN}{BINDINGS}{ROUTE}").replace("max_pending = 100", "max_pending = 1000");
     let all_may_ask = "\n[[bindings]]\nrole = \"requester\"\ngroups = [\"tokens:everybody\"]\nworkspaces = [\"*\"]\n";
-    let server = TestServer::with_policy(url, &policy).await;
+    let server = ServerBuilder::new(url).policy(&policy).start().await;
     server.reload(&format!("{policy}{all_may_ask}"), &tokens).await;
 
     let admin = server.caller("admin").await;

@@ -16,7 +16,7 @@ use tonic_prost::ProstCodec;
 use crate::{
     documents::section,
     harness::{Caller, TestServer, id, refusal, request},
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
 };
 
 mod hidden_approvals;
@@ -218,7 +218,8 @@ async fn nobody_approves_their_own_request() {
     let database = crate::database::Database::new().await;
     let both = "[[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:alice\"]\n\
         workspaces = [\"*\"]\n";
-    let server = TestServer::with_policy(&database.url, &format!("{}{both}", policy_text())).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&format!("{}{both}", policy_text())).start().await;
     let own = denied("SELF_APPROVAL");
     let alice = server.caller("alice").await;
     let asked = id(&alice.require("w1", "secret_write").await);
@@ -244,7 +245,7 @@ async fn stream_ends_when_its_credential_expires() {
     let token = "brief-token-for-tests";
     let entry = tokens::entry("viewer", token, &[]).expect("well-formed");
     let tokens = format!("{entry}expires = {soon}\n");
-    let server = TestServer::with_tokens(&database.url, &tokens).await;
+    let server = ServerBuilder::new(&database.url).tokens(&tokens).start().await;
     let viewer = Caller::with_token(server.address, token).await;
     let watch = proto::WatchApprovalsRequest::default();
     let mut stream = viewer.watch(watch).await.expect("a stream");

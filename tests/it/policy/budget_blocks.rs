@@ -12,7 +12,7 @@ use crate::{
     documents::recipe,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, id},
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 /// A budget of one call, and a refund that is pending because the budget was used up.
@@ -36,7 +36,7 @@ fn the_refund() -> RequireApprovalRequest {
 impl Scene {
     async fn with_window(window: &str) -> Self {
         let database = Database::new().await;
-        let server = TestServer::with_policy(&database.url, &policy(window)).await;
+        let server = ServerBuilder::new(&database.url).policy(&policy(window)).start().await;
         let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
         backend.ask(refund("w1", 1.0)).await.expect("allowed");
         let pending = id(&backend.ask(the_refund()).await.expect("held"));

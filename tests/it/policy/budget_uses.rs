@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
-    server::policy_text,
+    server::{ServerBuilder, policy_text},
     watch,
 };
 
@@ -55,7 +55,7 @@ pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
 
 pub async fn start() -> (Database, TestServer, Caller) {
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, &(policy_text() + REFUNDS)).await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + REFUNDS)).start().await;
     let backend = server.caller("backend").await;
     (database, server, backend)
 }
@@ -106,8 +106,10 @@ async fn use_is_listed_with_its_context_but_never_as_an_approval() {
 #[tokio::test]
 async fn amount_of_a_use_is_listed_as_money() {
     let database = Database::new().await;
-    let server =
-        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&(policy_text() + &recipe("Budgets")))
+        .start()
+        .await;
     use_budget(&server.caller("backend").await, super::budgets::refund("w1", 14.99)).await;
     let out = Person::of("alice", server.address).runs(&["history", "list"]).await.out;
     assert!(out.contains("amount 14.99 EUR"), "{out}");

@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id, refusal, request_with},
-    server::{Process, policy_text},
+    server::{ServerBuilder, policy_text},
     watch,
 };
 
@@ -41,7 +41,7 @@ pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
 
 async fn start(policy: &str) -> (Database, TestServer, Caller) {
     let database = Database::new().await;
-    let server = TestServer::with_policy(&database.url, policy).await;
+    let server = ServerBuilder::new(&database.url).policy(policy).start().await;
     let backend = server.caller("backend").await;
     (database, server, backend)
 }
@@ -198,8 +198,8 @@ async fn cases_share_a_total_by_its_name_and_the_next_case_applies_beyond_it() {
 async fn concurrent_calls_use_exactly_the_budget_while_one_of_two_servers_is_killed() {
     let database = Database::new().await;
     let policy = policy().replace("max_calls = 50, ", "");
-    let mut doomed = Process::with_policy(&database.url, &policy).await;
-    let other = Process::with_policy(&database.url, &policy).await;
+    let mut doomed = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
+    let other = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
     let servers = [doomed.caller("backend").await, other.caller("backend").await];
     let near_the_end = Notify::new();
     // Each asks until it is held, and repeats a call without a response at the other server.
@@ -236,7 +236,7 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
     let database = Database::new().await;
     let started = database.owners_store().begin_new_history().await.expect("no server");
     started.end().await.expect("ended");
-    let server = TestServer::with_policy(&database.url, &policy()).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).start().await;
     let backend = server.caller("backend").await;
     database.move_clock("23 hours").await;
     let held = backend.ask(refund("w1", 1.0)).await.expect("a response").approval.expect("held");
@@ -266,7 +266,7 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
 #[tokio::test]
 async fn explain_and_compare_say_that_they_ignore_the_use_of_a_budget() {
     let database = Database::new().await;
-    let server = Process::with_policy(&database.url, &policy()).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
     use_190(&server.caller("backend").await).await;
     let mut explain = bare(&["policy", "explain", "--action", "refund", "--workspace", "w1"]);
     explain.args(["--context", r#"{"amount": 15, "currency": "EUR"}"#, "--config"]);

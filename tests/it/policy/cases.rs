@@ -7,9 +7,9 @@ use tonic::Code;
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    harness::{Caller, id, refusal, request},
     program::approvalctl,
-    server::{Process, policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 /// Two people for a refund, of two groups. Milder terms for small ones.
@@ -47,8 +47,10 @@ fn refund_of<const N: usize>(
 #[tokio::test]
 async fn first_matching_case_sets_the_terms() {
     let database = Database::new().await;
-    let server =
-        TestServer::with_policy(&database.url, &format!("{}{REFUND}", policy_text())).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&format!("{}{REFUND}", policy_text()))
+        .start()
+        .await;
     let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
     admin.put_workspace("prod", "").await.expect("a workspace");
     admin.put_workspace("shop", "prod").await.expect("a workspace");
@@ -89,7 +91,7 @@ async fn first_matching_case_sets_the_terms() {
 async fn small_refund_with_undeclared_fields_is_held() {
     let database = Database::new().await;
     let policy = format!("{}{REFUND}", policy_text());
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let backend = server.caller("backend").await;
     let ask = async |more: &str| {
         let (amount, more) =
@@ -110,7 +112,8 @@ async fn small_refund_with_undeclared_fields_is_held() {
 async fn one_person_of_each_group_must_approve() {
     let database = Database::new().await;
     let rule = "\n[actions.pay]\napprovals_required = 2\napprovers_from = [\"tokens:approvers\"]\n";
-    let server = TestServer::with_policy(&database.url, &format!("{}{rule}", policy_text())).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&format!("{}{rule}", policy_text())).start().await;
     let backend = server.caller("backend").await;
     let asked = id(&backend.require("tree", "pay").await);
     // All approvers of the tests are in the group, except this one.
@@ -124,7 +127,7 @@ async fn one_person_of_each_group_must_approve() {
 #[tokio::test]
 async fn another_policy_is_compared_with_past_requests() {
     let database = Database::new().await;
-    let process = Process::with_policy(&database.url, &policy_text()).await;
+    let process = ServerBuilder::new(&database.url).spawn().await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "org_token_mint").await;
@@ -160,7 +163,7 @@ async fn an_approver_counts_for_every_group_that_they_have_shown() {
     };
     let tokens = [tokens_text(), token("dana", "finance"), token("dana", "security")];
     let tokens = tokens.join("\n") + "\n" + &token("erin", "security");
-    let server = TestServer::with_tokens(&database.url, &tokens).await;
+    let server = ServerBuilder::new(&database.url).tokens(&tokens).start().await;
     let groups = "\n[actions.refund]\napprovals_required = 2\n\
         approvers_from = [\"tokens:finance\", \"tokens:security\"]\n";
     server.reload(&(policy_text() + groups), &tokens).await;

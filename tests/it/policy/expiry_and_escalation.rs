@@ -12,6 +12,7 @@ use approval_core::{
 use crate::{
     database::Database,
     harness::{BINDINGS, Caller, TestServer, id, refusal},
+    server::ServerBuilder,
     service::{Service, call},
     watch::events,
 };
@@ -65,7 +66,8 @@ async fn approvals_expire_while_nobody_calls() {
 async fn an_approval_expires_within_two_seconds_of_its_deadline() {
     let database = Database::new().await;
     let hasty = BUILT_IN.replace("pending_ttl = \"24h\"", "pending_ttl = \"1s\"");
-    let server = TestServer::with_policy(&database.url, &format!("{hasty}{BINDINGS}")).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&format!("{hasty}{BINDINGS}")).start().await;
     let backend = server.caller("backend").await;
     let viewer = server.caller("viewer").await;
     for number in 1..=3 {
@@ -84,7 +86,7 @@ async fn an_approval_expires_within_two_seconds_of_its_deadline() {
 async fn background_jobs_of_two_servers_write_each_event_once() {
     const EXPIRING_APPROVALS: usize = 300;
     let (database, server) = TestServer::new().await;
-    let other = TestServer::on(&database.url).await;
+    let other = ServerBuilder::new(&database.url).start().await;
     let backend = server.caller("backend").await;
     let asking = (0..EXPIRING_APPROVALS).map(|number| {
         let backend = backend.clone();

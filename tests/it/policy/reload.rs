@@ -19,7 +19,9 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal},
-    server::{Process, log_of, policy_text, program, tokens_text, until, write_deployment},
+    server::{
+        Process, ServerBuilder, log_of, policy_text, program, tokens_text, until, write_deployment,
+    },
     telemetry::numbers,
 };
 
@@ -78,7 +80,7 @@ impl Process {
 #[tokio::test]
 async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let newcomer = process.caller("newcomer").await;
     let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
     assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
@@ -102,7 +104,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
 #[tokio::test]
 async fn a_request_keeps_the_terms_of_its_policy() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let before = backend.require("w1", "secret_write").await.approval.expect("it");
     assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
@@ -129,7 +131,7 @@ async fn a_request_keeps_the_terms_of_its_policy() {
 #[tokio::test]
 async fn approvers_need_their_role_when_they_decide() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let backend = process.caller("backend").await;
     let (alice, bob) = (process.caller("alice").await, process.caller("bob").await);
     let (carol, viewer) = (process.caller("carol").await, process.caller("viewer").await);
@@ -169,7 +171,7 @@ async fn approvers_need_their_role_when_they_decide() {
 #[tokio::test]
 async fn an_invalid_file_changes_nothing() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let (backend, newcomer) = (process.caller("backend").await, process.caller("newcomer").await);
     let admin = process.admin().await;
     let series = "approval_authority_failing{component=\"policy_reload\"}";
@@ -237,7 +239,7 @@ fn make_pipe(file: &Path) {
 #[tokio::test]
 async fn a_signal_during_a_reload_starts_another_one() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let [first, second] = ["6h", "7h"].map(|ttl| policy_with("\"24h\"", &format!("{ttl:?}")));
     let tokens = process.file("tokens.toml");
     make_pipe(&tokens);

@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     documents::recipe,
     harness::{Caller, TestServer, id, refusal, request, request_with},
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
 
@@ -82,7 +82,7 @@ impl Scene {
 
     async fn on(database: Database, more: &str) -> Self {
         let policy = policy_text() + &recipe(HEADING) + more;
-        let server = TestServer::with_policy(&database.url, &policy).await;
+        let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
         let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
         Self { backend: server.caller("backend").await, server, alice, bob, database }
     }
@@ -394,7 +394,7 @@ async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_run
     let more = format!("max_pending = 1000\n{}", BUDGET.replace(">= 100", ">= 1000"));
     let scene = Scene::with(&more).await;
     let policy = policy_text() + &recipe(HEADING) + &more;
-    let other = TestServer::with_policy(&scene.database.url, &policy).await;
+    let other = ServerBuilder::new(&scene.database.url).policy(&policy).start().await;
     let backends = [scene.backend.clone(), other.caller("backend").await];
     let count = async |version: fn(usize) -> usize, outcome| {
         let calls = (0..CALLS).map(|n| backends[n % 2].ask(deploy("api", version(n))));

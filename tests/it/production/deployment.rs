@@ -13,7 +13,7 @@ use tokio::{net::TcpListener, time::timeout};
 use crate::{
     database::Database,
     harness::{Caller, id},
-    server::{Process, admin_of, log_of, program, start, until, write_deployment},
+    server::{ServerBuilder, admin_of, log_of, program, start, until, write_deployment},
 };
 
 /// The exit code and the output of `health`, for an admin listener at this address.
@@ -31,7 +31,7 @@ async fn health(config: &Path, admin: SocketAddr) -> (Option<i32>, String) {
 #[tokio::test]
 async fn health_succeeds_while_the_server_is_ready() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let (config, admin) = (process.file("approval-authority.toml"), process.admin().await);
     // It answers a little before it is ready.
     let ready = async { while health(&config, admin).await != (Some(0), String::new()) {} };

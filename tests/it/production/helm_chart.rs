@@ -12,7 +12,7 @@ use crate::{
     database::Database,
     issuer::{Key, published},
     production::deployment::free_address,
-    server::{Process, policy_text, program, start, tokens_text},
+    server::{ServerBuilder, policy_text, program, start, tokens_text},
     telemetry::get,
     tool::tool,
 };
@@ -148,7 +148,7 @@ async fn the_chart_serves_callers_and_the_page() {
         // It listens a moment before it is ready.
         let good = async {
             while get(admin, text(&probe["path"])).await.0 != 200 {
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                crate::poll::pause().await;
             }
         };
         tokio::time::timeout(Duration::from_secs(30), good).await.expect("a good probe");
@@ -177,7 +177,7 @@ async fn the_chart_migrates_as_the_owner() {
     assert!(migrated.status.success(), "{migrated:?}");
     database.count("SELECT count(*) FROM approval_authority.approvals").await;
 
-    let _server = Process::serve(&database.url).await;
+    let _server = ServerBuilder::new(&database.url).spawn().await;
     let objects = rendered(&values(true)).await;
     let job = &find(&objects, "Job")["spec"]["template"]["spec"]["containers"][0];
     assert!(list(&job["args"]).contains(&json!("--stopped")), "{job}");

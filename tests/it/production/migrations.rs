@@ -13,6 +13,7 @@ use approval_authority::{
 use crate::{
     database::{Database, cluster_dir, connect, deploy, installation, store},
     harness::{TestServer, id, request},
+    server::ServerBuilder,
 };
 
 /// Everything that makes up the schema, as text that can be compared.
@@ -185,7 +186,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
 async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("it");
-    let server = TestServer::on(&deploy(&cluster, "approvals").await).await;
+    let server = ServerBuilder::new(&deploy(&cluster, "approvals").await).start().await;
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let admin = connect(&cluster.url("postgres")).await;

@@ -11,7 +11,7 @@ use crate::{
     database::Database,
     documents::section,
     inbox::address,
-    server::{Process, program, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
     telemetry::until_failing,
     tool::{listening, optional_tool, tool},
 };
@@ -80,7 +80,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
     assert!(why.contains("PgBouncer 1.21"), "{why}");
 
     let pooler = Pooler::new(&tool("pgbouncer"), &database, "pool_mode = session").await;
-    let server = Process::serve(&pooler.url(&database)).await;
+    let server = ServerBuilder::new(&pooler.url(&database)).spawn().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
 }
 
@@ -92,7 +92,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     let database = Database::new().await;
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
     let listens = [("DATABASE__NOTIFY_URL", &database.url[..])];
-    let mut server = Process::with_settings(&pooler.url(&database), &listens).await;
+    let mut server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;
     until_failing(server.admin().await, "pooler_settings").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
     let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
@@ -103,7 +103,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     database.connect().await.batch_execute(&give).await.expect("valid");
 
     let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
-    let server = Process::with_settings(&pooler.url(&database), &listens).await;
+    let server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;
     let backend = server.caller("backend").await;
     let ask = async |number| backend.require(&format!("w{number}"), "delete_workspace").await;
     join_all((0..100).map(ask)).await;

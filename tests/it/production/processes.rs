@@ -25,7 +25,7 @@ use tonic_reflection::pb::v1::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
-    server::{Process, program, start, write_deployment},
+    server::{ServerBuilder, program, start, write_deployment},
 };
 
 /// The processes of a cluster, the postmaster first, so that it does not see its children go.
@@ -185,7 +185,7 @@ async fn the_server_requires_a_migrated_schema() {
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
     let why = String::from_utf8(refused.stderr).expect("text");
     assert!(why.contains("needs the schema owner's login"), "{why}");
-    Process::serve(&database.url).await;
+    ServerBuilder::new(&database.url).spawn().await;
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn the_server_waits_for_its_database() {
 async fn sigterm_and_ctrl_c_drain_the_server() {
     let database = Database::new().await;
     for stop in [Signal::SIGTERM, Signal::SIGINT] {
-        let mut process = Process::serve(&database.url).await;
+        let mut process = ServerBuilder::new(&database.url).spawn().await;
         let (backend, viewer) = (process.caller("backend").await, process.caller("viewer").await);
         let watch =
             WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
@@ -239,7 +239,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
 #[tokio::test]
 async fn the_health_service_needs_no_credential() {
     let database = Database::new().await;
-    let process = Process::serve(&database.url).await;
+    let process = ServerBuilder::new(&database.url).spawn().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", process.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
     let mut health = HealthClient::new(channel);

@@ -5,7 +5,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::load::Load;
-use crate::{database::Database, server::Process};
+use crate::{
+    database::Database,
+    server::{Process, ServerBuilder},
+};
 
 /// Stops a server, as an orchestrator does.
 pub async fn stop(server: &mut Process) {
@@ -18,13 +21,16 @@ pub async fn stop(server: &mut Process) {
 /// Starts a server at the address of the one before.
 pub async fn start_again(server: &mut Process, url: &str) {
     let listen = server.address.to_string();
-    *server = Process::with_settings(url, &[("SERVER__LISTEN", &listen)]).await;
+    *server = ServerBuilder::new(url).settings(&[("SERVER__LISTEN", &listen)]).spawn().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_fails_no_operation() {
     let database = Database::new().await;
-    let (one, two) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+    let (one, two) = tokio::join!(
+        ServerBuilder::new(&database.url).spawn(),
+        ServerBuilder::new(&database.url).spawn()
+    );
     let mut servers = vec![one, two];
     let addresses: Vec<_> = servers.iter().map(|server| server.address).collect();
     // The gates wait for the approver, so some calls are in progress whenever a server stops.

@@ -14,7 +14,7 @@ use crate::{
     database::{Database, connect},
     harness::id,
     processes::refuses,
-    server::{Process, program, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
 };
 
 /// A migration of a future version. It only adds, and allows servers of this version to continue.
@@ -51,7 +51,7 @@ async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_run_and_start_during_a_migration() {
     let database = Database::new().await;
-    let mut servers = vec![Process::serve(&database.url).await];
+    let mut servers = vec![ServerBuilder::new(&database.url).spawn().await];
     let load = Load::start(&[servers[0].address], |gate| gate.wait(Duration::from_secs(2))).await;
     load.until_progress().await;
     let migrated = migrate(&database.owner_url, &[]).await;
@@ -91,7 +91,7 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
     let schema = async || -> String { owner.query_one(SCHEMA, &[]).await.expect("it").get(0) };
 
     let itself = [("DATABASE__MIGRATE_ON_START", "true")];
-    let server = Process::with_settings(&database.owner_url, &itself).await;
+    let server = ServerBuilder::new(&database.owner_url).settings(&itself).spawn().await;
     let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     let before = schema().await;
     for flags in [&[][..], &["--status"]] {

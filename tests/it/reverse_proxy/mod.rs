@@ -33,7 +33,7 @@ use crate::{
     harness::Caller,
     poll,
     program::approvalctl,
-    server::{Process, log_of, policy_text, start},
+    server::{Process, ServerBuilder, log_of, policy_text, start},
 };
 
 mod credentials;
@@ -246,7 +246,7 @@ impl Scene {
 
     async fn with(policy: &str, config: &str) -> Self {
         let database = Database::new().await;
-        let server = Process::with_config(&database.url, policy, config).await;
+        let server = ServerBuilder::new(&database.url).policy(policy).config(config).spawn().await;
         let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
         Self { server, backend, alice, database }
     }

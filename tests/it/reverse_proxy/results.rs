@@ -15,7 +15,7 @@ use crate::{
     port::unused_address,
     proxy::{CommitAction, Proxy},
     relay::Relay,
-    server::{Process, admin_of, policy_text, until},
+    server::{ServerBuilder, admin_of, policy_text, until},
     telemetry::numbers,
 };
 
@@ -89,7 +89,8 @@ async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_onc
 async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_once() {
     let database = Database::new().await;
     let commits = Proxy::new(&database.url).await;
-    let mut server = Process::with_config(&commits.url, &(policy_text() + ROUTES), "").await;
+    let mut server =
+        ServerBuilder::new(&commits.url).policy(&(policy_text() + ROUTES)).spawn().await;
     let admin = server.admin().await;
     let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
     let scene = Scene { server, backend, alice, database };

@@ -67,86 +67,120 @@ pub fn tokens_text() -> String {
     entries.collect::<Vec<String>>().join("\n")
 }
 
-/// A server in this process, on a port of its own.
-pub struct TestServer {
-    pub address: SocketAddr,
-    access: watch::Sender<Arc<Access>>,
-    stop: Option<oneshot::Sender<()>>,
-    running: JoinHandle<Drained>,
+/// Configures a server. [`Self::start`] runs it in this process, which is faster, and
+/// [`Self::spawn`] runs `serve`, which can be signalled and has a log. Each panics on an option that
+/// only the other supports.
+#[must_use]
+#[derive(Default)]
+pub struct ServerBuilder {
+    url: String,
+    policy: String,
+    tokens: String,
+    limits: Option<Limits>,
+    issuers: Option<Issuers>,
+    has_inbox: bool,
+    process: ProcessOptions,
 }
 
-fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
-    Arc::new(Access {
-        tokens: Tokens::parse(tokens).expect("tokens"),
-        mtls: None,
-        issuers,
-        policy: Arc::new(file::parse(policy).expect("a policy")),
-        commits: Default::default(),
-    })
+#[derive(Default, PartialEq)]
+struct ProcessOptions {
+    config: String,
+    /// Appended to the policy.
+    bindings: String,
+    /// The names and contents of more files in the deployment.
+    files: Vec<(&'static str, String)>,
+    variables: Vec<(String, String)>,
+    max_memory_mib: Option<u64>,
 }
 
-impl TestServer {
-    /// A database and a server on it.
-    pub async fn new() -> (Database, Self) {
-        let database = Database::new().await;
-        let server = Self::on(&database.url).await;
-        (database, server)
+impl ServerBuilder {
+    /// A server on the database at `url`, with [`policy_text`] and [`tokens_text`].
+    pub fn new(url: &str) -> Self {
+        let (policy, tokens) = (policy_text(), tokens_text());
+        Self { url: url.to_owned(), policy, tokens, ..Self::default() }
     }
 
-    pub async fn on(url: &str) -> Self {
-        Self::with_policy(url, &policy_text()).await
+    pub fn policy(self, policy: &str) -> Self {
+        Self { policy: policy.to_owned(), ..self }
     }
 
-    pub async fn with_policy(url: &str, policy: &str) -> Self {
-        Self::with_issuers(url, policy, Issuers::default()).await
+    pub fn tokens(self, tokens: &str) -> Self {
+        Self { tokens: tokens.to_owned(), ..self }
     }
 
-    pub async fn with_tokens(url: &str, tokens: &str) -> Self {
-        let access = access(&policy_text(), tokens, Issuers::default());
-        Self::start(url, access, LIMITS).await
+    /// For `start`. The default is [`LIMITS`].
+    pub fn limits(self, limits: Limits) -> Self {
+        Self { limits: Some(limits), ..self }
     }
 
-    pub async fn with_limits(url: &str, limits: Limits) -> Self {
-        let access = access(&policy_text(), &tokens_text(), Issuers::default());
-        Self::start(url, access, limits).await
+    /// For `start`.
+    pub fn issuers(self, issuers: Issuers) -> Self {
+        Self { issuers: Some(issuers), ..self }
     }
 
-    pub async fn with_issuers(url: &str, policy: &str, issuers: Issuers) -> Self {
-        Self::start(url, access(policy, &tokens_text(), issuers), LIMITS).await
+    /// For `start`: an inbox that nobody can sign in to, so that responses have links.
+    pub fn inbox(self) -> Self {
+        Self { has_inbox: true, ..self }
     }
 
-    pub async fn with_inbox(url: &str, policy: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let public_url = PublicUrl::try_from(format!("http://{address}")).expect("a URL");
-        let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
-        let inbox = inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) };
-        let access = access(policy, &tokens_text(), Issuers::default());
-        Self::start_with(url, access, LIMITS, Some(inbox)).await
+    /// For `spawn`: appends TOML to the configuration file.
+    pub fn config(mut self, toml: &str) -> Self {
+        self.process.config += toml;
+        self
     }
 
-    /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
-    pub async fn reload(&self, policy: &str, tokens: &str) {
-        let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
-        old.commits.close().await;
+    /// For `spawn`: overrides keys of the configuration, as in `("SERVER__DRAIN_GRACE", "3s")`.
+    pub fn settings(self, settings: &[(&str, &str)]) -> Self {
+        settings.iter().fold(self, |builder, &(key, value)| {
+            builder.variables(&[(format!("APPROVAL_AUTHORITY_{key}").as_str(), value)])
+        })
     }
 
-    async fn start(url: &str, access: Arc<Access>, limits: Limits) -> Self {
-        Self::start_with(url, access, limits, None).await
+    /// For `spawn`: sets environment variables.
+    pub fn variables(mut self, variables: &[(&str, &str)]) -> Self {
+        let owned = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        self.process.variables.extend(owned);
+        self
     }
 
-    async fn start_with(
-        url: &str,
-        access: Arc<Access>,
-        limits: Limits,
-        inbox: Option<inbox::Settings>,
+    /// For `spawn`: TLS. A client certificate authenticates as its DNS name, and `name` has `role`.
+    pub fn certificates(
+        mut self,
+        shown: &Certified,
+        clients: &Authority,
+        (role, name): (&str, &str),
     ) -> Self {
+        self.process.bindings += &format!(
+            "\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"mtls:{name}\"]\nworkspaces = [\"*\"]\n"
+        );
+        self.process.files.extend([
+            ("server.pem", shown.cert.clone()),
+            ("server.key", shown.key.clone()),
+            ("clients.pem", clients.pem()),
+        ]);
+        self.config(
+            "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
+             [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n",
+        )
+    }
+
+    /// For `spawn`: the server aborts if it needs more memory.
+    pub fn max_memory_mib(mut self, mib: u64) -> Self {
+        self.process.max_memory_mib = Some(mib);
+        self
+    }
+
+    /// Runs the server in this process.
+    pub async fn start(self) -> TestServer {
+        assert!(self.process == ProcessOptions::default(), "an option needs `spawn`");
+        let inbox = if self.has_inbox { Some(closed_inbox().await) } else { None };
+        let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
         let server = Server {
-            store: store(url),
+            store: store(&self.url),
             access: receiver,
             tls: None,
-            limits,
+            limits: self.limits.unwrap_or(LIMITS),
             retention: RETENTION,
             stop_max_staleness: Duration::from_secs(60),
             proxy: Proxy::default(),
@@ -166,7 +200,74 @@ impl TestServer {
             };
             server.run(listener, stopped).await
         });
-        Self { address, access: sender, stop: Some(stop), running }
+        TestServer { address, access: sender, stop: Some(stop), running }
+    }
+
+    /// Runs `serve`, and waits until it listens.
+    pub async fn spawn(self) -> Process {
+        let needs_start = self.limits.is_some() || self.issuers.is_some() || self.has_inbox;
+        assert!(!needs_start, "an option needs `start`");
+        let ProcessOptions { config, bindings, mut files, variables, max_memory_mib } =
+            self.process;
+        let dir = tempfile::tempdir().expect("a directory");
+        write_deployment(dir.path(), &self.url, &config);
+        files.extend([("policy.toml", self.policy + &bindings), ("tokens.toml", self.tokens)]);
+        for (name, text) in files {
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        let mut command = max_memory_mib.map_or_else(program, program_with_max_memory);
+        command.envs(variables);
+        Process::run(dir, command).await
+    }
+}
+
+async fn closed_inbox() -> inbox::Settings {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let public_url = PublicUrl::try_from(format!("http://{address}")).expect("a URL");
+    let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
+    inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }
+}
+
+fn program_with_max_memory(mib: u64) -> Command {
+    let mut command = Command::new("sh");
+    command.arg("-c").arg(format!("ulimit -d {} && exec \"$@\"", mib * 1024)).arg("sh");
+    command.arg(env!("CARGO_BIN_EXE_approval-authority")).kill_on_drop(true);
+    // Each thread takes some of it, and a large machine has many.
+    command.env("TOKIO_WORKER_THREADS", "2");
+    command
+}
+
+/// A server in this process, on a port of its own.
+pub struct TestServer {
+    pub address: SocketAddr,
+    access: watch::Sender<Arc<Access>>,
+    stop: Option<oneshot::Sender<()>>,
+    running: JoinHandle<Drained>,
+}
+
+fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
+    Arc::new(Access {
+        tokens: Tokens::parse(tokens).expect("tokens"),
+        mtls: None,
+        issuers,
+        policy: Arc::new(file::parse(policy).expect("a policy")),
+        commits: Default::default(),
+    })
+}
+
+impl TestServer {
+    /// A new database, and a server on it with the defaults of [`ServerBuilder`].
+    pub async fn new() -> (Database, Self) {
+        let database = Database::new().await;
+        let server = ServerBuilder::new(&database.url).start().await;
+        (database, server)
+    }
+
+    /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
+    pub async fn reload(&self, policy: &str, tokens: &str) {
+        let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
+        old.commits.close().await;
     }
 
     pub async fn caller(&self, subject: &str) -> Caller {
@@ -189,88 +290,9 @@ pub struct Process {
 }
 
 impl Process {
-    /// `serve` on a database.
-    pub async fn serve(url: &str) -> Self {
-        Self::with_policy(url, &policy_text()).await
-    }
-
-    pub async fn with_policy(url: &str, policy: &str) -> Self {
-        Self::launch(url, policy, "", &[]).await
-    }
-
-    /// `serve` with TLS. A client certificate authenticates as its DNS name, and one such name has
-    /// a role.
-    pub async fn with_certificates(
-        url: &str,
-        shown: &Certified,
-        clients: &Authority,
-        (role, name): (&str, &str),
-    ) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let mtls = "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\nclient_ca = \"clients.pem\"\n\
-             [auth.mtls]\nsubject = \"dns\"\n[proxy]\non_behalf_of = \"nobody\"\n";
-        write_deployment(dir.path(), url, mtls);
-        let binding = format!(
-            "\n[[bindings]]\nrole = \"{role}\"\nprincipals = [\"mtls:{name}\"]\nworkspaces = [\"*\"]\n"
-        );
-        let write = |name: &str, text: String| {
-            std::fs::write(dir.path().join(name), text).expect("written");
-        };
-        write("policy.toml", policy_text() + &binding);
-        write("clients.pem", clients.pem());
-        shown.write(dir.path());
-        Self::of(dir).await
-    }
-
-    /// With keys of the configuration, as in `("SERVER__DRAIN_GRACE", "3s")`.
-    pub async fn with_settings(url: &str, settings: &[(&str, &str)]) -> Self {
-        let settings: Vec<(String, &str)> = settings
-            .iter()
-            .map(|(key, value)| (format!("APPROVAL_AUTHORITY_{key}"), *value))
-            .collect();
-        Self::launch(url, &policy_text(), "", &settings).await
-    }
-
-    /// `serve` with more in its configuration.
-    pub async fn with_config(url: &str, policy: &str, more: &str) -> Self {
-        Self::launch(url, policy, more, &[]).await
-    }
-
-    /// `serve` with extra configuration and third-party environment variables.
-    pub async fn with_variables(url: &str, more: &str, variables: &[(&str, &str)]) -> Self {
-        let variables: Vec<(String, &str)> =
-            variables.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
-        Self::launch(url, &policy_text(), more, &variables).await
-    }
-
-    async fn launch(url: &str, policy: &str, more: &str, variables: &[(String, &str)]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        write_deployment(dir.path(), url, more);
-        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
-        Self::on(dir, variables).await
-    }
-
-    /// `serve` on the deployment in a directory.
+    /// `serve` on a deployment that the test has written.
     pub async fn of(dir: TempDir) -> Self {
-        Self::on(dir, &[]).await
-    }
-
-    /// `serve` that may use so much memory. It aborts if it needs more.
-    pub async fn with_memory(url: &str, mib: u64) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        write_deployment(dir.path(), url, "");
-        let mut command = Command::new("sh");
-        command.arg("-c").arg(format!("ulimit -d {} && exec \"$@\"", mib * 1024)).arg("sh");
-        command.arg(env!("CARGO_BIN_EXE_approval-authority")).kill_on_drop(true);
-        // Each thread takes some of it, and a large machine has many.
-        command.env("TOKIO_WORKER_THREADS", "2");
-        Self::run(dir, command).await
-    }
-
-    async fn on(dir: TempDir, variables: &[(String, &str)]) -> Self {
-        let mut command = program();
-        command.envs(variables.iter().map(|(name, value)| (name, value)));
-        Self::run(dir, command).await
+        Self::run(dir, program()).await
     }
 
     async fn run(dir: TempDir, mut command: Command) -> Self {

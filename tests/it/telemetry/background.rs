@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{numbers, until_page};
-use crate::{database::Database, server::Process, service::Service};
+use crate::{database::Database, server::ServerBuilder, service::Service};
 
 /// Inserts pending approvals. `which` is a query for the namespace of each, a number within it, and
 /// its creation time.
@@ -51,7 +51,7 @@ async fn pending_approvals_count_until_they_are_settled() {
     let began = Instant::now();
     let which = "SELECT 'default', n, clock_timestamp() - n * interval '1 day' FROM generate_series(1, 3) AS n";
     fill(&database, which).await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let (pending, oldest) =
         ("approval_authority_pending_approvals", "approval_authority_pending_oldest_seconds");
@@ -74,7 +74,7 @@ async fn a_failed_round_does_not_count_as_a_run() {
         ALTER TABLE approval_authority.open_approvals RENAME TO hidden_too";
     owner.batch_execute(hide).await.expect("hidden");
     let began = Instant::now();
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let problems = ["cannot read due", "cannot delete", "cannot count"];
     let mut log = String::new();
@@ -117,7 +117,7 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
     let lock = format!("SELECT FROM approval_authority.approvals WHERE id = '{held}' FOR UPDATE");
     holder.execute(&lock, &[]).await.expect("locked");
     service.database.move_clock("8 days").await;
-    let mut process = Process::serve(&service.database.url).await;
+    let mut process = ServerBuilder::new(&service.database.url).spawn().await;
     let admin = process.admin().await;
     process.logs("cannot update a due approval").await;
     assert_eq!(last_run(&numbers(admin).await, "deadlines"), 0.0);
@@ -137,7 +137,7 @@ async fn a_round_does_not_count_if_one_log_failed() {
         owner.batch_execute(&statement).await.expect("done");
     };
     may("REVOKE", "FROM").await;
-    let mut process = Process::serve(&service.database.url).await;
+    let mut process = ServerBuilder::new(&service.database.url).spawn().await;
     let admin = process.admin().await;
     process.logs("cannot delete all old data yet").await;
     assert_eq!(last_run(&numbers(admin).await, "retention"), 0.0);

@@ -13,7 +13,7 @@ use crate::{
     database::Database,
     harness::{id, request},
     proxy::{CommitAction, Proxy},
-    server::Process,
+    server::ServerBuilder,
     watch,
 };
 
@@ -32,7 +32,7 @@ async fn write_elsewhere(database: &Database) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outcomes_events_and_decisions_are_counted() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
 
@@ -78,7 +78,7 @@ async fn outcomes_events_and_decisions_are_counted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_duration_of_a_call_ends_with_its_response() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let backend = process.caller("backend").await;
     let wait = Some(prost_types::Duration { seconds: 0, nanos: 250_000_000 });
@@ -102,7 +102,7 @@ async fn the_duration_of_a_call_ends_with_its_response() {
 async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
     let database = Database::new().await;
     let limits = [("LIMITS__CALLS", "2"), ("LIMITS__CALLS_PER_PRINCIPAL", "1")];
-    let mut process = Process::with_settings(&database.url, &limits).await;
+    let mut process = ServerBuilder::new(&database.url).settings(&limits).spawn().await;
     let admin = process.admin().await;
     let (alice, bob) = (process.caller("alice").await, process.caller("bob").await);
     let carol = process.caller("carol").await;
@@ -125,7 +125,7 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let began = Instant::now();
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
@@ -155,7 +155,7 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
 async fn commits_without_a_response_are_counted_by_their_outcome() {
     let database = Database::new().await;
     let proxy = Proxy::new(&database.url).await;
-    let mut process = Process::serve(&proxy.url).await;
+    let mut process = ServerBuilder::new(&proxy.url).spawn().await;
     let admin = process.admin().await;
     let backend = process.caller("backend").await;
     backend.require("w0", "delete_workspace").await;
@@ -187,7 +187,7 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn busy_pool_and_slow_feed_appear_in_metrics() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let in_namespace = |number: usize, workspace: &str| {
@@ -242,7 +242,7 @@ async fn the_feed_lags_while_a_log_that_somebody_follows_cannot_be_read() {
         let rename = format!("ALTER TABLE approval_authority.{from} RENAME TO {to}");
         owner.batch_execute(&rename).await.expect("renamed");
     };
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let alice = process.caller("alice").await;
     process.caller("backend").await.require("w1", "delete_workspace").await;

@@ -21,7 +21,7 @@ use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{id, request},
     processes::FrozenCluster,
-    server::{Process, admin_of, log_of, policy_text, program, until, write_deployment},
+    server::{ServerBuilder, admin_of, log_of, program, until, write_deployment},
 };
 
 mod background;
@@ -60,7 +60,7 @@ pub async fn numbers(admin: SocketAddr) -> BTreeMap<String, f64> {
 pub async fn until_page(admin: SocketAddr, holds: impl Fn(&BTreeMap<String, f64>) -> bool) {
     let looks = async {
         while !holds(&numbers(admin).await) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            crate::poll::pause().await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), looks).await.expect("the page comes to say so");
@@ -152,7 +152,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_counted_by_method_and_status() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let nobody = process.caller("").await;
@@ -202,7 +202,7 @@ async fn calls_are_counted_by_method_and_status() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_listener_closes_the_oldest_idle_connections() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     let mut first = TcpStream::connect(admin).await.expect("connected");
     let mut silent = Vec::new();
@@ -221,7 +221,7 @@ async fn the_admin_listener_closes_the_oldest_idle_connections() {
 async fn the_json_log_has_an_object_on_each_line() {
     let database = Database::new().await;
     let json = "[log]\nformat = \"json\"\n";
-    let mut process = Process::with_config(&database.url, &policy_text(), json).await;
+    let mut process = ServerBuilder::new(&database.url).config(json).spawn().await;
     let admin = process.admin().await;
     assert_eq!(get(admin, "/livez").await.0, 200);
     let caller = process.caller("admin").await;

@@ -10,7 +10,7 @@ use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::request,
     inbox::{address, provider},
-    server::{Process, log_of, policy_text, program, until, write_deployment},
+    server::{ServerBuilder, log_of, program, until, write_deployment},
     watch::after,
 };
 
@@ -22,7 +22,7 @@ async fn start_and_end_of_a_database_outage_are_logged() {
         async move { Cluster::start(&installation(), dir, &[], keep).await.expect("started") }
     };
     let cluster = start(Keep::Data).await;
-    let mut process = Process::serve(&deploy(&cluster, "approvals").await).await;
+    let mut process = ServerBuilder::new(&deploy(&cluster, "approvals").await).spawn().await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     process.admin().await;
@@ -58,7 +58,7 @@ async fn refused_database_login_is_reported_as_such() {
 #[tokio::test]
 async fn full_disk_is_reported_to_callers_and_in_status() {
     let database = Database::new().await;
-    let server = Process::serve(&database.url).await;
+    let server = ServerBuilder::new(&database.url).spawn().await;
     let (backend, alice) = (server.caller("backend").await, Person::of("alice", server.address));
     let warns = async || alice.runs(&["status"]).await.out.contains("out of disk space");
     assert!(!warns().await);
@@ -85,7 +85,7 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
 async fn server_reports_clock_skew() {
     let database = Database::new().await;
     database.move_clock("1 minute").await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
     process.logs(" s behind the database's").await;
     until_failing(admin, "clock").await;
@@ -95,7 +95,7 @@ async fn server_reports_clock_skew() {
 async fn server_reports_that_nobody_can_log_in() {
     let (database, inbox) = (Database::new().await, address());
     let config = provider::config("http://127.0.0.1:1", inbox);
-    let mut process = Process::with_config(&database.url, &policy_text(), &config).await;
+    let mut process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
     browser.get(format!("http://{inbox}/login")).send().await.expect("a page");
     until_failing(process.admin().await, "oidc_provider").await;
@@ -108,7 +108,7 @@ const EVENTS_GONE_MESSAGE: &str = "events that this server has seen are missing"
 async fn server_reports_lost_events() {
     let database = Database::new().await;
     let backup = database.copy().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let (admin, backend) = (process.admin().await, process.caller("backend").await);
     let lost = async || numbers(admin).await["approval_authority_lost_histories_total"];
     backend.require("w1", "delete_workspace").await;
@@ -125,7 +125,7 @@ async fn server_reports_lost_events() {
 #[tokio::test]
 async fn server_reports_that_a_subscribers_events_were_lost() {
     let database = Database::new().await;
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let (viewer, backend) = (process.caller("viewer").await, process.caller("backend").await);
     let mut stream = viewer.watch(Default::default()).await.expect("a stream");
     let mut cursor = stream.message().await.expect("a message").expect("a bookmark").cursor;

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, context, id, request},
-    server::Process,
+    server::ServerBuilder,
 };
 
 /// The server sends all spans when it drains.
@@ -59,8 +59,11 @@ fn of_trace(spans: &[Span], trace: &str, name: &str) -> Vec<Span> {
 async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process =
-        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
+    let process = ServerBuilder::new(&database.url)
+        .config(&collector.config())
+        .variables(&[EXPORT_ON_DRAIN])
+        .spawn()
+        .await;
     let backend = process.caller("backend").await;
     let attempt = RequireApprovalRequest {
         context: Some(context(&[("context-for-tests", 1.0)])),
@@ -139,8 +142,11 @@ async fn the_span_of_a_call_is_a_child_of_its_callers_span() {
 async fn the_first_call_for_an_operation_is_not_looked_up() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process =
-        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
+    let process = ServerBuilder::new(&database.url)
+        .config(&collector.config())
+        .variables(&[EXPORT_ON_DRAIN])
+        .spawn()
+        .await;
     let backend = process.caller("backend").await;
     for number in 1..=2 {
         let it = request("w1", "delete_workspace");
@@ -161,8 +167,11 @@ async fn the_first_call_for_an_operation_is_not_looked_up() {
 async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let process =
-        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
+    let process = ServerBuilder::new(&database.url)
+        .config(&collector.config())
+        .variables(&[EXPORT_ON_DRAIN])
+        .spawn()
+        .await;
     let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
     let held = id(&backend.require("w0", "delete_workspace").await);
 
@@ -214,8 +223,11 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
 async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     let database = Database::new().await;
     let collector = Collector::new().await;
-    let mut process =
-        Process::with_variables(&database.url, &collector.config(), &[EXPORT_ON_DRAIN]).await;
+    let mut process = ServerBuilder::new(&database.url)
+        .config(&collector.config())
+        .variables(&[EXPORT_ON_DRAIN])
+        .spawn()
+        .await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let broken = "ALTER TABLE approval_authority.events RENAME TO elsewhere";
@@ -241,7 +253,7 @@ async fn no_spans_are_sent_without_an_endpoint() {
     let nowhere = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = format!("http://{}", nowhere.local_addr().expect("an address"));
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", address.as_str())];
-    let process = Process::with_variables(&database.url, "", &variables).await;
+    let process = ServerBuilder::new(&database.url).variables(&variables).spawn().await;
     let backend = process.caller("backend").await;
     let it = request("w1", "delete_workspace");
     ask(&backend, it, &[("traceparent", parent(1))]).await.expect("held");
@@ -259,7 +271,8 @@ async fn calls_succeed_without_the_collector() {
     socket.bind("127.0.0.1:0".parse().expect("one")).expect("a port");
     let config = endpoint(socket.local_addr().expect("an address"));
     let variables = [("OTEL_BSP_SCHEDULE_DELAY", "20")];
-    let mut process = Process::with_variables(&database.url, &config, &variables).await;
+    let mut process =
+        ServerBuilder::new(&database.url).config(&config).variables(&variables).spawn().await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     process.logs("the collector of traces is failing").await;
@@ -288,7 +301,8 @@ async fn a_silent_collector_does_not_delay_the_end_of_a_drain() {
     let config = endpoint(silent.local_addr().expect("an address"));
     let variables =
         [("OTEL_BSP_SCHEDULE_DELAY", "20"), ("APPROVAL_AUTHORITY_SERVER__DRAIN_GRACE", "1s")];
-    let process = Process::with_variables(&database.url, &config, &variables).await;
+    let process =
+        ServerBuilder::new(&database.url).config(&config).variables(&variables).spawn().await;
     let backend = process.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
     let (_socket, _) = silent.accept().await.expect("the spans begin to be sent");

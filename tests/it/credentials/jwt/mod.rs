@@ -17,7 +17,7 @@ use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
     issuer::{JwksServer, Key, issuer, key_set, published},
-    server::{Process, TestServer, policy_text},
+    server::{Process, ServerBuilder, TestServer, policy_text},
     telemetry::until_failing,
 };
 
@@ -77,7 +77,8 @@ async fn equal_names_from_different_sources_are_different_principals() {
     std::fs::write(&file, published(&[of_partner.jwk("k")])).expect("written");
     let database = Database::new().await;
     let issuers = table("corp", &keys.url) + &table("partner", file.to_str().expect("text"));
-    let process = Process::with_config(&database.url, &policy(), &issuers).await;
+    let process =
+        ServerBuilder::new(&database.url).policy(&policy()).config(&issuers).spawn().await;
     let caller = async |key: &Key, claims: Value| {
         Caller::with_token(process.address, &key.token("k", &claims)).await
     };
@@ -118,8 +119,11 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
     let (key, other) = (Key::ec(), Key::ec());
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let database = Database::new().await;
-    let mut process =
-        Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
+    let mut process = ServerBuilder::new(&database.url)
+        .policy(&policy())
+        .config(&table("corp", &keys.url))
+        .spawn()
+        .await;
     let good = claims("corp", "alice", &[]);
     let unknown = Caller::with_token(process.address, "a token that nobody knows").await;
     let unknown = unknown.ask(request("w1", "secret_write")).await.expect_err("refused");
@@ -151,7 +155,11 @@ async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
     let (old, new) = (Key::ec(), Key::ed());
     let keys = JwksServer::new(&[old.jwk("old")]).await;
     let database = Database::new().await;
-    let process = Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
+    let process = ServerBuilder::new(&database.url)
+        .policy(&policy())
+        .config(&table("corp", &keys.url))
+        .spawn()
+        .await;
     let good = claims("corp", "alice", &[]);
     assert_eq!(asks(&process, &old.token("old", &good)).await, Ok(Outcome::Pending));
     assert_eq!(keys.fetches(), 1, "at the start");
@@ -179,7 +187,7 @@ async fn server_with_refresh(
     let issuer = issuer("corp", Keys::Remote(fetched.clone()));
     let database = Database::new().await;
     let issuers = [issuer].into_iter().collect();
-    let server = TestServer::with_issuers(&database.url, &policy(), issuers).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).issuers(issuers).start().await;
     (database, server, fetched)
 }
 
@@ -253,8 +261,11 @@ async fn a_server_starts_without_its_issuer() {
 async fn issuer_without_keys_is_logged_until_it_has_one() {
     const COMPONENT: &str = "fetching the keys of the issuer corp";
     let (database, keys) = (Database::new().await, JwksServer::new(&[]).await);
-    let mut process =
-        Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
+    let mut process = ServerBuilder::new(&database.url)
+        .policy(&policy())
+        .config(&table("corp", &keys.url))
+        .spawn()
+        .await;
     until_failing(process.admin().await, "jwks").await;
     process.logs(&format!("{COMPONENT} is failing")).await;
     keys.publish(&[Key::ec().jwk("k")]);
@@ -316,7 +327,7 @@ async fn a_claim_identifies_the_person_behind_a_principal() {
     let corp = Issuer { alias_claim: Some("email".to_owned()), ..issuer("corp", keys) };
     let database = Database::new().await;
     let issuers: Issuers = [corp].into_iter().collect();
-    let server = TestServer::with_issuers(&database.url, &policy(), issuers).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy()).issuers(issuers).start().await;
     let caller = async |subject: &str, email: Option<&str>| {
         let mut claims = claims("corp", subject, &["org-admins"]);
         claims["email"] = json!(email);
@@ -341,7 +352,8 @@ async fn a_stream_ends_when_its_issuer_is_removed() {
     let keys = Keys::Static(Arc::new(key_set(&[key.jwk("k")])));
     let database = Database::new().await;
     let issuers: Issuers = [issuer("corp", keys)].into_iter().collect();
-    let server = TestServer::with_issuers(&database.url, &policy(), issuers.clone()).await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy()).issuers(issuers.clone()).start().await;
     let token = key.token("k", &claims("corp", "bob", &["org-admins"]));
     let bob = Caller::with_token(server.address, &token).await;
     let mut stream = bob.watch(WatchApprovalsRequest::default()).await.expect("a stream");
@@ -358,8 +370,11 @@ async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
     let (stolen, new) = (Key::ec(), Key::ed());
     let keys = JwksServer::new(&[stolen.jwk("stolen")]).await;
     let database = Database::new().await;
-    let mut process =
-        Process::with_config(&database.url, &policy(), &table("corp", &keys.url)).await;
+    let mut process = ServerBuilder::new(&database.url)
+        .policy(&policy())
+        .config(&table("corp", &keys.url))
+        .spawn()
+        .await;
     let token = stolen.token("stolen", &claims("corp", "thief", &["org-admins"]));
     let thief = Caller::with_token(process.address, &token).await;
     let mut stream = thief.watch(WatchApprovalsRequest::default()).await.expect("a stream");
@@ -411,7 +426,8 @@ async fn a_file_of_keys_is_reloaded_with_the_policy() {
     write(&[old.jwk("old")]);
     let database = Database::new().await;
     let table = table("corp", file.to_str().expect("text"));
-    let mut process = Process::with_config(&database.url, &policy(), &table).await;
+    let mut process =
+        ServerBuilder::new(&database.url).policy(&policy()).config(&table).spawn().await;
     let good = claims("corp", "alice", &[]);
     let (old_token, new_token) = (old.token("old", &good), new.token("new", &good));
     assert_eq!(asks(&process, &old_token).await, Ok(Outcome::Pending));

@@ -12,7 +12,7 @@ use self::seaweed::Seaweed;
 use super::{Envoy, Front, with_each_front};
 use crate::{
     database::Database, documents::read, gitea::Gitea, harness::Caller, port::unused_address,
-    reverse_proxy::ReverseProxy, server::Process, tool::tool,
+    reverse_proxy::ReverseProxy, server::ServerBuilder, tool::tool,
 };
 
 mod seaweed;
@@ -99,7 +99,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         Front::Builtin => policy
             .replace(&format!("{post}action = \"other_write\""), &format!("{post}allow = true")),
     };
-    let server = Process::with_config(&database.url, &policy, &config).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     let alice = server.caller("alice").await;
     let ports = [
         (10001, gitea_proxy),

@@ -17,8 +17,8 @@ use tonic_types::StatusExt;
 
 use crate::{
     database::Database,
-    harness::{TestServer, binding},
-    server::policy_text,
+    harness::binding,
+    server::{ServerBuilder, policy_text},
 };
 
 /// A request with this namespace. `None` if it can have none.
@@ -74,7 +74,7 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
     let roles = ["requester", "viewer", "admin"].map(|role| binding(role, "stranger", everywhere));
     let approver = binding("approver", "stranger", &format!("{everywhere}\nactions = [\"*\"]"));
     let policy = format!("{}{}{approver}", policy_text(), roles.concat());
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address));
     let channel = endpoint.expect("an address").connect().await.expect("connected");
 
@@ -132,7 +132,7 @@ async fn a_proxy_that_names_another_namespace_is_refused() {
     let database = Database::new().await;
     let route = "\n[[routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\nnamespace = \"acme\"\n";
     let policy = policy_text() + route;
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let mut backend = server.caller("backend").await;
     for (named, refused) in [("acme", false), ("globex", true)] {
         let (method, path) = ("DELETE".to_owned(), "/w1".to_owned());

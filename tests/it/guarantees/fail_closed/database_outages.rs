@@ -22,7 +22,7 @@ use crate::{
     database::{cluster_dir, deploy, installation, store},
     harness::{Caller, id, refusal, request},
     processes::FrozenCluster,
-    server::TestServer,
+    server::{ServerBuilder, TestServer},
     service::{Service, call},
 };
 
@@ -60,7 +60,7 @@ async fn without_a_database_calls_are_unavailable_until_it_returns() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
-    let server = TestServer::on(&url).await;
+    let server = ServerBuilder::new(&url).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let admin = server.caller("admin").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
@@ -97,7 +97,7 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
-    let server = TestServer::on(&url).await;
+    let server = ServerBuilder::new(&url).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -233,7 +233,7 @@ async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
     let until = Instant::now() + DEADLINE;
     while service.database.waiting_for_locks().await > 0 {
         assert!(Instant::now() < until, "it waits on");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
 }
 

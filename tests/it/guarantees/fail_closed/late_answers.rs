@@ -16,7 +16,7 @@ use super::stops::{is_stopped, stop};
 use crate::{
     database::Database,
     harness::{Caller, TestServer, binding, id, refusal, request},
-    server::{Process, policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
 };
 
 async fn check(proxy: Caller) -> i32 {
@@ -34,8 +34,12 @@ async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     let database = Database::new().await;
     let route = "\n[[routes]]\nrequest = \"GET /{rest...}\"\nallow = true\n";
     let proxy = "[proxy]\non_behalf_of = \"nobody\"\n";
-    let here = Process::serve(&database.url).await;
-    let there = Process::with_config(&database.url, &(policy_text() + route), proxy).await;
+    let here = ServerBuilder::new(&database.url).spawn().await;
+    let there = ServerBuilder::new(&database.url)
+        .policy(&(policy_text() + route))
+        .config(proxy)
+        .spawn()
+        .await;
     let backend = there.caller("backend").await;
     backend.ask(request("w1", "unlisted")).await.expect("allowed");
     assert_eq!(check(backend.clone()).await, Code::Ok as i32);
@@ -89,7 +93,10 @@ async fn a_frozen_server_reconnects_before_it_allows_ungated_calls() {
 async fn call_after_a_freeze_and_lost_sessions()
 -> (Result<RequireApprovalResponse, Status>, Duration) {
     let database = Database::new().await;
-    let (here, there) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+    let (here, there) = tokio::join!(
+        ServerBuilder::new(&database.url).spawn(),
+        ServerBuilder::new(&database.url).spawn()
+    );
     let backend = there.caller("backend").await;
     backend.ask(request("w1", "unlisted")).await.expect("allowed");
     there.signal(Signal::SIGSTOP);
@@ -153,7 +160,7 @@ impl BlockedCall {
 async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "carol", "workspaces = [\"tree\"]");
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let [admin, alice, carol] = ["admin", "alice", "carol"].map(|who| server.caller(who));
     let (admin, alice, carol) = (admin.await, alice.await, carol.await);
     admin.put_workspace("tree", "").await.expect("put");
@@ -199,7 +206,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
 async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action() {
     let database = Database::new().await;
     let policy = policy_text() + "[actions.wipe]\n";
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "wipe").await);
     let mut named = request("w1", "wipe");

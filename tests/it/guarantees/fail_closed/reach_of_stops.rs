@@ -25,7 +25,7 @@ use crate::{
     harness::{Caller, TestServer, binding, id, refusal, request},
     issuer::{Key, issuer, key_set},
     policy::budgets::refund,
-    server::{policy_text, tokens_text},
+    server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };
 
@@ -52,7 +52,7 @@ impl Corp {
         let corp = Issuer { alias_claim: Some("email".to_owned()), ..issuer("corp", keys) };
         let issuers: Issuers = [corp].into_iter().collect();
         let policy = format!("{}{CORP_BINDINGS}{policy}", policy_text());
-        TestServer::with_issuers(&database.url, &policy, issuers).await
+        ServerBuilder::new(&database.url).policy(&policy).issuers(issuers).start().await
     }
 
     async fn caller(&self, server: &TestServer, subject: &str, more: Value) -> Caller {
@@ -190,8 +190,10 @@ async fn stop_blocks_only_principals_that_its_name_can_match() {
 #[tokio::test]
 async fn stop_recognises_requesters_that_have_only_used_budgets() {
     let database = Database::new().await;
-    let server =
-        TestServer::with_policy(&database.url, &(policy_text() + &recipe("Budgets"))).await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&(policy_text() + &recipe("Budgets")))
+        .start()
+        .await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let call = RequireApprovalRequest { on_behalf_of: "agent-7".to_owned(), ..refund("shop", 5.0) };
     assert_eq!(backend.ask(call).await.expect("allowed").outcome(), Outcome::NotRequired);
@@ -309,7 +311,7 @@ async fn distrusted_principal_resumes_no_stop() {
 async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("viewer", "stranger", "workspaces = [\"w1\"]");
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let [alice, all, one] = ["alice", "viewer", "stranger"].map(|who| server.caller(who));
     let (alice, all, one) = (alice.await, all.await, one.await);
     for (workspace, requester) in [("", "kim"), ("w2", ""), ("w1", "sam"), ("", "")] {

@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::{
     database::{Database, cluster_dir, deploy, installation},
     harness::{Caller, TestServer, id, refusal, request},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
     service::{Service, call, principal},
     watch,
 };
@@ -95,8 +95,8 @@ pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> pro
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let database = Database::new().await;
-    let mut here = Process::serve(&database.url).await;
-    let there = Process::serve(&database.url).await;
+    let mut here = ServerBuilder::new(&database.url).spawn().await;
+    let there = ServerBuilder::new(&database.url).spawn().await;
     let (alice, backend) = (here.caller("alice").await, there.caller("backend").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -132,7 +132,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     }
 
     here.child.kill().await.expect("SIGKILL");
-    let again = Process::serve(&database.url).await;
+    let again = ServerBuilder::new(&database.url).spawn().await;
     let [backend, admin] = [again.caller("backend").await, again.caller("admin").await];
     is_stopped(backend.ask(request("w1", "unlisted")).await);
     is_stopped(backend.ask(request("w1", "delete_workspace")).await);
@@ -267,7 +267,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
         request = \"DELETE /{workspace_id}\"
         action = \"delete_workspace\"\n";
     let policy = policy_text() + routes;
-    let server = TestServer::with_policy(&database.url, &policy).await;
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let ask = async |method: &str| {
         let (method, path) = (method.to_owned(), "/w1".to_owned());
@@ -304,7 +304,7 @@ async fn ungated_calls_end_without_the_database() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
-    let server = Process::with_settings(&url, &[("STOP__MAX_STALENESS", "8s")]).await;
+    let server = ServerBuilder::new(&url).settings(&[("STOP__MAX_STALENESS", "8s")]).spawn().await;
     let backend = server.caller("backend").await;
     backend.ask(request("w1", "unlisted")).await.expect("allowed");
     cluster.stop();

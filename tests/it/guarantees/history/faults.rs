@@ -17,7 +17,7 @@ use crate::{
     processes::{processes, signal},
     proxy::{CommitAction, Proxy},
     rng::Rng,
-    server::Process,
+    server::{Process, ServerBuilder},
 };
 
 /// One in so many COMMITs loses its response, or does not arrive.
@@ -73,7 +73,7 @@ pub struct Replica {
 impl Replica {
     pub async fn start(url: &str, policy: &str, mut rng: Rng) -> Self {
         let proxy = Proxy::new(url).await;
-        let process = Process::with_policy(&proxy.url, policy).await;
+        let process = ServerBuilder::new(&proxy.url).policy(policy).spawn().await;
         proxy.each(move || match rng.next() {
             chance if chance % RESPONSE_LOST_ONE_IN == 0 => CommitAction::AnswerLost,
             chance if chance % COMMIT_LOST_ONE_IN == 1 => CommitAction::Lost,
@@ -97,7 +97,7 @@ impl Replica {
         process.child.kill().await.expect("killed");
         self.address.send_replace(None);
         tokio::time::sleep(dead_for).await;
-        *process = Process::with_policy(&self.proxy.url, &self.policy).await;
+        *process = ServerBuilder::new(&self.proxy.url).policy(&self.policy).spawn().await;
         self.address.send_replace(Some(process.address));
     }
 

@@ -20,7 +20,7 @@ const EVENTS: &str = "SELECT revision - others, type, approval_id, version, stat
 
 const ROWS: &str =
     "SELECT id, workspace_id, action, context, requested_by, on_behalf_of, state, version, result,
-    consumed_key, budget_excess IS NOT NULL FROM approval_authority.approvals";
+    consumed_key, budget_excess IS NOT NULL, recent_denials::bigint FROM approval_authority.approvals";
 
 /// Reads the log and the approvals, once nobody else is connected to the database.
 pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
@@ -100,6 +100,7 @@ fn row(row: &Row) -> record::Row {
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
         is_over_budget: row.get(10),
+        recent_denials: row.get::<_, i64>(11).try_into().expect("a count"),
     }
 }
 

@@ -16,8 +16,9 @@ use super::{
 };
 use crate::{
     database::Database,
-    harness::{Caller, TestServer},
+    harness::Caller,
     rng::Rng,
+    server::ServerBuilder,
     watch::{after, events, from, next, revision},
 };
 
@@ -60,7 +61,10 @@ async fn up_to_the_event(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark() {
     let database = Database::new().await;
-    let (one, two) = (TestServer::on(&database.url).await, TestServer::on(&database.url).await);
+    let (one, two) = (
+        ServerBuilder::new(&database.url).start().await,
+        ServerBuilder::new(&database.url).start().await,
+    );
     let (quiet, mut quiets) = watch::channel(false);
     let (stop, stopped) = watch::channel(false);
     let writing = tokio::spawn(write_other_events(two.caller("backend").await, stopped));

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, id, refusal},
-    server::Process,
+    server::ServerBuilder,
     watch::{from, next},
 };
 
@@ -24,7 +24,7 @@ const STREAMS: usize = 100;
 async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
     let database = Database::new().await;
     let settings = [("SERVER__DRAIN_GRACE", "5m"), ("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
-    let mut process = Process::with_settings(&database.url, &settings).await;
+    let mut process = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
     let backend = process.caller("backend").await;
 
     // One subscriber never reads, although the server has more for it than its windows hold.

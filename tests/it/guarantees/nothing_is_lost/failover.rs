@@ -23,7 +23,7 @@ use crate::{
     harness::{id, outcome_and_state, refusal, request},
     notify::{Endpoint, programs::until_followed, receiver::Receiver},
     processes::{FrozenCluster, processes, signal},
-    server::{Process, TestServer},
+    server::ServerBuilder,
     telemetry::numbers,
     watch::{after, from, next, revision},
 };
@@ -108,7 +108,7 @@ async fn until_positive(client: &Client, query: &str) {
     let began = Instant::now();
     while client.query_one(query, &[]).await.expect("a count").get::<_, i64>(0) == 0 {
         assert!(began.elapsed() < Duration::from_secs(30), "still none: {query}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
 }
 
@@ -117,7 +117,7 @@ async fn cancelling<T>(admin: &Client, call: JoinHandle<T>) -> (T, i64) {
     let mut cancelled = 0;
     while !call.is_finished() {
         cancelled += admin.query_one(CANCEL, &[]).await.expect("cancelled").get::<_, i64>(0);
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
     (call.await.expect("no panic"), cancelled)
 }
@@ -143,7 +143,7 @@ fn call_in_doubt(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
     let pair = Pair::start().await;
-    let mut server = Process::serve(&service_url(&pair.primary, "approvals")).await;
+    let mut server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).spawn().await;
     let page = server.admin().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
@@ -179,7 +179,7 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
 
     let (dead, promoted) = pair.fail_over().await;
     drop(frozen_standby);
-    let server = TestServer::on(&service_url(&promoted, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let decided = alice.approvals.clone().decide(decide).await.expect("decided").into_inner();
     assert_eq!(
@@ -202,7 +202,7 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     let pair = Pair::start().await;
-    let mut server = Process::serve(&service_url(&pair.primary, "approvals")).await;
+    let mut server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).spawn().await;
     let page = server.admin().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
@@ -228,7 +228,7 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     assert_eq!(unknown_commits(page).await, [1.0, 0.0, 0.0], "it was committed");
 
     let (dead, promoted) = pair.fail_over().await;
-    let server = TestServer::on(&service_url(&promoted, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let again = server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!(again.outcome(), Outcome::Pending, "what was acknowledged survived");
     promoted.stop();
@@ -240,7 +240,7 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_verdict_waits_for_the_standby_too() {
     let pair = Pair::start().await;
-    let server = TestServer::on(&service_url(&pair.primary, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "delete_workspace").await);
 
@@ -259,7 +259,7 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
     assert_eq!(denied.state(), ApprovalState::Denied);
 
     let (dead, promoted) = pair.fail_over().await;
-    let server = TestServer::on(&service_url(&promoted, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let refused = server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!(refused.outcome(), Outcome::Denied, "no is no");
     promoted.stop();
@@ -271,7 +271,7 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_joins_only_what_survives_a_failover() {
     let pair = Pair::start().await;
-    let server = TestServer::on(&service_url(&pair.primary, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;
 
@@ -290,7 +290,7 @@ async fn a_call_joins_only_what_survives_a_failover() {
     let joined = id(&backend.require("w2", "delete_workspace").await);
 
     let (dead, promoted) = pair.fail_over().await;
-    let server = TestServer::on(&service_url(&promoted, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let again = server.caller("backend").await.require("w2", "delete_workspace").await;
     assert_eq!(id(&again), joined);
     promoted.stop();
@@ -302,7 +302,7 @@ async fn a_call_joins_only_what_survives_a_failover() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscribers_get_only_events_that_survive_a_failover() {
     let pair = Pair::start().await;
-    let server = TestServer::on(&service_url(&pair.primary, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let held = id(&backend.require("w1", "delete_workspace").await);
     let mut stream = alice.watch(from(WatchStart::Unspecified)).await.expect("a stream");
@@ -321,7 +321,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
 
     let (dead, promoted) = pair.fail_over().await;
     drop(frozen_standby);
-    let server = TestServer::on(&service_url(&promoted, "approvals")).await;
+    let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let alice = server.caller("alice").await;
     assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Pending);
     let mut stream = alice.watch(after(&last.cursor)).await.expect("the cursor holds");
@@ -359,7 +359,7 @@ async fn a_replaced_primary_reports_newer_cursors_as_unavailable() {
     assert_eq!(revision(&last), 2);
 
     drop(frozen);
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     let refused = server.caller("alice").await.watch(after(&last.cursor)).await.expect_err("late");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     promoted.stop();

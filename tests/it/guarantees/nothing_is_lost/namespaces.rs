@@ -12,7 +12,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{id, request},
-    server::Process,
+    server::ServerBuilder,
     watch::{from, next},
 };
 
@@ -43,7 +43,7 @@ async fn a_hundred_namespaces_are_polled_with_one_statement() {
             SELECT l.namespace FROM approval_authority.logs AS l"
     );
     database.connect().await.batch_execute(&fill).await.expect("filled");
-    let process = Process::serve(&database.url).await;
+    let process = ServerBuilder::new(&database.url).spawn().await;
     let viewer = process.caller("viewer").await;
     let namespace =
         |number: usize| format!("org-{}", number * (NAMESPACES / ACTIVE_NAMESPACES) + 1);

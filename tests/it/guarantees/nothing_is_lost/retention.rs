@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal},
-    server::{Process, RETENTION},
+    server::{RETENTION, ServerBuilder},
     service::{Service, call},
 };
 
@@ -201,7 +201,7 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
         FROM approval_authority.approvals AS a
         CROSS JOIN LATERAL generate_series(1, CASE a.namespace WHEN 'large' THEN 50001 ELSE 1 END) AS n";
     database.connect().await.batch_execute(fill).await.expect("filled");
-    let mut process = Process::serve(&database.url).await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
     let mut cut = Vec::new();
     while cut.len() < 3 {
         let lines = process.logs("deleted old events").await;

@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
-    server::LIMITS,
+    server::{LIMITS, ServerBuilder},
 };
 
 fn from(start: WatchStart) -> WatchApprovalsRequest {
@@ -54,8 +54,8 @@ async fn stalled_subscriber_is_disconnected_and_can_resume() {
     const EVENTS: i64 = 200;
     let database = Database::new().await;
     let limits = Limits { calls_per_principal: 1, write_timeout: Duration::from_secs(2), ..LIMITS };
-    let server = TestServer::with_limits(&database.url, limits).await;
-    let writing = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
+    let writing = ServerBuilder::new(&database.url).start().await;
     let backend = writing.caller("backend").await;
     // Not all at once: a busy machine could not answer in time.
     for first in (0..EVENTS).step_by(20) {

@@ -18,7 +18,7 @@ use crate::{
     database::Database,
     harness::{Caller, id},
     rng::Rng,
-    server::Process,
+    server::ServerBuilder,
     watch::{after, from, next},
 };
 
@@ -169,7 +169,10 @@ async fn write(backend: Caller, alice: Caller, mut rng: Rng, done: watch::Sender
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let database = Database::new().await;
-    let (one, two) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+    let (one, two) = tokio::join!(
+        ServerBuilder::new(&database.url).spawn(),
+        ServerBuilder::new(&database.url).spawn()
+    );
     let servers = [&one, &two];
     let (done, doing) = watch::channel(0);
     let mut writers = Vec::new();

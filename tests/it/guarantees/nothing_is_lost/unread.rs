@@ -16,7 +16,7 @@ use crate::{
     database::Database,
     harness::{Caller, refusal, request},
     rng::Rng,
-    server::Process,
+    server::{Process, ServerBuilder},
     watch::{after, from},
 };
 
@@ -91,7 +91,7 @@ async fn read_and_resume(
 async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let database = Database::new().await;
     let settings = [("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
-    let process = Process::with_settings(&database.url, &settings).await;
+    let process = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
     let backend = process.caller("backend").await;
     write(&backend, 0..EVENTS_BEFORE).await;
     let head = i64::try_from(EVENTS_BEFORE + EVENTS_AFTER).expect("fits");
@@ -150,7 +150,7 @@ async fn unread_messages_are_not_expanded_in_memory() {
     const PENDING: usize = 40;
     const STREAMS: usize = 12;
     let database = Database::new().await;
-    let server = Process::serve(&database.url).await;
+    let server = ServerBuilder::new(&database.url).spawn().await;
     let value = |kind| prost_types::Value { kind: Some(kind) };
     let list = |values| value(Kind::ListValue(prost_types::ListValue { values }));
     let lists = list(vec![list(vec![value(Kind::NumberValue(0.0))]); 13_000]);
@@ -177,7 +177,7 @@ async fn unread_messages_are_not_expanded_in_memory() {
     let mut most = 0;
     while Instant::now() < until {
         most = most.max(memory(&server)[0]);
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        crate::poll::pause().await;
     }
     let each = (most - before) / STREAMS as i64;
     println!("{each} KiB for each of {STREAMS} that do not read");

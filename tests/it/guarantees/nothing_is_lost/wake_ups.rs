@@ -12,7 +12,7 @@ use super::{
 use crate::{
     database::Database,
     proxy::Proxy,
-    server::Process,
+    server::{Process, ServerBuilder},
     watch::{from, next},
 };
 
@@ -42,8 +42,8 @@ impl Scene {
         let proxy = Proxy::new(&database.url).await;
         let settings = [("DATABASE__NOTIFY_URL", proxy.url.as_str())];
         let (watched, written) = tokio::join!(
-            Process::with_settings(&database.url, &settings),
-            Process::serve(&database.url)
+            ServerBuilder::new(&database.url).settings(&settings).spawn(),
+            ServerBuilder::new(&database.url).spawn()
         );
         let viewer = watched.caller("viewer").await;
         let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");
@@ -55,7 +55,7 @@ impl Scene {
         let until = Instant::now() + TEST_TIMEOUT;
         while self.database.count(COUNT_LISTENERS).await != sessions {
             assert!(Instant::now() < until, "{sessions} sessions should listen");
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            crate::poll::pause().await;
         }
     }
 

@@ -11,7 +11,7 @@ use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
     proxy::{CommitAction, Proxy},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
 };
 
 /// A server behind a proxy, and another beside it on the same database.
@@ -26,8 +26,10 @@ impl Scene {
     async fn new() -> Self {
         let database = Database::new().await;
         let proxy = Proxy::new(&database.url).await;
-        let (behind, beside) =
-            tokio::join!(Process::serve(&proxy.url), Process::serve(&database.url));
+        let (behind, beside) = tokio::join!(
+            ServerBuilder::new(&proxy.url).spawn(),
+            ServerBuilder::new(&database.url).spawn()
+        );
         Self { database, behind, beside, proxy }
     }
 
@@ -175,7 +177,7 @@ async fn max_pending_is_exact_across_servers() {
     let database = Database::new().await;
     let policy =
         policy_text().replacen("max_pending = 100", &format!("max_pending = {MAX_PENDING}"), 1);
-    let serve = || Process::with_policy(&database.url, &policy);
+    let serve = || ServerBuilder::new(&database.url).policy(&policy).spawn();
     let (one, two) = tokio::join!(serve(), serve());
     let backends: [Caller; 2] = [one.caller("backend").await, two.caller("backend").await];
     let calls = (0..CALLS).map(|number| {

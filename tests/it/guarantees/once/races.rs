@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use crate::{
     database::Database,
     harness::{Caller, id, request},
-    server::Process,
+    server::{Process, ServerBuilder},
 };
 
 const CALLS: usize = 200;
@@ -21,7 +21,10 @@ struct TwoServers {
 impl TwoServers {
     async fn new() -> Self {
         let database = Database::new().await;
-        let (one, two) = tokio::join!(Process::serve(&database.url), Process::serve(&database.url));
+        let (one, two) = tokio::join!(
+            ServerBuilder::new(&database.url).spawn(),
+            ServerBuilder::new(&database.url).spawn()
+        );
         Self { database, one, two }
     }
 

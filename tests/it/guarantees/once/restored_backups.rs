@@ -12,7 +12,7 @@ use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
     processes::refuses,
-    server::{program, write_deployment},
+    server::{ServerBuilder, program, write_deployment},
 };
 
 async fn end_of_log(caller: &Caller) -> String {
@@ -51,7 +51,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     server.drain().await;
     let (as_it_was, restored) = (database.copy().await, database.copy().await);
 
-    let server = TestServer::on(&as_it_was.url).await;
+    let server = ServerBuilder::new(&as_it_was.url).start().await;
     let backend = server.caller("backend").await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
@@ -60,7 +60,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
         printed.contains("default: started a new history; open approvals cancelled: 2\n"),
         "{printed}"
     );
-    let server = TestServer::on(&restored.url).await;
+    let server = ServerBuilder::new(&restored.url).start().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let asked = backend.require("w1", "delete_workspace").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "people are asked anew");
@@ -129,7 +129,8 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
             .contains("default: started a new history; open approvals cancelled: 1\n")
     );
     assert_eq!(database.count(alive).await, 0);
-    TestServer::on(&database.url)
+    ServerBuilder::new(&database.url)
+        .start()
         .await
         .caller("backend")
         .await

@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, outcome_and_state, request},
-    server::Process,
+    server::ServerBuilder,
 };
 
 /// Longer than any of these tests: a call that returns later was not woken.
@@ -40,7 +40,7 @@ async fn answer(call: Call) -> RequireApprovalResponse {
 #[tokio::test]
 async fn waiting_call_is_woken_by_a_decision_on_any_server() {
     let (database, server) = TestServer::new().await;
-    let other = TestServer::on(&database.url).await;
+    let other = ServerBuilder::new(&database.url).start().await;
     let (backend, alice) = (server.caller("backend").await, other.caller("alice").await);
     let approved = id(&backend.require("w1", "delete_workspace").await);
     let denied = id(&backend.require("w2", "delete_workspace").await);
@@ -202,7 +202,7 @@ async fn ten_thousand_waiting_calls_do_not_use_the_database() {
     let settings = ["CONNECTIONS", "CALLS", "CALLS_PER_PRINCIPAL"]
         .map(|limit| (format!("LIMITS__{limit}"), "16000"));
     let settings = settings.each_ref().map(|(key, value)| (key.as_str(), *value));
-    let server = Process::with_settings(&database.url, &settings).await;
+    let server = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
     let alice = server.caller("alice").await;
     let callers: Vec<Caller> =
         join_all((0..CALLERS).map(|number| server.caller(["backend", "backend-2"][number % 2])))

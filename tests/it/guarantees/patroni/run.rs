@@ -18,7 +18,7 @@ use crate::{
     },
     harness::BINDINGS,
     rng::Rng,
-    server::Process,
+    server::ServerBuilder,
 };
 
 const TRAFFIC: TrafficConfig =
@@ -52,8 +52,10 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
     let database = format!("round_{number}");
     let url = cluster.deploy(&database).await;
     let policy = format!("{POLICY}{BINDINGS}");
-    let servers =
-        [Process::with_policy(&url, &policy).await, Process::with_policy(&url, &policy).await];
+    let servers = [
+        ServerBuilder::new(&url).policy(&policy).spawn().await,
+        ServerBuilder::new(&url).policy(&policy).spawn().await,
+    ];
     let addresses = servers.iter().map(|server| watch::channel(Some(server.address)).1);
     let addresses: Vec<_> = addresses.collect();
 

@@ -15,7 +15,7 @@ use crate::{
     database::Database,
     harness::{Caller, id},
     port::free_port,
-    server::{Process, policy_text, program},
+    server::{Process, ServerBuilder, policy_text, program},
 };
 
 const POLICY: &str = r#"
@@ -66,7 +66,11 @@ impl Site {
         let config = format!(
             "[inbox]\nlisten = '127.0.0.1:{port}'\npublic_url = 'http://localhost:{port}'\nlogin = 'passkeys'\n{more}"
         );
-        let process = Process::with_config(&database.url, &(policy_text() + POLICY), &config).await;
+        let process = ServerBuilder::new(&database.url)
+            .policy(&(policy_text() + POLICY))
+            .config(&config)
+            .spawn()
+            .await;
         Self { port, backend: process.caller("backend").await, process, database }
     }
 

@@ -16,8 +16,7 @@ use serde_json::Value;
 use crate::{
     database::{Database, installation},
     documents::{root, texts},
-    harness::TestServer,
-    server::RETENTION,
+    server::{RETENTION, ServerBuilder},
     service::{Service, call},
 };
 
@@ -316,7 +315,7 @@ fn rows_of_approvals(node: &Value, read: &mut Vec<f64>) {
 async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStart, max_rows: f64) {
     let plan_log = explain(database).await;
     assert_eq!(database.store().due(5).await.expect("a backlog").len(), 5);
-    let server = TestServer::on(&database.url).await;
+    let server = ServerBuilder::new(&database.url).start().await;
     use_all(database, &server, of_subtree).await;
     server.drain().await;
     let store = database.store();

@@ -220,6 +220,43 @@ pub fn a_key_consumes_once(indexed: &IndexedHistory) -> Vec<String> {
     broken.map(|(attempt, approvals)| format!("{attempt:?} consumed {approvals:?}")).collect()
 }
 
+/// An approver may only settle a result that was reported as unknown.
+pub fn only_the_requester_withdraws_or_reports_first(indexed: &IndexedHistory) -> Vec<String> {
+    let mut broken = Vec::new();
+    for pair in indexed.events.values().flat_map(|events| events.windows(2)) {
+        let (before, event) = (pair[0], pair[1]);
+        let is_first_report = event.kind == EventKind::ResultReported && before.result.is_none();
+        let requester = &indexed.row(event).operation.requested_by;
+        if (event.kind == EventKind::Withdrawn || is_first_report)
+            && event.actor.as_ref() != Some(requester)
+        {
+            broken.push(format!("{event:?} is not by the requester, {requester}"));
+        }
+    }
+    broken
+}
+
+/// Approvers are told how often the action was denied in the workspace. The count covers a day,
+/// which is longer than any run. It may miss the denials of the request's own batch.
+pub fn requests_count_earlier_denials(indexed: &IndexedHistory) -> Vec<String> {
+    let mut broken = Vec::new();
+    let mut denials: Vec<(&Operation, Timestamp)> = Vec::new();
+    for event in &indexed.history.events {
+        let row = indexed.row(event);
+        if event.kind == EventKind::Denied {
+            denials.push((&row.operation, event.time));
+        } else if event.kind == EventKind::Requested {
+            let earlier = denials.iter().filter(|(denied, _)| denied.is_like(&row.operation));
+            let committed = earlier.clone().filter(|(_, time)| *time < event.time);
+            let expected = committed.count()..=earlier.count();
+            if !expected.contains(&row.recent_denials) {
+                broken.push(format!("{row:?} should count {expected:?} denials"));
+            }
+        }
+    }
+    broken
+}
+
 pub fn rows_match_the_log(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     for row in &indexed.history.rows {
