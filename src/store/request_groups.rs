@@ -126,8 +126,8 @@ fn key(Group { outcome, rule, method, route, action, target }: &Group) -> Vec<u8
 fn read(row: &Row) -> Result<(Group, Count), StoreError> {
     let mut columns = Columns::of(row);
     let group = Group {
-        outcome: columns.name(Outcome::parse)?,
-        rule: columns.optional_name(RefusalRule::parse)?,
+        outcome: columns.name(str::parse::<Outcome>)?,
+        rule: columns.optional_name(str::parse::<RefusalRule>)?,
         method: columns.next()?,
         route: columns.next()?,
         action: columns.next()?,

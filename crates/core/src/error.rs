@@ -2,7 +2,10 @@
 
 use approval_api::names::{Principal, Text};
 
-use crate::approval::{OperationResult, State, stop::Stop};
+use crate::model::{
+    state::{OperationResult, State},
+    stop::Stop,
+};
 
 /// A field of a request that is missing, malformed or over its limit.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`approval`] | what a command or the time does to approvals. [`approval::batch::decide`] is the entry |
+//! | `model` | the plain types below those rules, which [`approval`] re-exports |
 //! | [`policy`] | actions, people, roles and routes, and the policy file |
 //! | [`evidence`] | proofs that nobody has changed an event: leaves, trees, checkpoints, receipts |
 //! | [`stats`] | counts of requests and times to a decision, per day and per action |
@@ -15,6 +16,7 @@
 pub mod approval;
 pub mod error;
 pub mod evidence;
+mod model;
 pub mod parse;
 pub mod policy;
 pub mod stats;

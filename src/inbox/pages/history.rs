@@ -181,7 +181,7 @@ pub(super) fn search_by_state(
         "" => (default_states.to_vec(), BudgetUses::Included),
         BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
         state => {
-            let state = ApprovalState::parse(state).map_err(|why| Error::invalid("state", why))?;
+            let state = state.parse::<ApprovalState>().map_err(|why| Error::invalid("state", why))?;
             (vec![state], BudgetUses::Excluded)
         }
     };

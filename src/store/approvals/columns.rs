@@ -235,7 +235,7 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
 }
 
 fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> {
-    let state = columns.name(State::parse)?;
+    let state = columns.name(str::parse::<State>)?;
     let version = columns.count()?;
     let Json(verdicts): Json<Vec<Verdict>> = columns.next()?;
     let Json(additional_reasons): Json<Vec<Text>> = columns.next()?;
@@ -250,7 +250,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
         _ => return Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
     };
     let cooldown_end = columns.next()?;
-    let result = columns.optional_name(OperationResult::parse)?;
+    let result = columns.optional_name(str::parse::<OperationResult>)?;
     let close_time: Option<Timestamp> = columns.next()?;
     let by = columns.optional_name(Principal::parse)?;
     let reason = columns.optional_name(Text::parse)?;

@@ -202,7 +202,7 @@ pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
         id: columns.next()?,
         workspace: columns.name(WorkspaceId::parse)?,
         action: columns.name(Action::parse)?,
-        state: columns.optional_name(State::parse)?,
+        state: columns.optional_name(str::parse::<State>)?,
         request_time: columns.next()?,
         run_time: columns.next()?,
         text_bytes: columns.next()?,

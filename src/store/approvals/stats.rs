@@ -114,11 +114,11 @@ impl<'a> CountedRow<'a> {
         let mut columns = Columns::of(row);
         let (id, workspace, time) = (columns.next()?, columns.next()?, columns.next()?);
         let action: Option<&str> = columns.next()?;
-        let status = match columns.optional_name(State::parse)? {
+        let status = match columns.optional_name(str::parse::<State>)? {
             Some(state) => Some(Status {
                 state,
                 decide_time: columns.next()?,
-                result: columns.optional_name(OperationResult::parse)?,
+                result: columns.optional_name(str::parse::<OperationResult>)?,
             }),
             None => None,
         };

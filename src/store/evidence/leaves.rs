@@ -158,14 +158,14 @@ pub(in crate::store) fn event<'a>(
     if columns.next::<Option<&str>>()?.is_some() {
         return Err(StoreError::corrupt("the parent of a workspace in the event of an approval"));
     }
-    let r#type = columns.name(EventKind::parse)?;
+    let r#type = columns.name(str::parse::<EventKind>)?;
     let (workspace_id, version) = (text(columns)?, count(columns)?);
-    let state = columns.name(State::parse)?;
+    let state = columns.name(str::parse::<State>)?;
     let verdicts = verdicts(columns)?;
     let (expire_time, decide_time) = (time(columns)?, optional_time(columns)?);
     let (consume_time, consumed_by) = (optional_time(columns)?, optional_text(columns)?);
     let cooldown_end = optional_time(columns)?;
-    let result = columns.optional_name(OperationResult::parse)?;
+    let result = columns.optional_name(str::parse::<OperationResult>)?;
     let (actor, note) = (optional_text(columns)?, optional_text(columns)?);
     let event_time = time(columns)?;
     let first = approval.filter(|_| r#type == EventKind::Requested);

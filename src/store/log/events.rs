@@ -293,7 +293,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
             Entry::Allowed(BudgetUseEvent { workspace_id, actor, on_behalf_of, reason, time, used })
         }
         (None, None) => {
-            let kind = EventKind::parse(event_type).map_err(StoreError::corrupt)?;
+            let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
             let approval = approval_with_last_run(&mut columns)?;
             Entry::Approval(Event { kind, workspace_id, approval, actor, note, time })
         }

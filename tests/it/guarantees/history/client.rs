@@ -271,7 +271,7 @@ pub fn seen(approval: Option<&proto::Approval>) -> Seen {
     Seen {
         approval: Uuid::try_parse(&approval.id).expect("an id"),
         version: approval.version.try_into().expect("a count"),
-        state: State::parse(state).expect("a state"),
+        state: state.parse::<State>().expect("a state"),
     }
 }
 

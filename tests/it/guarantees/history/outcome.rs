@@ -73,10 +73,10 @@ pub async fn stops(client: &Client) -> Vec<record::Stop> {
 fn event(row: &Row) -> Event {
     Event {
         revision: row.get(0),
-        kind: EventKind::parse(row.get(1)).expect("a kind"),
+        kind: str::parse::<EventKind>(row.get(1)).expect("a kind"),
         approval: row.get(2),
         version: row.get::<_, i32>(3).try_into().expect("a count"),
-        state: State::parse(row.get(4)).expect("a state"),
+        state: str::parse::<State>(row.get(4)).expect("a state"),
         expire_time: row.get(5),
         result: row.get::<_, Option<&str>>(6).map(result),
         actor: row.get(7),
@@ -95,7 +95,7 @@ fn row(row: &Row) -> record::Row {
             requested_by: row.get(4),
             on_behalf_of: row.get(5),
         },
-        state: State::parse(row.get(6)).expect("a state"),
+        state: str::parse::<State>(row.get(6)).expect("a state"),
         version: row.get::<_, i32>(7).try_into().expect("a count"),
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
@@ -105,7 +105,7 @@ fn row(row: &Row) -> record::Row {
 }
 
 fn result(word: &str) -> OperationResult {
-    OperationResult::parse(word).expect("a result")
+    word.parse::<OperationResult>().expect("a result")
 }
 
 /// Statistics of a run.

@@ -1,105 +1,22 @@
 //! Stops: while one is active, nothing in its scope is allowed.
 
-use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
-use jiff::Timestamp;
-use uuid::Uuid;
+use approval_api::names::{OnBehalfOf, WorkspaceId};
 
 use self::target::{Target, significant_name};
 use super::{
     Approval,
     people::{Actor, People},
 };
+pub(crate) use crate::model::stop::EVERYWHERE;
+pub use crate::model::stop::{CancelCause, Stop, StopEvent, everywhere, is_everywhere};
 
 pub mod target;
-
-/// The wildcard for all workspaces of a namespace.
-pub(crate) const EVERYWHERE: &str = "*";
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
 /// issuer may have this name.
 pub const OWNER_AUTHENTICATOR: &str = "database";
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Stop {
-    pub id: Uuid,
-    pub namespace: Namespace,
-    /// The workspace and its descendants, or `*`.
-    pub workspace_id: WorkspaceId,
-    /// A principal, or a name in `on_behalf_of`. `None`: everybody.
-    pub requester: Option<OnBehalfOf>,
-    /// The principals that have used this name as an alias. Their tokens may omit it.
-    pub users: Vec<Principal>,
-    pub reason: Text,
-    pub stopped_by: Principal,
-    pub stop_time: Timestamp,
-    /// Whether it was resumed. Approvals that predate it are still cancelled.
-    pub is_resumed: bool,
-}
-
-/// Somebody has stopped operations, or resumed them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StopEvent {
-    pub stop_id: Uuid,
-    /// As in [`Stop::workspace_id`].
-    pub workspace_id: WorkspaceId,
-    /// As in [`Stop::requester`].
-    pub requester: Option<OnBehalfOf>,
-    /// The [keys](Target::keys) of that name under the policy at that time, so that an audit can
-    /// check the stop's row. Empty if the event resumes the stop.
-    pub aliases: Vec<String>,
-    /// The reason of this event.
-    pub reason: Text,
-    /// Whether the event resumes the stop.
-    pub resumes: bool,
-    /// The principal that did it.
-    pub actor: Principal,
-    pub time: Timestamp,
-}
-
-/// Why an open approval is cancelled.
-#[derive(Clone, Debug)]
-pub enum CancelCause {
-    /// A stop, and the principal that issued it.
-    Stop { id: Uuid, by: Principal },
-    /// The database was restored from a backup.
-    Restore,
-}
-
-/// Whether a workspace id is the wildcard.
-pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
-    workspace.as_str() == EVERYWHERE
-}
-
-/// The wildcard id for all workspaces.
-pub fn everywhere() -> Result<WorkspaceId, String> {
-    WorkspaceId::parse(EVERYWHERE)
-}
-
 impl Stop {
-    /// The event that records the stop.
-    pub fn event(&self) -> StopEvent {
-        StopEvent {
-            stop_id: self.id,
-            workspace_id: self.workspace_id.clone(),
-            requester: self.requester.clone(),
-            aliases: Vec::new(),
-            reason: self.reason.clone(),
-            resumes: false,
-            actor: self.stopped_by.clone(),
-            time: self.stop_time,
-        }
-    }
-
-    /// The cause that the approvals it cancels record.
-    pub fn cancel_cause(&self) -> CancelCause {
-        CancelCause::Stop { id: self.id, by: self.stopped_by.clone() }
-    }
-
-    /// Whether it applies to all workspaces.
-    pub fn is_everywhere(&self) -> bool {
-        is_everywhere(&self.workspace_id)
-    }
-
     /// Whether it names a workspace on a `path`: a workspace, followed by its ancestors. With
     /// `ignores_case`, the first may differ in the case of ASCII letters.
     pub fn is_on_path(&self, path: &[WorkspaceId], ignores_case: bool) -> bool {
@@ -154,38 +71,11 @@ impl Stop {
     }
 }
 
-impl StopEvent {
-    const STOPPED: &str = "STOPPED";
-    const RESUMED: &str = "RESUMED";
-
-    /// The event for a reader who sees only some workspaces. The reason for stopping one requester
-    /// everywhere can be about other workspaces, so it is removed.
-    #[must_use]
-    pub fn redacted(&self) -> Self {
-        match is_everywhere(&self.workspace_id) && self.requester.is_some() {
-            true => Self { reason: Text::empty(), ..self.clone() },
-            false => self.clone(),
-        }
-    }
-
-    /// The name of its type in the database and in its leaf.
-    pub fn type_name(&self) -> &'static str {
-        if self.resumes { Self::RESUMED } else { Self::STOPPED }
-    }
-
-    /// Whether an event type resumes a stop. `None` if it is not a stop event.
-    pub fn resumes(type_name: &str) -> Option<bool> {
-        match type_name {
-            Self::STOPPED => Some(false),
-            Self::RESUMED => Some(true),
-            _ => None,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use approval_api::names::Alias;
+    use approval_api::names::{Alias, Namespace, Principal, Text};
+    use jiff::Timestamp;
+    use uuid::Uuid;
 
     use super::*;
     use crate::approval::people::Person;

@@ -1,10 +1,15 @@
 //! Requests that are counted together. A group holds no value that its sender chose, only words
 //! and names.
 
+use strum::{EnumString, IntoStaticStr, VariantArray};
+
 use super::path_template::example_path;
-use crate::policy::routes::{
-    HttpRequest, ParsedRequest, Refusal, Route, Routes, Settings, Transport, Treatment,
-    tool_call::ToolCall,
+use crate::{
+    parse::unknown_name,
+    policy::routes::{
+        HttpRequest, ParsedRequest, Refusal, Route, Routes, Settings, Transport, Treatment,
+        tool_call::ToolCall,
+    },
 };
 
 /// The method of a group of tool calls.
@@ -28,54 +33,47 @@ const MAX_NAME_DIGITS: usize = 3;
 /// Maximum number of header names, and of query field names, that a group keeps.
 const MAX_NAMES: usize = 24;
 
-macro_rules! labels {
-    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident: $label:literal,)+ }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $name {
-            $($(#[$variant_doc])* $variant,)+
-        }
-
-        impl $name {
-            pub const ALL: &[Self] = &[$(Self::$variant,)+];
-
-            /// The label in the database, the API, the log and the metrics.
-            pub fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $label,)+
-                }
-            }
-
-            pub fn parse(label: &str) -> Result<Self, String> {
-                let found = Self::ALL.iter().find(|one| one.as_str() == label);
-                found.copied().ok_or_else(|| format!("{label:?} is not a known label"))
-            }
-        }
-    };
-}
-
-labels! {
-    /// What happened to a request.
-    Outcome {
-        /// An `allow` route or tool allowed it.
-        Allowed: "allowed",
-        /// A case or a budget allowed it.
-        Exempt: "exempt",
-        Held: "held",
-        Approved: "approved",
-        Denied: "denied",
-        Refused: "refused",
-        Stopped: "stopped",
-        /// The authority could not decide, usually because the database was unavailable.
-        Failed: "failed",
-        WouldHold: "would_hold",
-        /// It would have been held only if its budgets were used up.
-        WouldUseBudget: "would_use_budget",
-        WouldRefuse: "would_refuse",
-    }
+/// What happened to a request.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    EnumString,
+    IntoStaticStr,
+    VariantArray,
+)]
+#[strum(serialize_all = "snake_case", parse_err_ty = String, parse_err_fn = unknown_name)]
+pub enum Outcome {
+    /// An `allow` route or tool allowed it.
+    Allowed,
+    /// A case or a budget allowed it.
+    Exempt,
+    Held,
+    Approved,
+    Denied,
+    Refused,
+    Stopped,
+    /// The authority could not decide, usually because the database was unavailable.
+    Failed,
+    WouldHold,
+    /// It would have been held only if its budgets were used up.
+    WouldUseBudget,
+    WouldRefuse,
 }
 
 impl Outcome {
+    pub const ALL: &[Self] = Self::VARIANTS;
+
+    /// The label in the database, the API, the log and the metrics.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
     /// The outcome if the request is allowed anyway.
     pub(super) fn waived(self) -> Self {
         match self {
@@ -86,30 +84,37 @@ impl Outcome {
     }
 }
 
-labels! {
-    /// The rule that refuses a request.
-    RefusalRule {
-        UnlistedRoute: "unlisted_route",
-        UnlistedTool: "unlisted_tool",
-        /// No route with `websocket = true` matches a handshake.
-        UnlistedWebsocket: "unlisted_websocket",
-        /// The path has an escape that its route does not accept.
-        EncodedPath: "encoded_path",
-        /// The refusal depends on a segment that the template leaves out.
-        LookalikePath: "lookalike_path",
-        AmbiguousPath: "ambiguous_path",
-        OverridingHeader: "overriding_header",
-        OverridingField: "overriding_field",
-        IncompleteBody: "incomplete_body",
-        AmbiguousBody: "ambiguous_body",
-        /// The request lacks a value that its route or action needs, or has an invalid one.
-        InvalidOperation: "invalid_operation",
-        UnknownUser: "unknown_user",
-        /// The proxy is not a requester in the workspace.
-        RoleMissing: "role_missing",
-        /// Its idempotency key or the approval that it names was used before.
-        Repeated: "repeated",
-        TooManyPending: "too_many_pending",
+/// The rule that refuses a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case", parse_err_ty = String, parse_err_fn = unknown_name)]
+pub enum RefusalRule {
+    UnlistedRoute,
+    UnlistedTool,
+    /// No route with `websocket = true` matches a handshake.
+    UnlistedWebsocket,
+    /// The path has an escape that its route does not accept.
+    EncodedPath,
+    /// The refusal depends on a segment that the template leaves out.
+    LookalikePath,
+    AmbiguousPath,
+    OverridingHeader,
+    OverridingField,
+    IncompleteBody,
+    AmbiguousBody,
+    /// The request lacks a value that its route or action needs, or has an invalid one.
+    InvalidOperation,
+    UnknownUser,
+    /// The proxy is not a requester in the workspace.
+    RoleMissing,
+    /// Its idempotency key or the approval that it names was used before.
+    Repeated,
+    TooManyPending,
+}
+
+impl RefusalRule {
+    /// The label in the database, the API, the log and the metrics.
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 

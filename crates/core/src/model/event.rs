@@ -3,18 +3,28 @@
 use approval_api::names::{Principal, Text, WorkspaceId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use strum::{EnumString, IntoStaticStr, VariantArray};
 
 use super::{
-    Approval, State, Verdict, budget::BudgetUseEvent, stop::StopEvent, string_enum,
+    approval::{Approval, Verdict},
+    budget::BudgetUseEvent,
+    state::State,
+    stop::StopEvent,
     workspace::WorkspaceEvent,
 };
+use crate::parse::unknown_name;
 
 macro_rules! event_kinds {
-    ($($kind:ident = $word:literal, [$($from:ident)|*] -> $to:ident, $heading:literal, $description:literal;)+) => {
-        string_enum!(
-            /// The kinds of events about an approval.
-            EventKind { $(#[doc = concat!("Somebody ", $description, ".")] $kind = $word),+ }
-        );
+    ($($kind:ident: [$($from:ident)|*] -> $to:ident, $heading:literal, $description:literal;)+) => {
+        /// The kinds of events about an approval.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(EnumString, IntoStaticStr, VariantArray)]
+        #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+        #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
+        #[strum(parse_err_ty = String, parse_err_fn = unknown_name)]
+        pub enum EventKind {
+            $(#[doc = concat!("Somebody ", $description, ".")] $kind),+
+        }
 
         impl EventKind {
             /// Whether this event can cause the transition. `before` is `None` for a new approval.
@@ -43,37 +53,45 @@ macro_rules! event_kinds {
 }
 
 event_kinds! {
-    Requested = "REQUESTED", [] -> Pending,
+    Requested: [] -> Pending,
         "Approval needed", "requested an approval";
-    Escalated = "ESCALATED", [Pending] -> Pending,
+    Escalated: [Pending] -> Pending,
         "Approval needed", "asked the approvers";
-    Reviewed = "REVIEWED", [Pending] -> Pending,
+    Reviewed: [Pending] -> Pending,
         "Another approval needed", "approved; more approvers were needed";
-    Approved = "APPROVED", [Pending] -> Approved,
+    Approved: [Pending] -> Approved,
         "Approved", "approved; the quorum was reached";
-    Denied = "DENIED", [Pending] -> Denied,
+    Denied: [Pending] -> Denied,
         "Denied", "denied it";
-    Consumed = "CONSUMED", [Approved] -> Consumed,
+    Consumed: [Approved] -> Consumed,
         "Used", "consumed the approval, to execute the operation once";
-    Expired = "EXPIRED", [Pending | Approved] -> Expired,
+    Expired: [Pending | Approved] -> Expired,
         "Expired", "let the approval expire";
-    Withdrawn = "WITHDRAWN", [Pending | Approved] -> Withdrawn,
+    Withdrawn: [Pending | Approved] -> Withdrawn,
         "Withdrawn", "withdrew the request";
-    Revoked = "REVOKED", [Approved] -> Revoked,
+    Revoked: [Approved] -> Revoked,
         "Revoked", "revoked the approval";
-    Cancelled = "CANCELLED", [Pending | Approved] -> Cancelled,
+    Cancelled: [Pending | Approved] -> Cancelled,
         "Cancelled", "cancelled the request";
-    ResultReported = "RESULT_REPORTED", [Consumed] -> Consumed,
+    ResultReported: [Consumed] -> Consumed,
         "Result reported", "reported the operation's result";
-    ReasonAdded = "REASON_ADDED", [Pending] -> Pending,
+    ReasonAdded: [Pending] -> Pending,
         "Reason added", "added a reason";
-    DenialLifted = "DENIAL_LIFTED", [Denied] -> Denied,
+    DenialLifted: [Denied] -> Denied,
         "Denial lifted", "lifted the denial";
-    MarkedStale = "MARKED_STALE", [Pending] -> Pending,
+    MarkedStale: [Pending] -> Pending,
         "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
 }
 
 impl EventKind {
+    /// Every value, in the order of the API.
+    pub const ALL: &[Self] = Self::VARIANTS;
+
+    /// The name in the API and in the database.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
     /// Whether people can be notified of it. Machine consumers receive every event.
     pub fn is_notifiable(self) -> bool {
         match self {
@@ -178,7 +196,7 @@ impl TryFrom<String> for EntryKind {
             (None, Some(false)) => Ok(Self::WorkspaceMoved),
             (None, Some(true)) => Ok(Self::WorkspaceDeleted),
             (None, None) if name == BudgetUseEvent::TYPE_NAME => Ok(Self::Allowed),
-            (None, None) => EventKind::parse(&name).map(Self::Approval),
+            (None, None) => name.parse::<EventKind>().map(Self::Approval),
         }
     }
 }
@@ -231,6 +249,7 @@ mod tests {
             schema.split("CONSTRAINT ").find(|check| check.starts_with("events_type_check"));
         for kind in EventKind::ALL {
             assert!(known.unwrap().contains(&format!("'{}'", kind.as_str())), "{kind:?}");
+            assert_eq!(serde_json::json!(kind), kind.as_str());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Budgets: a case allows operations up to a total, beyond which they need approval.
+//! Budgets and their uses.
 
 use approval_api::{
     digest::Context,
@@ -8,13 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-pub use self::amount::Amount;
-use super::{Event, EventKind, Operation, transition::after};
-
-mod amount;
-
-/// A [block](block_start) lasts at least this long, however short the budget's window is.
-const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
+use super::{amount::Amount, operation::Operation};
 
 /// The limits of one principal, over all workspaces of a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,11 +54,11 @@ pub enum Limit {
     Calls,
     /// The budget counts as used up after a restore.
     Restore,
-    /// The operation was denied, revoked or cancelled by a stop: see [`block_start`].
+    /// The operation was denied, revoked or cancelled by a stop.
     Blocked,
     /// The principal has another over-budget request for the operation.
     OpenRequest,
-    /// The operation is [stale](super::series).
+    /// The operation is [stale](crate::approval::series).
     Stale,
 }
 
@@ -164,64 +158,5 @@ impl Usage {
         self.sum = &self.sum + &event.used.amount;
         self.calls += 1;
         self.since.get_or_insert(event.time);
-    }
-}
-
-impl Charge {
-    /// Why the charge exceeds the budget, or `None` if it does not.
-    pub fn excess(&self, usage: &Usage) -> Option<Excess> {
-        let Budget { name, max_sum, max_calls, .. } = &self.budget;
-        let [calls, used_calls, one] = &[*max_calls, usage.calls, 1].map(Amount::from);
-        let limits = [
-            usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
-            max_sum.as_ref().map(|max_sum| (Limit::Sum, &usage.sum, &self.amount, max_sum)),
-            Some((Limit::Calls, used_calls, one, calls)),
-        ];
-        let (limit, used, amount, max_total) = limits
-            .into_iter()
-            .flatten()
-            .find(|&(_, used, amount, max_total)| used + amount > *max_total)?;
-        let [used, amount, max_total] = [used, amount, max_total].map(Amount::clone);
-        let since = usage.restore_time.or(usage.since);
-        Some(Excess { budget: name.clone(), limit, used, max_total, amount, since })
-    }
-
-    /// Describes a reason that does not depend on the usage.
-    pub(super) fn refusal(&self, limit: Limit) -> Excess {
-        let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
-        Excess { budget, limit, used: zero(), max_total: zero(), amount: zero(), since: None }
-    }
-
-    /// Whether a block that began at `start` is still active.
-    pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
-        now < after(start, self.budget.window.max(MIN_BLOCK_DURATION))
-    }
-}
-
-/// Whether an event blocks its operation from all budgets, and from when the block counts.
-///
-/// Once somebody has refused an operation, only a person may allow it. The block ends when the
-/// operation consumes an approval, or one budget window after the returned time. That time is the
-/// end of the cooldown as it was set, so lifting a denial does not shorten the block.
-pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
-    match event.kind {
-        EventKind::Denied => event.approval.status.cooldown_end,
-        EventKind::Revoked => Some(event.time),
-        // A restore refuses nothing, but an approval that it cancels may have been used already.
-        EventKind::Cancelled => {
-            let approval = &event.approval;
-            (approval.stop_id().is_some() || approval.has_lost_approval()).then_some(event.time)
-        }
-        EventKind::Requested
-        | EventKind::Escalated
-        | EventKind::Reviewed
-        | EventKind::Approved
-        | EventKind::Consumed
-        | EventKind::Expired
-        | EventKind::Withdrawn
-        | EventKind::ResultReported
-        | EventKind::ReasonAdded
-        | EventKind::DenialLifted
-        | EventKind::MarkedStale => None,
     }
 }

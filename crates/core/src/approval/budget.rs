@@ -1,0 +1,71 @@
+//! Budgets: a case allows operations up to a total, beyond which they need approval.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Event, EventKind, transition::after};
+pub use crate::model::{
+    amount::Amount,
+    budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, Limit, Usage, Use},
+};
+
+/// A [block](block_start) lasts at least this long, however short the budget's window is.
+const MIN_BLOCK_DURATION: SignedDuration = SignedDuration::from_hours(24);
+
+impl Charge {
+    /// Why the charge exceeds the budget, or `None` if it does not.
+    pub fn excess(&self, usage: &Usage) -> Option<Excess> {
+        let Budget { name, max_sum, max_calls, .. } = &self.budget;
+        let [calls, used_calls, one] = &[*max_calls, usage.calls, 1].map(Amount::from);
+        let limits = [
+            usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
+            max_sum.as_ref().map(|max_sum| (Limit::Sum, &usage.sum, &self.amount, max_sum)),
+            Some((Limit::Calls, used_calls, one, calls)),
+        ];
+        let (limit, used, amount, max_total) = limits
+            .into_iter()
+            .flatten()
+            .find(|&(_, used, amount, max_total)| used + amount > *max_total)?;
+        let [used, amount, max_total] = [used, amount, max_total].map(Amount::clone);
+        let since = usage.restore_time.or(usage.since);
+        Some(Excess { budget: name.clone(), limit, used, max_total, amount, since })
+    }
+
+    /// Describes a reason that does not depend on the usage.
+    pub(super) fn refusal(&self, limit: Limit) -> Excess {
+        let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
+        Excess { budget, limit, used: zero(), max_total: zero(), amount: zero(), since: None }
+    }
+
+    /// Whether a block that began at `start` is still active.
+    pub(super) fn is_blocked(&self, start: Timestamp, now: Timestamp) -> bool {
+        now < after(start, self.budget.window.max(MIN_BLOCK_DURATION))
+    }
+}
+
+/// Whether an event blocks its operation from all budgets, and from when the block counts.
+///
+/// Once somebody has refused an operation, only a person may allow it. The block ends when the
+/// operation consumes an approval, or one budget window after the returned time. That time is the
+/// end of the cooldown as it was set, so lifting a denial does not shorten the block.
+pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
+    match event.kind {
+        EventKind::Denied => event.approval.status.cooldown_end,
+        EventKind::Revoked => Some(event.time),
+        // A restore refuses nothing, but an approval that it cancels may have been used already.
+        EventKind::Cancelled => {
+            let approval = &event.approval;
+            (approval.stop_id().is_some() || approval.has_lost_approval()).then_some(event.time)
+        }
+        EventKind::Requested
+        | EventKind::Escalated
+        | EventKind::Reviewed
+        | EventKind::Approved
+        | EventKind::Consumed
+        | EventKind::Expired
+        | EventKind::Withdrawn
+        | EventKind::ResultReported
+        | EventKind::ReasonAdded
+        | EventKind::DenialLifted
+        | EventKind::MarkedStale => None,
+    }
+}

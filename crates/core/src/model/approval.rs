@@ -1,0 +1,277 @@
+//! An approval: one request for human approval, from creation to final state.
+
+use std::sync::Arc;
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Alias, IdempotencyKey, Namespace, Principal, Text, WorkspaceId},
+};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::{
+    budget::{Charge, Excess},
+    operation::Operation,
+    series::{Membership, Run},
+    state::{Decision, OperationResult, State},
+};
+
+/// The terms of a request, which the policy sets when it is created.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Terms {
+    /// Distinct approvers needed; at least 1.
+    pub approvals_required: u32,
+    /// Groups that must each provide at least one approval.
+    pub approvers_from: Arc<[Principal]>,
+    /// The condition that set these terms, or `None` for the action's own terms.
+    pub condition: Option<Arc<str>>,
+    /// How long a request may wait for a decision.
+    pub pending_ttl: SignedDuration,
+    /// How long an approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When a pending request escalates to the next ancestor: ascending offsets from its creation.
+    pub escalate_after: Arc<[SignedDuration]>,
+    /// Maximum number of pending approvals in the workspace.
+    pub max_pending: u32,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// The budgets that can allow the operation without a request, in the order of their cases.
+    pub charges: Vec<Charge>,
+    /// `None`: the action has no `series_key`.
+    pub series: Option<Arc<Membership>>,
+    /// SHA-256 (hex) of the policy.
+    pub policy_digest: Arc<str>,
+}
+
+/// The part of an approval that never changes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Request {
+    /// A UUIDv7, generated from the database's clock.
+    pub id: Uuid,
+    pub namespace: Namespace,
+    pub operation: Operation,
+    /// The name that the requester's issuer vouches for.
+    pub requester_alias: Option<Alias>,
+    pub reason: Text,
+    /// Distinct approvers needed; at least 1.
+    pub approvals_required: u32,
+    /// Groups that must each provide at least one approval.
+    pub approvers_from: Arc<[Principal]>,
+    /// The policy condition that set the terms, or `None` for the action's own terms.
+    pub condition: Option<Arc<str>>,
+    /// How long the approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When it escalates to the next ancestor while pending: ascending offsets from its creation.
+    pub escalate_after: Arc<[SignedDuration]>,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// SHA-256 (hex) of the policy under which it was requested.
+    pub policy_digest: Arc<str>,
+    /// Denials of the same workspace and action in the 24 hours before.
+    pub recent_denials: u32,
+    /// Identifies its [series](Membership). `None`: its action has no `series_key`.
+    pub series: Option<RequestHash>,
+    /// In a series: when the operation was first requested, if this request continues an earlier
+    /// one.
+    pub first_request_time: Option<Timestamp>,
+    /// Why no budget has allowed it. `None`: it has no budget.
+    pub excess: Option<Box<Excess>>,
+    pub create_time: Timestamp,
+}
+
+/// The part of an approval that changes. Events record all of it, except the consumer's key and the
+/// time of the next escalation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ApprovalStatus {
+    pub state: State,
+    /// The number of events so far.
+    pub version: u32,
+    /// One verdict for each approver, oldest first.
+    pub verdicts: Vec<Verdict>,
+    /// Additional distinct reasons that the requester gave, oldest first.
+    pub additional_reasons: Vec<Text>,
+    /// When it expires. Closed approvals keep the time at which they would have expired.
+    pub expire_time: Timestamp,
+    /// When it was approved or denied.
+    pub decide_time: Option<Timestamp>,
+    pub consumption: Option<Consumption>,
+    /// Once denied: until when the same request is refused.
+    pub cooldown_end: Option<Timestamp>,
+    /// The operation's result, if it was reported.
+    pub result: Option<OperationResult>,
+    /// How it expired, or was withdrawn, revoked or cancelled. [`Approval::closing`] has this for
+    /// all closed approvals.
+    pub closing: Option<Box<Closing>>,
+    /// The last workspace it was escalated to: an ancestor, or its own if that has none.
+    pub escalated_to: Option<WorkspaceId>,
+    /// While pending: the time of the next escalation.
+    pub escalate_time: Option<Timestamp>,
+    /// The [time of the run](Run::time) that made it stale. Never cleared.
+    pub stale_time: Option<Timestamp>,
+}
+
+impl ApprovalStatus {
+    /// A pending request before its first event.
+    pub(crate) fn new(expire_time: Timestamp, escalate_time: Option<Timestamp>) -> Self {
+        Self {
+            state: State::Pending,
+            version: 0,
+            verdicts: Vec::new(),
+            additional_reasons: Vec::new(),
+            expire_time,
+            decide_time: None,
+            consumption: None,
+            cooldown_end: None,
+            result: None,
+            closing: None,
+            escalated_to: None,
+            escalate_time,
+            stale_time: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Consumption {
+    pub time: Timestamp,
+    pub by: Principal,
+    /// The idempotency key, if the caller sent one.
+    pub key: Option<IdempotencyKey>,
+}
+
+/// How an approval was closed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Closing {
+    pub time: Timestamp,
+    /// The principal that closed it, or `None` for the authority itself.
+    pub by: Option<Principal>,
+    /// That principal's reason.
+    pub reason: Option<Text>,
+    /// The stop that cancelled it. A cancelled approval without one was cancelled by a restore.
+    pub stop_id: Option<Uuid>,
+}
+
+/// One approver's verdict.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Verdict {
+    pub approver: Principal,
+    /// The name that the approver's issuer vouches for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias: Option<Alias>,
+    pub decision: Decision,
+    pub reason: Text,
+    pub time: Timestamp,
+    /// Why the approver could decide: the approval's workspace, its parent and so on, up to the
+    /// workspace that the role names. Empty if the role is for all workspaces.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub path: Vec<WorkspaceId>,
+    /// The required groups that the approver belongs to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Principal>,
+}
+
+/// Identifies an approval. Never use the id alone, because anyone can send an id from another
+/// namespace.
+pub type ApprovalKey = (Namespace, Uuid);
+
+/// One request for human approval, from creation to final state. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Approval {
+    /// The part that never changes.
+    pub request: Arc<Request>,
+    /// The part that changes.
+    pub status: ApprovalStatus,
+    /// The last run of its series when it was read. Only an open approval has one, and the gate
+    /// does not read it.
+    pub last_run: Option<Arc<Run>>,
+    /// When a backup was restored, if its series has had no run since, so that later runs than
+    /// `last_run` may be lost. Only reads of a pending approval have it, and no rule depends on it.
+    pub restore_time: Option<Timestamp>,
+    /// The reason of the [denial without a cooldown](Self::allows_retry) that this request follows.
+    /// Only the gate's answer has it: a requester that polls never sees that denial itself.
+    pub previous_denial: Option<Text>,
+    /// When the schema's owner erased its names, reasons and context.
+    pub erase_time: Option<Timestamp>,
+    /// Only for display: no rule reads it, and a batch does not load it.
+    pub follow_up: Option<Box<FollowUp>>,
+}
+
+/// The last event after an approval's final state: a report of its result, or the lifting of its
+/// denial.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct FollowUp {
+    pub actor: Principal,
+    pub time: Timestamp,
+    pub note: Option<Text>,
+}
+
+impl Approval {
+    pub fn id(&self) -> Uuid {
+        self.request.id
+    }
+
+    pub fn key(&self) -> ApprovalKey {
+        (self.request.namespace.clone(), self.request.id)
+    }
+
+    pub fn state(&self) -> State {
+        self.status.state
+    }
+
+    /// Whether it was denied without a cooldown.
+    pub fn allows_retry(&self) -> bool {
+        self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
+    }
+
+    /// The total length of its free-text fields, in bytes.
+    pub fn text_bytes(&self) -> usize {
+        let (request, status) = (&self.request, &self.status);
+        let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
+        let reasons = status.additional_reasons.iter().chain(verdicts).chain([&request.reason]);
+        let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
+        request.operation.context.as_str().len() + reasons
+    }
+
+    /// Whether its time ran out while it was open.
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.state().is_open() && self.status.expire_time <= now
+    }
+
+    /// The actor, time and reason of its closing. None while it is open.
+    pub fn closing(&self) -> Option<Closing> {
+        match self.state() {
+            State::Pending | State::Approved => None,
+            State::Denied => self.status.verdicts.last().map(|denial| Closing {
+                time: denial.time,
+                by: Some(denial.approver.clone()),
+                reason: Some(denial.reason.clone()),
+                stop_id: None,
+            }),
+            State::Consumed => self.status.consumption.as_ref().map(|consumption| Closing {
+                time: consumption.time,
+                by: Some(consumption.by.clone()),
+                reason: None,
+                stop_id: None,
+            }),
+            State::Expired | State::Withdrawn | State::Revoked | State::Cancelled => {
+                self.status.closing.as_deref().cloned()
+            }
+        }
+    }
+
+    /// The stop that cancelled it.
+    pub fn stop_id(&self) -> Option<Uuid> {
+        self.status.closing.as_ref()?.stop_id
+    }
+
+    /// Whether it was approved, and then revoked or cancelled.
+    pub fn has_lost_approval(&self) -> bool {
+        matches!(self.state(), State::Revoked | State::Cancelled)
+            && self.status.decide_time.is_some()
+    }
+}

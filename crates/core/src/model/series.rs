@@ -1,0 +1,36 @@
+//! What an approval knows of its [series](crate::approval::series).
+
+use approval_api::digest::RequestHash;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::state::OperationResult;
+
+/// An operation's place in a series, according to the current policy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// The hash of the workspace, the name of the series and the values in `series_key`.
+    pub series: RequestHash,
+    /// The operation's title. If it runs, the other requests of the series show this.
+    pub title: String,
+}
+
+/// The last operation that ran in a series. It is stored as JSON, apart from approvals and events,
+/// so that it outlives retention.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Run {
+    /// Also identifies the run: within a series it strictly increases, even within one batch or
+    /// after the clock was set back.
+    pub time: Timestamp,
+    pub operation: RequestHash,
+    /// `None` after `erase`.
+    pub title: Option<String>,
+    /// The approval that it consumed. `None`: a budget allowed it.
+    pub approval_id: Option<Uuid>,
+    /// `None` until it is reported. Runs on a budget never have a reported result.
+    pub result: Option<OperationResult>,
+    /// The time of the latest run that consumed an approval: this one, or an earlier one.
+    pub last_consume_time: Option<Timestamp>,
+}
