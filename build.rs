@@ -19,7 +19,6 @@ const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");
-    println!("cargo:rerun-if-changed=migrations");
     let descriptors = protox::Compiler::new(["proto"])?
         .include_source_info(true)
         .include_imports(true)
@@ -29,9 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     fs::write(out.join("approvals.bin"), &descriptors)?;
     let mut config = Config::new();
     config.extern_path(".approvals.v1", "::approval_api::proto");
-    config.extern_path(".google.protobuf.Struct", "::approval_api::proto::Struct");
-    // Bodies and headers of requests are read without a copy.
-    config.bytes([".envoy.service.auth.v3"]);
+    config.extern_path(".envoy.service.auth.v3", "::approval_api::proto::envoy");
     configure().compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())
 }

@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_authority::store::{Store, StoreConfig};
 use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
+use approval_store::{Store, StoreConfig};
 use jiff::Timestamp;
 use tokio::task::JoinHandle;
 

@@ -9,8 +9,8 @@
 
 use std::path::PathBuf;
 
-use approval_authority::commands::postgres::Keep;
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
+use approval_store::postgres::Keep;
 use jiff::Timestamp;
 
 mod bench;

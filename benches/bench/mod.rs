@@ -9,18 +9,17 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::{
-    auth::tokens,
-    commands::postgres::{Cluster, Installation, Keep},
-    config::postgres_search_paths,
-    store::schema::role::ROLE,
-};
 use approval_client::proto::{
     DecideRequest, Decision, GetPolicyRequest, ListApprovalsRequest, RequireApprovalRequest,
     RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     approval_service_client::ApprovalServiceClient,
 };
 use approval_core::policy::file::BUILT_IN;
+use approval_engine::auth::tokens;
+use approval_store::{
+    postgres::{Cluster, Installation, Keep, postgres_search_paths},
+    schema::role::ROLE,
+};
 use futures_util::TryStreamExt;
 use place::Operation;
 use prost_types::{Struct, Value, value::Kind};

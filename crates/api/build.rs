@@ -18,8 +18,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "approvals/v1/tool_calls.proto",
         "approvals/v1/workspaces.proto",
     ];
+    const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";
 
     println!("cargo:rerun-if-changed=proto/approvals");
+    println!("cargo:rerun-if-changed=proto/envoy");
     let descriptors = protox::compile(PROTO_FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), descriptors.encode_to_vec())?;
@@ -35,6 +37,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.enable_type_names();
     // Contexts stay encoded: see src/proto/object.rs.
     config.extern_path(".google.protobuf.Struct", "crate::proto::Struct");
-    config.compile_fds(descriptors)?;
+    // Bodies and headers of requests are read without a copy.
+    config.bytes([".envoy.service.auth.v3"]);
+    config.compile_fds(protox::compile(PROTO_FILES.into_iter().chain([ENVOY]), ["proto"])?)?;
     Ok(())
 }

@@ -10,6 +10,9 @@ use std::{
     time::Duration,
 };
 
+use approval_engine::auth::PASSKEYS;
+use approval_runtime::process::stop_signal;
+use approval_store::postgres::IfMissing;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::names::Principal;
 use approval_cli::private_file;
@@ -20,28 +23,8 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use super::{
-    init::{
-        STARTER_FILTER,
-        names::{Approver, passkey_url, quoted},
-        templates::{
-            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE,
-            Settings, TOKENS_FILE,
-        },
-    },
-    open_store::OwnerStore,
-    passkeys::print_invitation,
-    postgres::IfMissing,
-    serve::{serve, start_database, stop_signal, with_database},
-};
-use crate::{
-    auth::PASSKEYS,
-    config::{self, Config, PublicUrl, default_data_dir},
-    inbox::{
-        self,
-        auth::login::{LoginMethod, OneTimeLink},
-    },
-};
+use super::{init::{STARTER_FILTER, names::{Approver, passkey_url, quoted}, templates::{self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE, Settings, TOKENS_FILE}}, open_store::OwnerStore, passkeys::print_invitation, serve::{serve, start_database, with_database}};
+use crate::{config::{self, Config, PublicUrl, default_data_dir}, inbox::{self, auth::login::{LoginMethod, OneTimeLink}}};
 
 /// Rewritten at each start. Its name distinguishes a `dev` directory from an `init` one.
 pub(super) const DEV_CONFIG_FILE: &str = "dev.toml";

@@ -7,6 +7,7 @@ use std::{
     process::ExitCode,
 };
 
+use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Namespace};
 use approval_cli::private_file;
@@ -19,11 +20,7 @@ use approval_core::evidence::{
 };
 use uuid::Uuid;
 
-use crate::{
-    commands::open_store::{open_as_owner, open_store},
-    config::Config,
-    store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree},
-};
+use crate::{commands::open_store::{open_as_owner, open_store}, config::Config};
 
 /// Arguments of `receipt`.
 #[derive(clap::Args)]

@@ -5,6 +5,8 @@ use std::{
     sync::Arc,
 };
 
+use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
+use approval_engine::auth::{Access, commit_rights::Commits, jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys}, jwt::Issuer, mtls, tokens::Tokens};
 use anyhow::Result;
 use approval_core::{
     parse::document::FileError,
@@ -20,18 +22,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use crate::{
-    auth::{
-        Access,
-        commit_rights::Commits,
-        jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys},
-        jwt::Issuer,
-        mtls,
-        tokens::Tokens,
-    },
-    config::{self, Config, JwksSource, JwtConfig, ProxyConfig},
-    telemetry::{metrics::METRICS, outage::failing},
-};
+use crate::config::{self, Config, JwksSource, JwtConfig, ProxyConfig};
 
 /// All errors in the files, one per line: `FILE: line N: message`.
 #[derive(Debug, thiserror::Error)]

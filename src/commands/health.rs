@@ -6,10 +6,11 @@ use std::{
     time::Duration,
 };
 
+use approval_engine::auth::http_client;
 use anyhow::{Context, Result, anyhow, bail};
 use reqwest::{StatusCode, Url};
 
-use crate::{auth::http_client, config::Config};
+use crate::config::Config;
 
 pub(super) async fn run(config: PathBuf, seconds: u64) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;

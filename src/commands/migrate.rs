@@ -2,18 +2,14 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
+use approval_store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState};
+use approval_engine::{background::checkpoint_file, executor::Executor};
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::names::Namespace;
 use approval_core::policy::{Selector, file};
 
 use super::{files, owner_stops};
-use crate::{
-    background::checkpoint_file,
-    commands::open_store::open_as_owner,
-    config::Config,
-    executor::Executor,
-    store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState},
-};
+use crate::{commands::open_store::open_as_owner, config::Config};
 
 /// Arguments of `migrate`.
 #[derive(clap::Args)]

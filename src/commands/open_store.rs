@@ -1,13 +1,10 @@
 //! Opens the database that a configuration names.
 
+use approval_store::{postgres::{IfMissing, PrivateDatabase}, Store, StoreConfig};
 use anyhow::Result;
 use approval_core::error::Error;
 
-use crate::{
-    commands::postgres::{IfMissing, PrivateDatabase},
-    config::Config,
-    store::{Store, StoreConfig},
-};
+use crate::config::Config;
 
 /// A store with the login of the schema's owner.
 pub(super) struct OwnerStore {

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use approval_store::{Store, schema::role::LogPrivileges};
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::{
     display,
@@ -13,12 +14,7 @@ use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere};
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use crate::{
-    commands::open_store::open_as_owner,
-    config::Config,
-    proto::convert,
-    store::{Store, schema::role::LogPrivileges},
-};
+use crate::{commands::open_store::open_as_owner, config::Config, proto::convert};
 
 /// Arguments of `force-resume`.
 #[derive(clap::Args)]

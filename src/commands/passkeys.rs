@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_store::{Store, StoreError, passkeys::{PasskeyRecord, PasskeyState}};
+use approval_engine::auth::PASSKEYS;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::quoted, names::Principal};
 use approval_core::policy::file;
@@ -18,15 +20,7 @@ use super::{
     files,
     open_store::{OwnerStore, open_as_owner},
 };
-use crate::{
-    auth::PASSKEYS,
-    config::{Config, PublicUrl},
-    inbox::auth::passkeys,
-    store::{
-        Store, StoreError,
-        passkeys::{PasskeyRecord, PasskeyState},
-    },
-};
+use crate::{config::{Config, PublicUrl}, inbox::auth::passkeys};
 
 /// Arguments of `invite`.
 #[derive(clap::Args)]

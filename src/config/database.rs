@@ -5,20 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_store::postgres::{PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url};
 use serde::Deserialize;
 use toml::{Table, Value};
-
-/// The database in `database.data_dir`.
-pub const PRIVATE_DATABASE: &str = "approvals";
-/// Its owner, who is the superuser.
-pub const PRIVATE_OWNER: &str = "authority";
-/// Its restricted login.
-pub const PRIVATE_SERVICE_LOGIN: &str = "service";
-
-/// The URL of a database of the private PostgreSQL in a directory.
-pub fn socket_url(dir: &Path, login: &str, database: &str) -> String {
-    format!("host='{}' user={login} dbname={database}", dir.join("socket").display())
-}
 
 /// `[database]`
 #[derive(Clone, Deserialize)]

@@ -6,11 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_engine::auth::PASSKEYS;
 use reqwest::Url;
 use serde::Deserialize;
 
 use super::jwt::{JwtConfig, is_loopback};
-use crate::auth::PASSKEYS;
 
 /// `[inbox]`
 #[derive(Clone, Debug, Deserialize)]

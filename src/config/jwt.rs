@@ -14,7 +14,7 @@ const MAX_NAME_CHARS: usize = 63;
 
 /// The names of other authenticators.
 const RESERVED_NAMES: [&str; 4] =
-    ["tokens", "mtls", crate::auth::PASSKEYS, approval_core::approval::stop::OWNER_AUTHENTICATOR];
+    ["tokens", "mtls", approval_engine::auth::PASSKEYS, approval_core::approval::stop::OWNER_AUTHENTICATOR];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]

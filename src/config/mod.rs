@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_runtime::{logs::LogFormat, tls::TlsConfig};
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer, de::Error};
 use toml::{Table, Value};
@@ -24,14 +25,12 @@ mod notify;
 mod proxy;
 mod tls;
 
-pub use database::{
-    DatabaseConfig, PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url,
-};
+pub use database::DatabaseConfig;
 pub use evidence::EvidenceConfig;
 pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
 pub use notify::{EndpointKind, NotifyConfig};
 pub use proxy::{PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing_settings};
-pub use tls::{MtlsConfig, TlsConfig};
+pub use tls::MtlsConfig;
 
 /// The prefix of our environment variables.
 const ENV_PREFIX: &str = "APPROVAL_AUTHORITY_";
@@ -131,16 +130,6 @@ impl Default for AdminConfig {
 #[serde(deny_unknown_fields, default)]
 pub struct LogConfig {
     pub format: LogFormat,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// For people.
-    #[default]
-    Human,
-    /// One JSON object per line.
-    Json,
 }
 
 /// `[telemetry]`
@@ -434,17 +423,6 @@ pub fn command_line() -> Vec<OsString> {
 /// The binary's path, for commands to paste.
 pub fn executable_path() -> PathBuf {
     env::current_exe().unwrap_or_else(|_| PathBuf::from("approval-authority"))
-}
-
-/// The names of the variables that PostgreSQL's own tools read.
-pub fn libpq_variables() -> impl Iterator<Item = OsString> {
-    env::vars_os().map(|(name, _)| name).filter(|name| name.as_encoded_bytes().starts_with(b"PG"))
-}
-
-/// The directories that may hold PostgreSQL's binaries: `PG_BIN` and the PATH.
-pub fn postgres_search_paths() -> (Option<PathBuf>, Vec<PathBuf>) {
-    let path = env::var_os("PATH").map(|path| env::split_paths(&path).collect());
-    (env::var_os("PG_BIN").map(PathBuf::from), path.unwrap_or_default())
 }
 
 /// The directory for temporary files: `TMPDIR`, or else `/tmp`.

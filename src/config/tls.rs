@@ -1,22 +1,8 @@
-//! Certificates.
+//! Client certificates.
 
-use std::path::{Path, PathBuf};
-
+use approval_engine::auth::mtls::SubjectKind;
 use serde::Deserialize;
 
-use crate::auth::mtls::SubjectKind;
-
-/// `[server.tls]`: PEM files. The server reloads them when they change.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct TlsConfig {
-    /// The server's certificate, followed by its chain.
-    pub cert: PathBuf,
-    /// Its private key.
-    pub key: PathBuf,
-    /// The CAs for client certificates. `None` if callers are not asked for one.
-    pub client_ca: Option<PathBuf>,
-}
 
 /// `[auth.mtls]`
 #[derive(Clone, Debug, Deserialize)]
@@ -24,17 +10,6 @@ pub struct TlsConfig {
 pub struct MtlsConfig {
     /// Which name of a client certificate is the subject.
     pub subject: SubjectKind,
-}
-
-impl TlsConfig {
-    /// Resolves the paths relative to `dir`.
-    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
-        Self {
-            cert: dir.join(self.cert),
-            key: dir.join(self.key),
-            client_ca: self.client_ca.map(|client_ca| dir.join(client_ca)),
-        }
-    }
 }
 
 #[cfg(test)]

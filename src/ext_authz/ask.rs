@@ -2,25 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{names::Namespace, proto::Outcome};
+use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_api::{names::Namespace, proto::Outcome, ext_authz::Flag};
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
     policy::routes::Wait,
 };
 
-use super::{
-    AuthorizationService,
-    flags::Flag,
-    observe::{CountOnDrop, gate_outcome},
-    other_headers::other_headers,
-    response::{self, Hints, Pass, Rejection},
-    wait::{self, Waiting},
-};
-use crate::{
-    auth::Caller, background::traffic::CheckedRequest, rpc::require::ParsedRequire,
-    transport::limits::CallSlot,
-};
+use super::{AuthorizationService, observe::{CountOnDrop, gate_outcome}, other_headers::other_headers, response::{self, Hints, Pass, Rejection}, wait::{self, Waiting}};
+use crate::{rpc::require::ParsedRequire, transport::limits::CallSlot};
 
 /// A request that needs the gate's permission.
 pub(super) struct Ask {

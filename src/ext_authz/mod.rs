@@ -14,55 +14,20 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{digest::sha256_hex, names::IdempotencyKey, proto::Namespaced};
-use approval_core::{
-    approval::{gate::Consumes, stop::Stop},
-    error::Error,
-    policy::{
-        backend::Backend,
-        routes::{
-            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
-            Treatment, Wait,
-            observe::{Decision, Outcome as Counted},
-        },
-    },
-};
+use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_api::{digest::sha256_hex, names::IdempotencyKey};
+use approval_core::{approval::{gate::Consumes, stop::Stop}, error::Error, policy::{backend::{Backend, extensions::Extensions}, routes::{BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment, Wait, observe::{Decision, Outcome as Counted}}}};
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use self::{
-    ask::Ask,
-    extensions::Extensions,
-    observe::Observed,
-    response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
-    tool_calls::StdioCheck,
-    user::user,
-    wait::{Waiters, Waiting},
-};
-use crate::{
-    auth::Caller,
-    background::traffic::CheckedRequest,
-    config::{PendingStatus, ProxyConfig, UserSource},
-    proto::{
-        envoy::{
-            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
-        },
-        grpc_status::to_status,
-    },
-    rpc::{ApprovalService, require::ParsedRequire},
-    transport::{
-        auth_layer::{self, AuthenticatedCall},
-        limits::Limits,
-        timeout_header,
-    },
-};
+use self::{ask::Ask, observe::Observed, response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER}, tool_calls::StdioCheck, backend::named_backend, user::user, wait::{Waiters, Waiting}};
+use crate::{config::{PendingStatus, ProxyConfig, UserSource}, proto::{envoy::{self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server}, grpc_status::to_status}, rpc::{ApprovalService, require::ParsedRequire}, transport::{auth_layer::{self, AuthenticatedCall}, limits::Limits, timeout_header}};
 
 mod ask;
-pub(crate) mod extensions;
-pub(crate) mod flags;
+mod backend;
 pub(crate) mod forward_auth;
 mod observe;
 mod other_headers;
-pub(crate) mod response;
+mod response;
 mod stops;
 pub(crate) mod tool_calls;
 mod user;
@@ -144,13 +109,6 @@ impl Decided {
             Err(rejection) if has_key => rejection.of_possible_retry().response(&format),
             Err(rejection) => rejection.response(&format),
         }
-    }
-}
-
-/// The route of a request determines its namespace.
-impl Namespaced for CheckRequest {
-    fn namespace(&self) -> Option<&str> {
-        None
     }
 }
 
@@ -236,7 +194,7 @@ impl AuthorizationService {
             (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
         };
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
-        let backend = match extensions.backend(caller, &self.proxy.on_behalf_of) {
+        let backend = match named_backend(&extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
             Err(refusal) => {
                 let reply = Reply { format: self.format(&request), removed, has_key };

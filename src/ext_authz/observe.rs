@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use approval_engine::{auth::Caller, background::traffic::{CheckedRequest, Traffic}};
 use approval_api::{
     names::WorkspaceId,
     proto::{self, RequireApprovalResponse},
@@ -24,11 +25,7 @@ use super::{
     AuthorizationService,
     response::{self, Pass, Rejection},
 };
-use crate::{
-    auth::Caller,
-    background::traffic::{CheckedRequest, Traffic},
-    rpc::require::{ParsedRequire, requirement},
-};
+use crate::rpc::require::{ParsedRequire, requirement};
 
 /// How long an observed request waits for the tree of workspaces, which only refines its count.
 const TREE_TIMEOUT: Duration = Duration::from_millis(300);

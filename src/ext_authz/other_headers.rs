@@ -1,6 +1,7 @@
 //! Finds out whether a held request differs from an open approval in its headers only. Otherwise
 //! its sender could not tell why an approval does not match.
 
+use approval_store::{Store, approvals::listing::{Filter, Selection}};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Operation, State},
@@ -8,10 +9,6 @@ use approval_core::{
 };
 use serde_json::{Map, Value};
 
-use crate::store::{
-    Store,
-    approvals::listing::{Filter, Selection},
-};
 
 /// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;

@@ -1,5 +1,6 @@
 //! The stops for requests that pass without the gate.
 
+use approval_engine::{auth::Caller, background::stops::StopSubject};
 use approval_api::names::OnBehalfOf;
 use approval_core::{
     approval::stop::Stop,
@@ -7,7 +8,6 @@ use approval_core::{
 };
 
 use super::{AuthorizationService, ProxyCheck, user::names};
-use crate::{auth::Caller, background::stops::StopSubject};
 
 impl AuthorizationService {
     /// The stops that apply to the sender of a request, in the namespaces of the backend in which

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use approval_api::{
-    names::{OnBehalfOf, Text},
-    proto::{CheckToolCallRequest, CheckToolCallResponse},
-};
-use approval_core::{approval::gate::Consumes, error::Error, policy::routes::BodySent};
+use approval_api::{names::{OnBehalfOf, Text}, proto::{CheckToolCallRequest, CheckToolCallResponse}, ext_authz::MAX_WARNING_CHARS};
+use approval_core::{approval::gate::Consumes, error::Error, policy::{routes::BodySent, backend::extensions::Extensions}};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{AuthorizationService, ProxyCheck, extensions::Extensions, response::tool_call};
+use super::{AuthorizationService, ProxyCheck, response::tool_call};
 use crate::{
     proto::{
         envoy::AttributeContext, fields::FieldParser, grpc_status::to_status,
@@ -18,9 +15,6 @@ use crate::{
     },
     transport::{auth_layer, timeout_header},
 };
-
-/// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
-pub(crate) const MAX_WARNING_CHARS: usize = 600;
 
 /// A line of an MCP client, with the options that only `CheckToolCall` has.
 pub(super) struct StdioCheck {

@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::proto::{Outcome, RequireApprovalResponse};
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_engine::auth::Caller;
+use approval_api::{proto::{Outcome, RequireApprovalResponse}, ext_authz::RejectionKind};
 use approval_core::{
     approval::{State, gate::Consumes},
     error::Error,
@@ -13,13 +15,8 @@ use tokio::{
     time::Instant,
 };
 
-use super::response::{self, Rejection, RejectionKind};
-use crate::{
-    auth::Caller,
-    rpc::{ApprovalService, require::ParsedRequire},
-    telemetry::metrics::METRICS,
-    transport::limits::{CallSlot, Limits},
-};
+use super::response::{self, Rejection};
+use crate::{rpc::{ApprovalService, require::ParsedRequire}, transport::limits::{CallSlot, Limits}};
 
 /// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
 const CALLS_PER_WAITER: usize = 10;

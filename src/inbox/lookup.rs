@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use approval_store::approvals::listing::Page;
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_api::{display, names::WorkspaceId};
 use approval_core::{
     approval::{Approval, State},
@@ -20,12 +22,7 @@ use super::{
         quorum, text,
     },
 };
-use crate::{
-    auth::{Caller, Scope, permissions::Rpc},
-    proto::links::link,
-    rpc::read::ApprovalQuery,
-    store::approvals::listing::Page,
-};
+use crate::{proto::links::link, rpc::read::ApprovalQuery};
 
 /// The maximum number of requests in the inbox. The oldest ones expire first, so a page should list
 /// all of them.

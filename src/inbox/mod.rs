@@ -15,6 +15,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_runtime::http_server::{self, HttpLimits};
+use approval_store::Store;
 use axum::{
     Router,
     http::header,
@@ -26,12 +28,7 @@ use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
     person_limit::PersonLimit,
 };
-use crate::{
-    config::PublicUrl,
-    rpc::ApprovalService,
-    store::Store,
-    transport::http_server::{self, HttpLimits},
-};
+use crate::{config::PublicUrl, rpc::ApprovalService};
 
 pub mod auth;
 mod form;

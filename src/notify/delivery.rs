@@ -2,12 +2,13 @@
 
 use std::{fmt, time::Duration};
 
+use approval_engine::auth::http_client;
 use anyhow::{Context, Result, bail};
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
-use crate::{auth::http_client, config::is_secure_url};
+use crate::config::is_secure_url;
 
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 

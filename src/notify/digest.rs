@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use approval_store::{endpoints::EndpointLease, log::{Position, events::LoggedEvent}};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Entry, EventKind, State},
@@ -21,10 +22,6 @@ use super::{
     endpoint::Channel,
     message::{Message, Notice},
     worker::{EndpointWorker, POLL_INTERVAL},
-};
-use crate::store::{
-    endpoints::EndpointLease,
-    log::{Position, events::LoggedEvent},
 };
 
 /// How long to wait for more events after the first one.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use approval_store::log::events::LoggedEvent;
 use anyhow::{Context, Result, anyhow};
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
@@ -21,11 +22,7 @@ use super::{
     slack, teams,
     webhook::{Webhook, parse_headers},
 };
-use crate::{
-    config::{EndpointKind, NotifyConfig},
-    proto,
-    store::log::events::LoggedEvent,
-};
+use crate::{config::{EndpointKind, NotifyConfig}, proto};
 
 /// An endpoint with its secrets.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! The content of notifications: who wants what, where and why, how much time is left, and where to
 //! decide. Neither a message nor opening its link decides anything.
 
+use approval_store::passkeys::PasskeyRecord;
 use approval_api::{
     digest::Context,
     display::{self, groups},
@@ -15,14 +16,7 @@ use approval_core::{
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
 use super::escape::{escape, escape_lines};
-use crate::{
-    config::PublicUrl,
-    proto::{
-        convert,
-        links::{group_page, link, page_of},
-    },
-    store::passkeys::PasskeyRecord,
-};
+use crate::{config::PublicUrl, proto::{convert, links::{group_page, link, page_of}}};
 
 /// A request that escalates later than this was not decided by its first approvers.
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);

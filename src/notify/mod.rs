@@ -18,14 +18,14 @@
 
 use std::sync::Arc;
 
+use approval_store::Store;
+use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
+use approval_engine::auth::Access;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    auth::Access, config::PublicUrl, restart::restart_on_panic, store::Store,
-    telemetry::outage::Outage,
-};
+use crate::config::PublicUrl;
 
 mod delivery;
 mod digest;

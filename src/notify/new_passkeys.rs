@@ -6,6 +6,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use approval_store::{StoreError, passkeys::PasskeyRecord};
 use approval_api::proto::{Event, EventType, Passkey, event::Subject};
 use tokio::time::sleep;
 
@@ -15,10 +16,7 @@ use super::{
     message::Message,
     worker::EndpointWorker,
 };
-use crate::{
-    proto::{self, convert},
-    store::{StoreError, passkeys::PasskeyRecord},
-};
+use crate::proto::{self, convert};
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

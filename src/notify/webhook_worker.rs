@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use approval_store::{endpoints::EndpointLease, log::{Position, events::LoggedEvent}};
 use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error, policy::Policy};
 use tokio::time::Instant;
@@ -12,13 +13,7 @@ use super::{
     webhook::Webhook,
     worker::{EndpointWorker, POLL_INTERVAL},
 };
-use crate::{
-    proto::{self, convert},
-    store::{
-        endpoints::EndpointLease,
-        log::{Position, events::LoggedEvent},
-    },
-};
+use crate::proto::{self, convert};
 
 /// How often the cursor is saved while events are sent. After a crash, the events of one interval
 /// are sent again, with the same ids.

@@ -3,6 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_runtime::telemetry::{log_retry, metrics::METRICS, outage::Outage};
+use approval_store::{Store, endpoints::{EndpointLease, LEASE}, log::{Position, changed::ChangedLogs, events::LoggedEvent}};
+use approval_engine::auth::Access;
 use approval_api::names::Namespace;
 use approval_core::{error::Error, policy::Selector};
 use prometheus::{IntCounter, IntGauge};
@@ -16,16 +19,7 @@ use super::{
     delivery::{Backoff, SendError},
     endpoint::{Endpoint, Receiver},
 };
-use crate::{
-    auth::Access,
-    config::PublicUrl,
-    store::{
-        Store,
-        endpoints::{EndpointLease, LEASE},
-        log::{Position, changed::ChangedLogs, events::LoggedEvent},
-    },
-    telemetry::{log_retry, metrics::METRICS, outage::Outage},
-};
+use crate::config::PublicUrl;
 
 /// How often the logs, or another server's lease, are polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);

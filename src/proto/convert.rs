@@ -1,5 +1,6 @@
 //! Converts domain values to protobuf messages.
 
+use approval_store::workspaces::Workspace;
 use approval_api::{
     display::{notices::balance, parameters::Highlights},
     money::Unit,
@@ -24,7 +25,7 @@ use approval_core::{
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
-use crate::{config::PublicUrl, proto::links::page_of, store::workspaces::Workspace};
+use crate::{config::PublicUrl, proto::links::page_of};
 
 /// Converts an approval. Fails if its stored context is not JSON, which would be a bug.
 pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval, Error> {

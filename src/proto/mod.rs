@@ -139,6 +139,8 @@ mod services {
 /// `proto/envoy/service/auth/v3/external_auth.proto`.
 #[allow(clippy::all, clippy::unwrap_used)]
 pub mod envoy {
+    pub use approval_api::proto::envoy::*;
+
     tonic::include_proto!("envoy.service.auth.v3");
 }
 

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::{Caller, commit_rights::{CommitRights, ScopeCheck}, permissions::{Grant, READERS_AND_REQUESTER, refusal}};
 use approval_api::{
     names::{Namespace, Text},
     proto,
@@ -16,15 +17,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::ApprovalService;
-use crate::{
-    auth::{
-        Caller,
-        commit_rights::{CommitRights, ScopeCheck},
-        permissions::{Grant, READERS_AND_REQUESTER, refusal},
-    },
-    proto::{convert, fields::FieldParser},
-    rpc::scope::is_in_scope,
-};
+use crate::{proto::{convert, fields::FieldParser}, rpc::scope::is_in_scope};
 
 impl ApprovalService {
     pub(crate) async fn withdraw(

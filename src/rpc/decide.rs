@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::Caller;
 use approval_api::{names::Text, proto};
 use approval_core::{approval::Decision, error::Error};
 
 use super::ApprovalService;
-use crate::{auth::Caller, proto::fields::FieldParser};
+use crate::proto::fields::FieldParser;
 
 impl ApprovalService {
     pub(crate) async fn decide(

@@ -2,16 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_store::Store;
+use approval_engine::{auth::Access, background::{stops::Stops, traffic::Traffic}, executor::Executor, feed::Feed};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    auth::Access,
-    background::{stops::Stops, traffic::Traffic},
-    config::PublicUrl,
-    executor::Executor,
-    feed::Feed,
-    store::Store,
-};
+use crate::config::PublicUrl;
 
 mod approval_service;
 mod change;

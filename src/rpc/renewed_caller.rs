@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_engine::auth::{Access, Caller, ReadScope};
 use approval_api::names::Namespace;
 use approval_core::error::Error;
 use jiff::Timestamp;
@@ -12,7 +13,6 @@ use tokio::{
 };
 
 use super::ApprovalService;
-use crate::auth::{Access, Caller, ReadScope};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 

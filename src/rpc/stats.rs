@@ -2,6 +2,8 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
+use approval_store::approvals::stats::Counted;
+use approval_engine::auth::Caller;
 use approval_api::{display::stats::hints, names::WorkspaceId, proto};
 use approval_core::{
     error::Error,
@@ -9,11 +11,7 @@ use approval_core::{
 };
 
 use super::{ApprovalService, read::select};
-use crate::{
-    auth::Caller,
-    proto::{convert::timestamp, fields::FieldParser},
-    store::approvals::stats::Counted,
-};
+use crate::proto::{convert::timestamp, fields::FieldParser};
 
 /// Counting stops after this time, so that the response arrives within the terminal's 5 seconds.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
+use approval_engine::auth::{Caller, ReadScope, Scope, permissions::Rpc};
 use approval_api::{names::Namespace, proto};
 use approval_core::{
     approval::stop::Stop,
@@ -13,11 +15,7 @@ use super::{
     ApprovalService,
     scope::{is_in_scope, selection},
 };
-use crate::{
-    auth::{Caller, ReadScope, Scope, permissions::Rpc},
-    proto::{convert, fields::FieldParser},
-    store::{Store, WRITE_OUTAGE, approvals::listing::Selection},
-};
+use crate::proto::{convert, fields::FieldParser};
 
 impl ApprovalService {
     pub(super) async fn status(

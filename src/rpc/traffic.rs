@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_engine::auth::Caller;
 use approval_api::{names::BackendName, proto};
 use approval_core::{
     error::Error,
@@ -14,10 +15,7 @@ use approval_core::{
 use jiff::Timestamp;
 
 use super::ApprovalService;
-use crate::{
-    auth::Caller,
-    proto::{convert, fields::FieldParser},
-};
+use crate::proto::{convert, fields::FieldParser};
 
 impl ApprovalService {
     pub(super) async fn traffic_report(

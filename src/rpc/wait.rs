@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use approval_engine::feed::Feed;
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
@@ -13,7 +14,6 @@ use approval_core::{
 use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::feed::Feed;
 
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,6 +12,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use approval_engine::auth::{Access, Caller, Credentials, permissions::{grants_for, refusal}};
+use approval_runtime::listener::Peer;
 use approval_api::{
     names::Namespace,
     proto::{NAMESPACE_KEY, Namespaced},
@@ -27,20 +29,8 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{
-    connect::{Protocol, respond_unauthenticated},
-    limits::{CallLimits, CallSlot},
-    listener::Peer,
-    timeout_header,
-};
-use crate::{
-    auth::{
-        Access, Caller, Credentials,
-        permissions::{grants_for, refusal},
-    },
-    proto::grpc_status::to_status,
-    transport::bodies,
-};
+use super::{connect::{Protocol, respond_unauthenticated}, limits::{CallLimits, CallSlot}, timeout_header};
+use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The policy and credentials, and the limits.
 #[derive(Clone, Debug)]

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::telemetry::{metrics::METRICS, traces::Trace};
+use approval_engine::{auth::Caller, call_state::{CallState, IN_DOUBT_TIMEOUT}};
 use approval_api::{digest::CONTEXT_BYTES, proto::Namespaced};
 use approval_core::error::Error;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -23,12 +25,7 @@ use super::{
     limits::CallSlot,
     timeout_header,
 };
-use crate::{
-    auth::Caller,
-    call_state::{CallState, IN_DOUBT_TIMEOUT},
-    proto::grpc_status::to_status,
-    telemetry::{metrics::METRICS, traces::Trace},
-};
+use crate::proto::grpc_status::to_status;
 
 /// The longest wait for the database if the client sets no deadline.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::listener::{ClientConnection, Listener};
 use futures_util::FutureExt;
 use hyper::{
     body::Incoming,
@@ -30,10 +31,7 @@ use tonic::{
 };
 use tower::ServiceExt;
 
-use super::{
-    limits::{Burst, CallLimits},
-    listener::{ClientConnection, Listener},
-};
+use super::limits::{Burst, CallLimits};
 
 /// The largest headers, in bytes. Most of it is for a JWT.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;

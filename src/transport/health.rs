@@ -1,12 +1,12 @@
 //! Reports the server's state as gRPC health and on `/readyz`.
 
+use approval_runtime::admin::{Phase, Readiness};
 use tonic_health::{
     ServingStatus,
     pb::health_server::{Health as HealthService, HealthServer},
     server::{HealthReporter, health_reporter},
 };
 
-use crate::transport::admin::{Phase, Readiness};
 
 /// The whole server, and each service.
 const SERVICE_NAMES: [&str; 3] =

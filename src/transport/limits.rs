@@ -10,15 +10,11 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::{connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall}, telemetry::metrics::METRICS};
 use approval_api::names::Principal;
 use approval_core::error::Error;
 
-use super::{
-    connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
-    memory::MemoryBudget,
-    write_timeout::{self, UnreadTracker},
-};
-use crate::telemetry::metrics::METRICS;
+use super::{memory::MemoryBudget, write_timeout::{self, UnreadTracker}};
 
 /// Memory that each call of a principal may use before it is counted.
 const UNCOUNTED_BYTES_PER_CALL: usize = 16 * 1024;
@@ -302,7 +298,7 @@ mod tests {
     use approval_core::test_util::example_principal;
 
     use super::*;
-    use crate::transport::connections::{ConnectionSlot, Connections};
+    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     pub(crate) fn call_limits() -> CallLimits {
         CallLimits::new(Limits {

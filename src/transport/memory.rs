@@ -6,9 +6,9 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use approval_runtime::connections::ConnectionHandle;
 use approval_api::names::Principal;
 
-use super::connections::ConnectionHandle;
 
 /// The memory of each principal on each of its connections, in bytes.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ mod tests {
     use approval_core::test_util::example_principal;
 
     use super::*;
-    use crate::transport::connections::{ConnectionSlot, Connections};
+    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     const UNAUTHENTICATED: Option<Principal> = None;
 

@@ -8,6 +8,7 @@ use std::{
     time::Instant,
 };
 
+use approval_runtime::telemetry::{metrics::METRICS, traces};
 use prometheus::{Histogram, IntCounter};
 use prost::Message;
 use prost_types::{FileDescriptorSet, MethodDescriptorProto};
@@ -17,7 +18,6 @@ use tonic::{
     codegen::{Bytes, Service, http},
 };
 
-use crate::telemetry::{metrics::METRICS, traces};
 
 /// The header or trailer with the status of a call.
 const STATUS_HEADER: &str = "grpc-status";

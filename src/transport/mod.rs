@@ -17,21 +17,19 @@
 //! | a fifth of the process's memory ([`memory`]) | large requests and lists that nobody reads | `memory` |
 //! | 60 s to read a response ([`write_timeout`]) | clients that stop reading | `answers` |
 //! | a deadline for each call ([`deadline`]) | work for disconnected clients | `calls` |
+//!
+//! [`connections`]: approval_runtime::connections
+//! [`listener`]: approval_runtime::listener
 
-pub mod admin;
 pub(crate) mod auth_layer;
 pub(crate) mod bodies;
 pub(crate) mod connect;
-pub(crate) mod connections;
 pub(crate) mod deadline;
 pub(crate) mod grpc_server;
 pub(crate) mod health;
-pub mod http_server;
 pub mod limits;
-pub mod listener;
 mod memory;
 pub(crate) mod metrics;
 pub(crate) mod timeout_header;
-pub mod tls;
 pub(crate) mod unauthenticated;
 mod write_timeout;

@@ -7,6 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
+use approval_runtime::{connections::MAX_UNAUTHENTICATED_CALLS, listener::Peer};
 use approval_core::error::Error;
 use tonic::{
     body::Body,
@@ -14,7 +15,7 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{connections::MAX_UNAUTHENTICATED_CALLS, limits::CallLimits, listener::Peer};
+use super::limits::CallLimits;
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The largest request, in bytes. It holds one name.

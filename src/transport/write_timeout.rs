@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::connections::ConnectionHandle;
 use tokio::time::{Instant, sleep_until};
 
-use super::connections::ConnectionHandle;
 
 /// The unread responses of a server. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ impl Drop for UnreadResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::connections::Connections;
+    use approval_runtime::connections::Connections;
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_if_a_response_is_not_read_in_time() {

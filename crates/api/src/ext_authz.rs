@@ -1,13 +1,27 @@
-//! The boolean fields of a response's `dynamic_metadata`, which the built-in proxy reads.
+//! What the authority's responses to a check add to Envoy's messages. The built-in proxy and the
+//! MCP wrapper read them.
 
 use prost::Message;
 use prost_types::{Struct, Value};
+use serde_json::json;
 
 use crate::proto::envoy::CheckResponse;
 
-/// A flag that is missing is false.
+/// The header that tells the backend which approval was used. Senders cannot set it.
+pub const APPROVAL_ID_HEADER: &str = "x-approval-id";
+
+/// The header with the label of a [`RejectionKind`].
+pub const STATUS_HEADER: &str = "x-approval-status";
+
+/// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
+pub const NAMESPACE_FIELD: &str = "namespace";
+
+/// The longest warning. It shares the 2,000 characters of a reason with the requester's own reason.
+pub const MAX_WARNING_CHARS: usize = 600;
+
+/// A boolean field of a response's `dynamic_metadata`. A flag that is missing is false.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Flag {
+pub enum Flag {
     /// No other request can pass on the approval that this check has consumed.
     Exclusive,
     /// The request is pending, and its route lets it wait for the decision.
@@ -28,13 +42,51 @@ impl Flag {
         }
     }
 
-    pub(super) fn entry(self) -> (String, Value) {
+    pub fn entry(self) -> (String, Value) {
         (self.field().to_owned(), true.into())
     }
 
-    pub(crate) fn is_set(self, response: &CheckResponse) -> bool {
+    pub fn is_set(self, response: &CheckResponse) -> bool {
         let metadata = response.dynamic_metadata.as_ref();
         let metadata = metadata.and_then(|metadata| Struct::decode(metadata.as_encoded()).ok());
         metadata.is_some_and(|all| all.fields.get(self.field()) == Some(&true.into()))
     }
+}
+
+/// Why a request does not pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RejectionKind {
+    Pending,
+    /// The request would pass, but the check consumes nothing.
+    Ready,
+    Denied,
+    Refused,
+    Repeated,
+    Invalid,
+    Incomplete,
+    TooMany,
+    Unavailable,
+}
+
+impl RejectionKind {
+    /// The machine-readable status in [`STATUS_HEADER`].
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Pending => "pending_approval",
+            Self::Ready => "ready",
+            Self::Denied => "denied",
+            Self::Refused | Self::TooMany => "refused",
+            Self::Repeated => "repeated",
+            Self::Invalid => "invalid",
+            Self::Incomplete => "incomplete",
+            Self::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// The result of an MCP tool call that did not run, with a message for the model.
+pub fn tool_error(message: &str) -> serde_json::Value {
+    let content = json!([{ "type": "text", "text": message }]);
+    // Clients that implement MCP 2026-07-28 refuse a result without its type.
+    json!({ "resultType": "complete", "content": content, "isError": true })
 }

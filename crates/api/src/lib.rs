@@ -12,6 +12,8 @@ pub mod digest;
 #[cfg(feature = "display")]
 pub mod display;
 pub mod escape;
+#[cfg(feature = "proto")]
+pub mod ext_authz;
 pub mod json;
 pub mod money;
 pub mod names;

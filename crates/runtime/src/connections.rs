@@ -15,10 +15,10 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of calls without a credential on one connection. Some of them are streams.
-pub(crate) const MAX_UNAUTHENTICATED_CALLS: usize = 16;
+pub const MAX_UNAUTHENTICATED_CALLS: usize = 16;
 
 #[derive(Debug)]
-pub(crate) struct Connections {
+pub struct Connections {
     limit: usize,
     open: Mutex<OpenConnections>,
 }
@@ -36,13 +36,13 @@ struct OpenConnections {
 type EvictionRank = (bool, u64);
 
 impl Connections {
-    pub(crate) fn new(limit: usize) -> Arc<Self> {
+    pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { limit, open: Mutex::default() })
     }
 
     /// A slot for a new connection. It closes an idle connection if it must. `None` if all are
     /// busy.
-    pub(crate) fn slot(self: &Arc<Self>) -> Option<ConnectionSlot> {
+    pub fn slot(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let closing = CancellationToken::new();
         let mut open = self.open();
         if open.count >= self.limit && !open.evict_idle() {
@@ -62,7 +62,7 @@ impl Connections {
     }
 
     /// Closes the first idle connection, because the process has run out of file descriptors.
-    pub(crate) fn make_room(&self) {
+    pub fn make_room(&self) {
         self.open().evict_idle();
     }
 
@@ -87,10 +87,10 @@ impl OpenConnections {
 
 /// The slot of a connection, until its socket is closed.
 #[derive(Debug)]
-pub(crate) struct ConnectionSlot(Arc<ConnectionHandle>);
+pub struct ConnectionSlot(Arc<ConnectionHandle>);
 
 impl ConnectionSlot {
-    pub(crate) fn connection(&self) -> &Arc<ConnectionHandle> {
+    pub fn connection(&self) -> &Arc<ConnectionHandle> {
         &self.0
     }
 }
@@ -108,7 +108,7 @@ impl Drop for ConnectionSlot {
 
 /// A handle to a connection, held by its calls.
 #[derive(Debug)]
-pub(crate) struct ConnectionHandle {
+pub struct ConnectionHandle {
     connections: Arc<Connections>,
     closing: CancellationToken,
     usage: Mutex<Usage>,
@@ -126,17 +126,17 @@ struct Usage {
 
 impl ConnectionHandle {
     /// Cancelled when the connection must close.
-    pub(crate) fn closing(&self) -> &CancellationToken {
+    pub fn closing(&self) -> &CancellationToken {
         &self.closing
     }
 
     /// Closes the connection and cancels its calls.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.closing.cancel();
     }
 
     /// Marks the connection as authenticated and busy until the result is dropped.
-    pub(crate) fn busy(self: &Arc<Self>) -> BusyGuard {
+    pub fn busy(self: &Arc<Self>) -> BusyGuard {
         let mut usage = self.usage();
         if usage.calls == 0 {
             self.connections.open().idle.remove(&usage.rank);
@@ -147,15 +147,12 @@ impl ConnectionHandle {
     }
 
     /// Whether a call on it had a valid credential.
-    pub(crate) fn is_authenticated(&self) -> bool {
+    pub fn is_authenticated(&self) -> bool {
         self.usage().is_authenticated
     }
 
     /// Counts a call without a credential. `None` if the connection has too many.
-    pub(crate) fn unauthenticated_call(
-        self: &Arc<Self>,
-        share: usize,
-    ) -> Option<UnauthenticatedCall> {
+    pub fn unauthenticated_call(self: &Arc<Self>, share: usize) -> Option<UnauthenticatedCall> {
         let call = UnauthenticatedCall { connection: self.clone(), share };
         let others = self.unauthenticated_calls.fetch_add(share, Ordering::Relaxed);
         (others + share <= MAX_UNAUTHENTICATED_CALLS).then_some(call)
@@ -168,7 +165,7 @@ impl ConnectionHandle {
 
 /// A call in progress.
 #[derive(Debug)]
-pub(crate) struct BusyGuard(Arc<ConnectionHandle>);
+pub struct BusyGuard(Arc<ConnectionHandle>);
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
@@ -183,13 +180,13 @@ impl Drop for BusyGuard {
 
 /// A call without a credential in progress.
 #[derive(Debug)]
-pub(crate) struct UnauthenticatedCall {
+pub struct UnauthenticatedCall {
     connection: Arc<ConnectionHandle>,
     share: usize,
 }
 
 impl UnauthenticatedCall {
-    pub(crate) fn connection(&self) -> &Arc<ConnectionHandle> {
+    pub fn connection(&self) -> &Arc<ConnectionHandle> {
         &self.connection
     }
 }

@@ -1,31 +1,19 @@
 //! A small HTTP/1.1 server with limits, for the admin endpoints and the inbox page.
 
-use std::{
-    collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use axum::Router;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    task::{AbortHandle, JoinSet},
-    time::{sleep, timeout},
-};
+use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tower::ServiceExt;
 
-/// The delay after a failure to accept a connection.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+use crate::listener::{ClientConnection, Listener};
 
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// The maximum number of connections. At the limit, a new one evicts the oldest, preferring
-    /// those that have sent no request.
+    /// The maximum number of connections. At the limit, a new one evicts the least recently used,
+    /// preferring those that have sent no request.
     pub connections: usize,
     pub max_connection_age: Duration,
     /// The timeout for a request's headers, measured from the end of the previous response.
@@ -37,43 +25,23 @@ pub struct HttpLimits {
 }
 
 /// Serves requests until it is dropped.
-pub async fn serve(listener: TcpListener, app: Router, limits: HttpLimits) {
-    let (mut connections, mut oldest_first) = (JoinSet::new(), VecDeque::new());
+pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
+    let mut listener = Listener::new(socket, None, limits.connections, limits.max_connection_age);
+    let mut connections = JoinSet::new();
     loop {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                tracing::warn!(%error, "an HTTP listener cannot accept connections");
-                sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
+        let client = listener.next().await;
         while connections.try_join_next().is_some() {}
-        oldest_first.retain(|(open, _): &OpenConnection| !open.is_finished());
-        if oldest_first.len() >= limits.connections {
-            let silent = oldest_first.iter().position(|(_, used)| !used.load(Ordering::Relaxed));
-            if let Some((first, _)) = oldest_first.remove(silent.unwrap_or_default()) {
-                first.abort();
-            }
-        }
-        let used = Arc::new(AtomicBool::new(false));
-        let connection =
-            connections.spawn(serve_connection(socket, app.clone(), limits, used.clone()));
-        oldest_first.push_back((connection, used));
+        connections.spawn(serve_connection(client, app.clone(), limits));
     }
 }
 
-/// A connection, and whether a request has arrived on it.
-type OpenConnection = (AbortHandle, Arc<AtomicBool>);
-
-async fn serve_connection(
-    socket: TcpStream,
-    app: Router,
-    limits: HttpLimits,
-    used: Arc<AtomicBool>,
-) {
+async fn serve_connection(client: ClientConnection, app: Router, limits: HttpLimits) {
+    let handle = client.peer().connection.clone();
+    let closing = handle.closing().clone();
     let service = service_fn(move |request| {
-        used.store(true, Ordering::Relaxed);
+        // This only marks the connection as used. Anyone can send a request, so one in progress
+        // must not protect its connection from eviction.
+        drop(handle.busy());
         app.clone().oneshot(request)
     });
     let connection = http1::Builder::new()
@@ -81,7 +49,7 @@ async fn serve_connection(
         .header_read_timeout(limits.header_timeout)
         .max_buf_size(limits.header_bytes)
         .keep_alive(limits.keep_alive)
-        .serve_connection(TokioIo::new(socket), service);
+        .serve_connection(TokioIo::new(client), service);
     // A client that disconnects or sends nothing is not a server error.
-    let _ = timeout(limits.max_connection_age, connection).await;
+    let _ = timeout(limits.max_connection_age, closing.run_until_cancelled(connection)).await;
 }

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use hyper::body::Bytes;
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
@@ -21,10 +22,11 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::{either::Either, sync::WaitForCancellationFutureOwned};
-use tonic::codegen::Bytes;
 
-use super::connections::{ConnectionHandle, ConnectionSlot, Connections};
-use crate::auth::mtls::Certificate;
+use crate::{
+    certificate::Certificate,
+    connections::{ConnectionHandle, ConnectionSlot, Connections},
+};
 
 /// The maximum time for the TLS handshake and the first bytes of HTTP. After that, an idle
 /// connection is closed.
@@ -41,7 +43,7 @@ pub type Tls = watch::Receiver<Arc<ServerConfig>>;
 
 /// Accepts connections. When this is dropped, the socket is closed and handshakes are aborted.
 /// Established connections continue.
-pub(crate) struct Listener {
+pub struct Listener {
     socket: TcpListener,
     tls: Option<Tls>,
     connections: Arc<Connections>,
@@ -54,7 +56,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(
+    pub fn new(
         socket: TcpListener,
         tls: Option<Tls>,
         max_connections: usize,
@@ -65,7 +67,7 @@ impl Listener {
     }
 
     /// The next connection that speaks HTTP.
-    pub(crate) async fn next(&mut self) -> ClientConnection {
+    pub async fn next(&mut self) -> ClientConnection {
         loop {
             tokio::select! {
                 accepted = self.socket.accept() => match accepted {
@@ -163,13 +165,13 @@ async fn handshake(
 
 /// The client of a connection. The transport adds it to the extensions of each request.
 #[derive(Clone, Debug)]
-pub(crate) struct Peer {
+pub struct Peer {
     /// The client's verified certificate.
-    pub(crate) certificate: Option<Arc<Certificate>>,
-    pub(crate) connection: Arc<ConnectionHandle>,
+    pub certificate: Option<Arc<Certificate>>,
+    pub connection: Arc<ConnectionHandle>,
 }
 
-pub(crate) struct ClientConnection {
+pub struct ClientConnection {
     stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
     /// Whether it speaks HTTP/2, or else HTTP/1.1.
     is_http2: bool,
@@ -189,17 +191,17 @@ pub(crate) struct ClientConnection {
 
 impl ClientConnection {
     /// Whether it speaks HTTP/2, or else HTTP/1.1.
-    pub(crate) fn is_http2(&self) -> bool {
+    pub fn is_http2(&self) -> bool {
         self.is_http2
     }
 
-    pub(crate) fn peer(&self) -> &Peer {
+    pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
     /// Counts the calls that have begun since the transport last reset this. Writes wait until it
     /// is zero, and do not wake their task: the transport must poll again after a reset.
-    pub(crate) fn started_calls(&self) -> Arc<AtomicUsize> {
+    pub fn started_calls(&self) -> Arc<AtomicUsize> {
         self.started_calls.clone()
     }
 

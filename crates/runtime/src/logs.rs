@@ -2,12 +2,24 @@
 
 use std::io::{IsTerminal, stderr};
 
+use serde::Deserialize;
 use tracing_subscriber::EnvFilter;
 
-use crate::{config::LogFormat, store::DRIVER_LOG_FILTER};
+/// Silences the database driver at `debug` level, where it would log statement parameters.
+const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// For people.
+    #[default]
+    Human,
+    /// One JSON object per line.
+    Json,
+}
 
 /// Starts logging. RUST_LOG sets the level.
-pub(super) fn init(format: LogFormat) {
+pub fn init(format: LogFormat) {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     let filter = match DRIVER_LOG_FILTER.parse() {
         Ok(quiet) => filter.add_directive(quiet),

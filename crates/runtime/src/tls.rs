@@ -1,6 +1,9 @@
 //! TLS with clients.
 
-use std::sync::Arc;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use rustls::{
     ServerConfig,
@@ -8,11 +11,35 @@ use rustls::{
     pki_types::{PrivateKeyDer, pem::PemObject},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
 };
+use serde::Deserialize;
 
 use crate::pem::{certificates, roots};
 
 /// The protocols to offer in a TLS handshake, in order of preference.
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// PEM files, as in `[server.tls]`. They are reloaded when they change.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TlsConfig {
+    /// The server's certificate, followed by its chain.
+    pub cert: PathBuf,
+    /// Its private key.
+    pub key: PathBuf,
+    /// The CAs for client certificates. `None` if callers are not asked for one.
+    pub client_ca: Option<PathBuf>,
+}
+
+impl TlsConfig {
+    /// Resolves the paths relative to `dir`.
+    pub fn resolve_paths(self, dir: &Path) -> Self {
+        Self {
+            cert: dir.join(self.cert),
+            key: dir.join(self.key),
+            client_ca: self.client_ca.map(|client_ca| dir.join(client_ca)),
+        }
+    }
+}
 
 /// The cryptography provider. It is always passed explicitly, so that no dependency can change it.
 fn provider() -> Arc<CryptoProvider> {

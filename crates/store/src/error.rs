@@ -3,9 +3,8 @@
 use std::{borrow::Cow, time::Duration};
 
 use approval_core::error::Error;
+use approval_runtime::telemetry::outage::Outage;
 use tokio_postgres::error::SqlState;
-
-use crate::telemetry::outage::Outage;
 
 /// Logs failures to reach the database.
 pub static CONNECTION_OUTAGE: Outage =

@@ -1,5 +1,5 @@
-//! The database. Only this module contains SQL. Each submodule holds the statements of one table or
-//! task.
+//! The database. Only this crate contains SQL. Each module holds the statements of one table or
+//! task, and [`postgres`] runs a private PostgreSQL.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -25,6 +25,7 @@ mod error;
 pub mod evidence;
 pub mod log;
 pub mod passkeys;
+pub mod postgres;
 mod request_groups;
 pub mod schema;
 pub mod sessions;
@@ -35,9 +36,6 @@ use client::connection::Connector;
 pub use client::connection::{Connection, Lease};
 use client::url::Url;
 pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
-
-/// Silences the database driver at `debug` level, where it would log statement parameters.
-pub const DRIVER_LOG_FILTER: &str = "tokio_postgres=warn";
 
 /// Connections for lookups before a decision. The feed's tails and the background jobs share the
 /// same number.

@@ -8,13 +8,10 @@ use std::{
     process::{Command, Stdio},
 };
 
+use approval_store::{postgres::{Installation, libpq_variables, postgres_search_paths}, client::libpq::LibpqSettings, schema::new_history::MARK_LOADED_DUMP};
 use anyhow::{Context, Result, bail};
 
-use crate::{
-    commands::postgres::Installation,
-    config::{self, DatabaseConfig},
-    store::{client::libpq::LibpqSettings, schema::new_history::MARK_LOADED_DUMP},
-};
+use crate::config::DatabaseConfig;
 
 /// PostgreSQL's client programs, with the login of the schema's owner.
 pub(super) struct Programs {
@@ -26,7 +23,7 @@ pub(super) struct Programs {
 impl Programs {
     /// Those of the private PostgreSQL. For an external one, those in `PG_BIN` or on the PATH.
     pub(super) fn find(database: &DatabaseConfig) -> Result<Self> {
-        let (pg_bin, path) = config::postgres_search_paths();
+        let (pg_bin, path) = postgres_search_paths();
         let bin = match &database.data_dir {
             Some(dir) => Installation::find_for(dir, pg_bin, &path)?.bin().to_owned(),
             None => pg_bin.unwrap_or_default(),
@@ -78,7 +75,7 @@ impl Programs {
 
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.bin.join(program));
-        for name in config::libpq_variables() {
+        for name in libpq_variables() {
             command.env_remove(name);
         }
         command

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_store::postgres::{IfMissing, PrivateDatabase};
 use anyhow::{Context, Result, anyhow, bail};
 
 use super::{
@@ -14,14 +15,7 @@ use super::{
     dump::Programs,
     list,
 };
-use crate::{
-    commands::{
-        migrate::{begin_histories, explain_denied, refuse_pooler},
-        open_store::OwnerStore,
-        postgres::{IfMissing, PrivateDatabase},
-    },
-    config::{self, Config},
-};
+use crate::{commands::{migrate::{begin_histories, explain_denied, refuse_pooler}, open_store::OwnerStore}, config::{self, Config}};
 
 /// Arguments of `restore`.
 #[derive(clap::Args)]

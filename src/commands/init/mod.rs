@@ -8,6 +8,7 @@ use std::{
     path::Path,
 };
 
+use approval_store::{postgres::{self, Installation, postgres_search_paths}, StoreConfig, schema::role::create_service_login};
 use anyhow::{Context, Result, anyhow, bail};
 use nix::unistd::{User, geteuid};
 use reqwest::Url;
@@ -19,11 +20,7 @@ use self::{
         OWNER_URL_FILE, POLICY_FILE, Settings,
     },
 };
-use super::postgres::{self, Installation};
-use crate::{
-    config::{self, PublicUrl},
-    store::{StoreConfig, schema::role::create_service_login},
-};
+use crate::config::PublicUrl;
 
 pub(super) mod names;
 pub(super) mod templates;
@@ -88,7 +85,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
 
     let written: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
     print_line!("Wrote {}.", written.join(", "));
-    let (pg_bin, path) = config::postgres_search_paths();
+    let (pg_bin, path) = postgres_search_paths();
     if !settings.has_external_database
         && let Err(missing) = Installation::find(pg_bin, &path)
     {

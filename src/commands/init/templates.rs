@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
+use approval_engine::auth::tokens;
 use anyhow::{Error, Result};
 
 use super::names::{Approver, BACKEND, VIEWER};
-use crate::{auth::tokens, commands::evidence::random_key, config::PublicUrl};
+use crate::{commands::evidence::random_key, config::PublicUrl};
 
 pub(in crate::commands) const CONFIG_FILE: &str = "approval-authority.toml";
 pub(in crate::commands) const POLICY_FILE: &str = "policy.toml";

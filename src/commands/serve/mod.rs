@@ -7,44 +7,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_store::{postgres::{IfMissing, PrivateDatabase}, Store, StoreError, client::pooler::SessionMode, schema::{SchemaStatus, role::{LogPrivileges, ROLE}}};
 use anyhow::{Context, Result, anyhow, bail};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-};
+use approval_runtime::{process::{open_files, stop_signal}, tls_reload, logs, telemetry::{metrics::METRICS, outage::failing}, admin::{self, Readiness}};
+use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{files, logs};
-use crate::{
-    commands::{
-        open_store::open_store,
-        postgres::{IfMissing, PrivateDatabase},
-    },
-    config::{Config, InboxConfig, LimitsConfig},
-    inbox::{
-        self,
-        auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
-    },
-    notify::Endpoint,
-    proxy::Proxy,
-    server::Server,
-    store::{
-        Store, StoreError,
-        client::pooler::SessionMode,
-        schema::{
-            SchemaStatus,
-            role::{LogPrivileges, ROLE},
-        },
-    },
-    telemetry::{metrics::METRICS, outage::failing},
-    transport::{
-        admin::{self, Readiness},
-        limits::Limits,
-    },
-};
+use super::files;
+use crate::{commands::open_store::open_store, config::{Config, InboxConfig, LimitsConfig}, inbox::{self, auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys}}, notify::Endpoint, ext_authz::Proxy, server::Server, transport::limits::Limits};
 
-pub(super) mod certificates;
 mod expiry;
 mod memory_limit;
 mod service_manager;
@@ -56,8 +27,7 @@ use trace_export::TraceExporter;
 /// The delay between two attempts to reach the database.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// File descriptors reserved for logs, configuration files and key fetches.
-const RESERVED_FILE_DESCRIPTORS: usize = 32;
+
 
 /// Connections get 1/N of the process's memory. Requests, unread responses and subscriptions
 /// together get another 1/N. The rest is for the calls, the database and the allocator.
@@ -183,7 +153,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let access = files::access(config)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {
-        Some(files) => Some(certificates::watched(files.clone(), "server.tls").await?),
+        Some(files) => Some(tls_reload::watched(files.clone(), "server.tls").await?),
         None => None,
     };
     let store = open_store(config)?;
@@ -261,28 +231,6 @@ fn limits(config: &Config) -> Result<Limits> {
         limits.memory / (1024 * 1024)
     );
     Ok(limits)
-}
-
-/// The number of file descriptors available for client connections, after reserving `others`. The
-/// process first raises its limit as far as it can.
-pub(super) fn open_files(others: usize) -> Result<usize> {
-    let (_, limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, limit, limit)
-        .context("cannot raise the limit of open files")?;
-    let others = RESERVED_FILE_DESCRIPTORS + others;
-    Ok(usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(others).max(1))
-}
-
-/// Waits for Ctrl-C or SIGTERM.
-pub(super) fn stop_signal() -> Result<impl Future<Output = ()>> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
 }
 
 type CheckResult = std::result::Result<(), StoreError>;

@@ -1,15 +1,13 @@
 //! Starts signing log checkpoints, if `[evidence]` is configured.
 
+use approval_store::Store;
+use approval_engine::background::signer::{Signer, SignerError};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_core::policy::Selector;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::DATABASE_RETRY_DELAY;
-use crate::{
-    background::signer::{Signer, SignerError},
-    config::EvidenceConfig,
-    store::Store,
-};
+use crate::config::EvidenceConfig;
 
 /// Checks that the database was not restored from a backup, then signs until the result is dropped.
 pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<AbortOnDropHandle<()>> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use approval_runtime::telemetry::{outage::Outage, traces};
 use anyhow::{Context, Result};
 use opentelemetry::{KeyValue, trace::TracerProvider};
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
@@ -14,7 +15,6 @@ use opentelemetry_sdk::{
 };
 use tonic::transport::ClientTlsConfig;
 
-use crate::telemetry::{outage::Outage, traces};
 
 /// The longest time that a collector can delay a shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);

@@ -2,10 +2,10 @@
 
 use std::{fs, path::Path};
 
+use approval_engine::auth::tokens::Tokens;
 use approval_core::{parse::document::FileError, policy};
 
 use super::*;
-use crate::auth::tokens::Tokens;
 
 fn page(path: impl AsRef<Path>) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("a page")

@@ -1,10 +1,10 @@
 //! The sentences of a rejection. Many clients show nothing else, so they must not suggest that an
 //! operation never ran if an earlier attempt may have passed.
 
-use approval_api::escape::Sentence;
+use approval_api::{escape::Sentence, ext_authz::RejectionKind};
 use approval_core::approval::OperationResult;
 
-use super::{ApprovalSummary, Earlier, Hints, Rejection, RejectionKind};
+use super::{ApprovalSummary, Earlier, Hints, Rejection};
 
 impl Hints {
     /// Each sentence begins with a space.

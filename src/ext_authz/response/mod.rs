@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::proto::{self, Outcome, RequireApprovalResponse};
+use approval_api::{ext_authz::{APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, tool_error}, proto::{self, Outcome, RequireApprovalResponse}};
 use approval_core::{
     approval::{Approval, OperationResult},
     error::Error,
@@ -16,7 +16,6 @@ use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
-use super::flags::Flag;
 use crate::{
     config::PendingStatus,
     proto::{
@@ -31,15 +30,6 @@ use crate::{
 
 mod message;
 pub(super) mod tool_call;
-
-/// The header that tells the backend which approval was used. Senders cannot set it.
-pub(crate) const APPROVAL_ID_HEADER: &str = "x-approval-id";
-
-/// The header with the label of a [`RejectionKind`].
-pub(crate) const STATUS_HEADER: &str = "x-approval-status";
-
-/// The field of a response's `dynamic_metadata` with the namespace of the consumed approval.
-pub(crate) const NAMESPACE_FIELD: &str = "namespace";
 
 pub(super) const UPGRADE_HEADER: &str = "upgrade";
 
@@ -71,39 +61,17 @@ pub(super) enum ResponseFormat {
     JsonRpc(ClientRequest),
 }
 
-/// Why a request does not pass.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RejectionKind {
-    Pending,
-    /// The request would pass, but the check consumes nothing.
-    Ready,
-    Denied,
-    Refused,
-    Repeated,
-    Invalid,
-    Incomplete,
-    TooMany,
-    Unavailable,
-}
-
-impl RejectionKind {
-    pub(crate) fn label(self) -> &'static str {
-        self.codes().1
-    }
-
-    /// The HTTP status, the machine-readable label, and the gRPC code.
-    fn codes(self) -> (i32, &'static str, Code) {
-        match self {
-            Self::Pending => (403, "pending_approval", Code::FailedPrecondition),
-            Self::Ready => (409, "ready", Code::FailedPrecondition),
-            Self::Denied => (403, "denied", Code::PermissionDenied),
-            Self::Refused => (403, "refused", Code::PermissionDenied),
-            Self::Repeated => (409, "repeated", Code::AlreadyExists),
-            Self::Invalid => (400, "invalid", Code::InvalidArgument),
-            Self::Incomplete => (413, "incomplete", Code::InvalidArgument),
-            Self::TooMany => (429, "refused", Code::ResourceExhausted),
-            Self::Unavailable => (503, "unavailable", Code::Unavailable),
-        }
+/// The HTTP status and the gRPC code of a rejection.
+fn codes(kind: RejectionKind) -> (i32, Code) {
+    match kind {
+        RejectionKind::Pending => (403, Code::FailedPrecondition),
+        RejectionKind::Ready => (409, Code::FailedPrecondition),
+        RejectionKind::Denied | RejectionKind::Refused => (403, Code::PermissionDenied),
+        RejectionKind::Repeated => (409, Code::AlreadyExists),
+        RejectionKind::Invalid => (400, Code::InvalidArgument),
+        RejectionKind::Incomplete => (413, Code::InvalidArgument),
+        RejectionKind::TooMany => (429, Code::ResourceExhausted),
+        RejectionKind::Unavailable => (503, Code::Unavailable),
     }
 }
 
@@ -339,7 +307,7 @@ impl Rejection {
 
     /// Refuses a request.
     pub(super) fn response(self, format: &ResponseFormat) -> CheckResponse {
-        let (code, label, _) = self.kind.codes();
+        let ((code, _), label) = (codes(self.kind), self.kind.label());
         let json = header("content-type", "application/json");
         let (code, mut headers, body) = match format {
             ResponseFormat::Http(pending) => {
@@ -408,7 +376,7 @@ impl Rejection {
 
     /// A headers-only gRPC response.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
-        let (_, label, code) = self.kind.codes();
+        let ((_, code), label) = (codes(self.kind), self.kind.label());
         let about = self.approval.iter();
         let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
         let about: HashMap<String, String> =
@@ -462,13 +430,6 @@ impl From<Error> for Rejection {
             },
         }
     }
-}
-
-/// The result of an MCP tool call that did not run, with a message for the model.
-pub(crate) fn tool_error(message: &str) -> Value {
-    let content = json!([{ "type": "text", "text": message }]);
-    // Clients that implement MCP 2026-07-28 refuse a result without its type.
-    json!({ "resultType": "complete", "content": content, "isError": true })
 }
 
 /// A header that replaces those of the same name.

@@ -1,12 +1,12 @@
 //! The response of `CheckToolCall`.
 
-use approval_api::proto::{CheckToolCallResponse, ToolCallOutcome};
+use approval_api::{proto::{CheckToolCallResponse, ToolCallOutcome}, ext_authz::RejectionKind};
 use approval_core::error::Error;
 
-use super::{ApprovalSummary, Pass, Rejection, RejectionKind};
+use super::{ApprovalSummary, Pass, Rejection};
 
 /// Fails if the gate could not decide, so that the caller retries as it does for other calls.
-pub(in crate::proxy) fn response(
+pub(in crate::ext_authz) fn response(
     decision: Result<Pass, Rejection>,
 ) -> Result<CheckToolCallResponse, Error> {
     let (outcome, explanation, approval) = match decision {

@@ -9,6 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_store::sessions::{KeyHash, LIFETIME, Session};
+use approval_engine::auth::{Credentials, Identity, permissions::ANYBODY};
 use approval_api::display::letters;
 use askama::Template;
 use axum::{
@@ -24,15 +26,7 @@ use super::{
     passkeys::Passkeys,
     session::{SESSION_COOKIE, database_problem, key_hash, new_key, no_role},
 };
-use crate::{
-    auth::{Credentials, Identity, permissions::ANYBODY},
-    inbox::{
-        Inbox,
-        form::{FormFields, PostedForm},
-        view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render},
-    },
-    store::sessions::{KeyHash, LIFETIME, Session},
-};
+use crate::inbox::{Inbox, form::{FormFields, PostedForm}, view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render}};
 
 /// The name prefix of the cookies for pending logins. Each login has its own cookie, so that people
 /// can open several links before they log in.

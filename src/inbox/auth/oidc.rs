@@ -11,6 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_runtime::telemetry::outage::Outage;
+use approval_engine::auth::{Access, Identity, http_client, jwt::ExpectedLogin};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::BoxFuture;
@@ -26,11 +28,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::token_response::{OAuthClient, OidcTokens};
-use crate::{
-    auth::{Access, Identity, http_client, jwt::ExpectedLogin},
-    config::{InboxConfig, is_secure_url},
-    telemetry::outage::Outage,
-};
+use crate::config::{InboxConfig, is_secure_url};
 
 /// How long the provider's metadata is cached.
 const DISCOVERY_TTL: Duration = Duration::from_hours(1);

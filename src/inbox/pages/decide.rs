@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display,
     proto::{DecideRequest, DecideResponse, Decision},
@@ -17,24 +18,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use uuid::Uuid;
 
 use super::{approval, passkeys, review};
-use crate::{
-    auth::permissions::Rpc,
-    inbox::{
-        Inbox,
-        auth::session::CurrentUser,
-        form::{FormFields, PostedForm},
-        view::{
-            card::{MAX_REVIEW_REQUESTS, summary},
-            change,
-            layout::{Layout, Problem, redirect, render},
-            queue::{MAX_GROUP_LINES, Queue},
-        },
-    },
-    proto::{
-        grpc_status,
-        links::{link, page_of},
-    },
-};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::{FormFields, PostedForm}, view::{card::{MAX_REVIEW_REQUESTS, summary}, change, layout::{Layout, Problem, redirect, render}, queue::{MAX_GROUP_LINES, Queue}}}, proto::{grpc_status, links::{link, page_of}}};
 
 /// An approval in a form, and the hash of the request that the person was shown.
 struct SelectedApproval {

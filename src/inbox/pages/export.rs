@@ -3,6 +3,7 @@
 
 use std::{io, sync::Arc};
 
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::{
     display::{export, record::Record},
     names::Namespace,
@@ -19,11 +20,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::history;
-use crate::{
-    auth::{Caller, permissions::Rpc},
-    inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem},
-    rpc::read::{ApprovalQuery, list_response},
-};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem}, rpc::read::{ApprovalQuery, list_response}};
 
 /// Each download holds a few megabytes while the browser does not read.
 pub(in crate::inbox) const MAX_EXPORTS_PER_PERSON: usize = 2;

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
+use approval_store::approvals::listing::BudgetUses;
 use approval_api::{
     display::record::retention_warning,
     names::{Action, OnBehalfOf, WorkspaceId},
@@ -17,23 +18,7 @@ use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
-use crate::{
-    inbox::{
-        Inbox,
-        auth::session::CurrentUser,
-        form::FormFields,
-        search::{matches, matches_use},
-        view::{
-            budget_use::BudgetUseRow,
-            buttons::Buttons,
-            card::Card,
-            layout::{Layout, Problem, render},
-        },
-    },
-    proto::{convert, links::link},
-    rpc::read::ApprovalQuery,
-    store::approvals::listing::BudgetUses,
-};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, search::{matches, matches_use}, view::{budget_use::BudgetUseRow, buttons::Buttons, card::Card, layout::{Layout, Problem, render}}}, proto::{convert, links::link}, rpc::read::ApprovalQuery};
 
 /// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;

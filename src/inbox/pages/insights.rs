@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display::stats::{self, ACTION_HEADINGS, duration, share},
     proto::{DayStats, GetStatsRequest, GetStatsResponse},
@@ -11,19 +12,7 @@ use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::{ToSpan, civil::Date, tz::Offset};
 
-use crate::{
-    auth::permissions::Rpc,
-    inbox::{
-        Inbox,
-        auth::session::CurrentUser,
-        form::FormFields,
-        view::{
-            chart::{Chart, OUTCOMES, Shape, outcomes},
-            layout::{Layout, Problem, render},
-        },
-    },
-    proto::{convert::timestamp, links::link},
-};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::{chart::{Chart, OUTCOMES, Shape, outcomes}, layout::{Layout, Problem, render}}}, proto::{convert::timestamp, links::link}};
 
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::permissions::Rpc;
 use approval_core::{error::Error, evidence::receipt::Receipt};
 use axum::{
     extract::{Path, State},
@@ -10,10 +11,7 @@ use axum::{
 };
 use uuid::Uuid;
 
-use crate::{
-    auth::permissions::Rpc,
-    inbox::{Inbox, auth::session::CurrentUser, view::layout::Problem},
-};
+use crate::inbox::{Inbox, auth::session::CurrentUser, view::layout::Problem};
 
 pub(in crate::inbox) async fn download(
     State(inbox): State<Arc<Inbox>>,

@@ -3,6 +3,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use approval_engine::auth::permissions::Rpc;
 use approval_api::proto::WatchApprovalsRequest;
 use axum::{
     body::Body,
@@ -13,11 +14,7 @@ use axum::{
 use futures_util::{FutureExt, stream};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    auth::permissions::Rpc,
-    inbox::{Inbox, auth::session::CurrentUser, form::FormFields},
-    rpc::watch::{self, Watch},
-};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields}, rpc::watch::{self, Watch}};
 
 /// Hidden pages don't hold a stream.
 pub(in crate::inbox) const MAX_STREAMS_PER_PERSON: usize = 10;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display,
     escape::quoted,
@@ -15,22 +16,7 @@ use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::Timestamp;
 
 use super::passkeys;
-use crate::{
-    auth::permissions::Rpc,
-    inbox::{
-        Inbox,
-        auth::session::{CurrentUser, login_again_path},
-        form::{FormFields, PostedForm},
-        view::{
-            buttons::Buttons,
-            card::Card,
-            layout::{Layout, Problem, redirect, render, stop_target},
-            queue::{self, ListRow},
-            text,
-        },
-    },
-    proto::{grpc_status, links::link},
-};
+use crate::{inbox::{Inbox, auth::session::{CurrentUser, login_again_path}, form::{FormFields, PostedForm}, view::{buttons::Buttons, card::Card, layout::{Layout, Problem, redirect, render, stop_target}, queue::{self, ListRow}, text}}, proto::{grpc_status, links::link}};
 
 /// The field with the id of the stop that was just created.
 const STOPPED_FIELD: &str = "stopped";

@@ -1,6 +1,7 @@
 //! What a person can do with an approval now, and why other actions are unavailable. This applies
 //! the same rules as the calls, only in advance.
 
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::names::{Text, WorkspaceId};
 use approval_core::{
     approval::{Approval, Decision, State, transition::apply},
@@ -9,7 +10,6 @@ use approval_core::{
 use jiff::Timestamp;
 
 use super::change::ApprovalChange;
-use crate::auth::{Caller, permissions::Rpc};
 
 /// What a person can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

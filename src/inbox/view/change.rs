@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::{
     names::{Namespace, Text},
     proto::{self, LiftDenialRequest, ReportResultRequest, RevokeApprovalRequest},
@@ -17,10 +18,7 @@ use approval_core::{
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use crate::{
-    auth::{Caller, permissions::Rpc},
-    rpc::ApprovalService,
-};
+use crate::rpc::ApprovalService;
 
 /// A change of an approval that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,9 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::{connections::{ConnectionSlot, Connections}, listener::Peer};
+use approval_store::{Store, StoreConfig};
+use approval_engine::{auth::{Access, jwt::Issuers, tokens::{self, Tokens}}, background::{stops::Stops, traffic::Traffic}, executor::Executor, feed::{Feed, cursor::Cursor}};
 use approval_api::{names::Namespace, proto};
 use approval_core::{
     policy::file,
@@ -26,28 +29,7 @@ use tonic::{
 use tonic_types::StatusExt;
 
 use super::ApprovalService;
-use crate::{
-    auth::{
-        Access,
-        jwt::Issuers,
-        tokens::{self, Tokens},
-    },
-    background::{stops::Stops, traffic::Traffic},
-    executor::Executor,
-    feed::{Feed, cursor::Cursor},
-    proto::{
-        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
-        workspace_service_server::WorkspaceServiceServer,
-    },
-    rpc::workspaces::WorkspaceService,
-    store::{Store, StoreConfig},
-    transport::{
-        auth_layer::{AuthLayer, AuthService},
-        connections::{ConnectionSlot, Connections},
-        limits::{CallLimits, Limits},
-        listener::Peer,
-    },
-};
+use crate::{proto::{DESCRIPTORS, approval_service_server::ApprovalServiceServer, workspace_service_server::WorkspaceServiceServer}, rpc::workspaces::WorkspaceService, transport::{auth_layer::{AuthLayer, AuthService}, limits::{CallLimits, Limits}}};
 
 mod canonical;
 mod contexts;

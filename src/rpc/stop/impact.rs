@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use approval_store::{StoreError, approvals::listing::{Filter, Selection}};
+use approval_engine::background::stops::open_approvals;
 use approval_api::display::MAX_COUNTED_APPROVALS;
 use approval_core::approval::{
     Approval,
@@ -10,14 +12,7 @@ use approval_core::approval::{
 };
 use tokio::time::timeout;
 
-use crate::{
-    background::stops::open_approvals,
-    rpc::ApprovalService,
-    store::{
-        StoreError,
-        approvals::listing::{Filter, Selection},
-    },
-};
+use crate::rpc::ApprovalService;
 
 const PAGE_SIZE: usize = 1_000;
 

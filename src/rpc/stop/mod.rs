@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use approval_engine::auth::{Caller, Scope};
 use approval_api::{
     names::{OnBehalfOf, Text, WorkspaceId},
     proto,
@@ -17,11 +18,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use self::impact::Impact;
-use crate::{
-    auth::{Caller, Scope},
-    proto::{convert, fields::FieldParser},
-    rpc::{ApprovalService, scope::is_in_scope},
-};
+use crate::{proto::{convert, fields::FieldParser}, rpc::{ApprovalService, scope::is_in_scope}};
 
 pub(crate) mod impact;
 

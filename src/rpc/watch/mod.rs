@@ -2,6 +2,8 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
+use approval_store::{Store, approvals::listing::Selection, log::{Log, events::LoggedEvent}};
+use approval_engine::{auth::{Caller, ReadScope, Scope}, feed::{Feed, Subscription, cursor::Cursor}};
 use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     proto::{
@@ -21,22 +23,7 @@ use tonic::{Request, Status};
 use uuid::Uuid;
 
 use super::{ApprovalService, renewed_caller::RenewedCaller};
-use crate::{
-    auth::{Caller, ReadScope, Scope},
-    feed::{Feed, Subscription, cursor::Cursor},
-    proto::{convert, fields::FieldParser},
-    rpc::scope::selection,
-    store::{
-        Store,
-        approvals::listing::Selection,
-        log::{Log, events::LoggedEvent},
-    },
-    transport::{
-        auth_layer::{self, AuthenticatedCall},
-        deadline::{OnTimeout, with_deadline},
-        timeout_header,
-    },
-};
+use crate::{proto::{convert, fields::FieldParser}, rpc::scope::selection, transport::{auth_layer::{self, AuthenticatedCall}, deadline::{OnTimeout, with_deadline}, timeout_header}};
 
 mod delivery;
 

@@ -16,6 +16,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use approval_engine::auth::permissions::grants_for;
+use approval_runtime::listener::Peer;
 use approval_core::error::Error;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
@@ -32,15 +34,8 @@ use tonic::{
 };
 use tonic_types::pb;
 
-use super::{
-    bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
-    limits::{CallLimits, CallSlot},
-    listener::Peer,
-};
-use crate::{
-    auth::permissions::grants_for,
-    proto::{self, grpc_status::to_status},
-};
+use super::{bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES}, limits::{CallLimits, CallSlot}};
+use crate::proto::{self, grpc_status::to_status};
 
 /// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;

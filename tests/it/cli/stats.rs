@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_authority::store::approvals::listing::Selection;
 use approval_client::proto::{
     GetStatsRequest, OperationResult, ReportResultRequest, ResumeRequest, RevokeApprovalRequest,
     StopRequest, WithdrawApprovalRequest,
 };
+use approval_store::approvals::listing::Selection;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 

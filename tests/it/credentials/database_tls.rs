@@ -7,9 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    store::{Store, StoreConfig, StoreError},
+use approval_store::{
+    Store, StoreConfig, StoreError,
+    postgres::{Cluster, Keep},
 };
 use tempfile::TempDir;
 use tokio_postgres::Client;

@@ -3,8 +3,8 @@
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 
-use approval_authority::auth::tokens;
 use approval_client::proto::{DeleteWorkspaceRequest, GetPolicyRequest, WatchApprovalsRequest};
+use approval_engine::auth::tokens;
 use jiff::Timestamp;
 use nix::{
     sys::signal::{Signal, kill},

@@ -1,17 +1,15 @@
 //! The privileges of the service's login, and their limits for a thief of its password.
 
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    store::{
-        Store, StoreError,
-        schema::{
-            SchemaStatus,
-            role::{LogPrivileges, ROLE},
-        },
-    },
-};
 use approval_client::proto::StopRequest;
 use approval_core::approval::{Decision, gate::Permission};
+use approval_store::{
+    Store, StoreError,
+    postgres::{Cluster, Keep},
+    schema::{
+        SchemaStatus,
+        role::{LogPrivileges, ROLE},
+    },
+};
 use futures_util::future::try_join_all;
 use tokio_postgres::{Client, error::SqlState};
 

@@ -1,6 +1,7 @@
 //! The guide for production and the runbook's restore, run with a real PostgreSQL.
 
-use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_store::postgres::{Cluster, Keep};
+
 use tokio::process::Command;
 
 use crate::{

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_store::postgres::{Cluster, Keep};
 use futures_util::{StreamExt, stream};
 use nix::sys::signal::Signal;
 

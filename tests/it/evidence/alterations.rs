@@ -1,8 +1,8 @@
 //! Somebody who owns the database alters it. The audit reports every alteration.
 
-use approval_authority::store::evidence::trees::Tree;
 use approval_client::proto::StopRequest;
 use approval_core::evidence::VerifyError;
+use approval_store::evidence::trees::Tree;
 use tokio_postgres::Client;
 
 use super::{Site, one_operation};

@@ -14,11 +14,11 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::store::{Store, evidence::trees::Tree};
 use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
 use approval_core::evidence::{
     VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
 };
+use approval_store::{Store, evidence::trees::Tree};
 use tempfile::TempDir;
 
 use crate::{

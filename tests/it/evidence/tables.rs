@@ -1,11 +1,11 @@
 //! The schema's owner alters `stops`, `denials` or `budget_uses`, and the audit reports it.
 
 use approval_api::names::Namespace;
-use approval_authority::store::evidence::trees::Tree;
 use approval_client::proto::{
     LiftDenialRequest, RequireApprovalRequest, ResumeRequest, StopRequest,
 };
 use approval_core::evidence::VerifyError;
+use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
 
 use super::{

@@ -246,7 +246,7 @@ async fn next_server_resumes_delivery_where_the_last_one_stopped() {
     receiver.received();
     receiver.answers(StatusCode::OK, None);
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
-    assert!(stopped.elapsed() < approval_authority::store::endpoints::LEASE);
+    assert!(stopped.elapsed() < approval_store::endpoints::LEASE);
     backend.require("w3", "delete_workspace").await;
     assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w3");
 }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{digest::Context, names::Namespace};
-use approval_authority::store::approvals::listing::{Filter, Selection};
 use approval_client::proto::{
     self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
     watch_approvals_response::Message,
 };
 use approval_core::approval::{Approval, Operation, State, gate::Permission};
+use approval_store::approvals::listing::{Filter, Selection};
 use uuid::Uuid;
 
 use crate::{

@@ -6,10 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    server::Drained,
-};
+use approval_authority::server::Drained;
+use approval_store::postgres::{Cluster, Keep};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 

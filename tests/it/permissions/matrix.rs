@@ -3,11 +3,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use approval_authority::{
-    auth::tokens,
-    proto::envoy::{
-        self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
-    },
+use approval_authority::proto::envoy::{
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
 };
 use approval_client::proto::{
     self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
@@ -16,6 +13,7 @@ use approval_client::proto::{
     WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use approval_core::policy::file::BUILT_IN;
+use approval_engine::auth::tokens;
 use futures_util::future::join_all;
 use tonic::Status;
 

@@ -1,14 +1,12 @@
 //! Which roles may make which calls.
 
-use approval_authority::{
-    auth::{
-        permissions::{GrantedFor, Rpc},
-        tokens,
-    },
-    proto::DESCRIPTORS,
-};
+use approval_authority::proto::DESCRIPTORS;
 use approval_client::proto::{self, Decision, GetPolicyRequest, ListApprovalsRequest};
 use approval_core::policy::Role;
+use approval_engine::auth::{
+    permissions::{GrantedFor, Rpc},
+    tokens,
+};
 use prost::Message;
 use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;

@@ -1,7 +1,7 @@
 //! Cases: the terms of an action depend on its parameters.
 
-use approval_authority::auth::tokens;
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest, Struct};
+use approval_engine::auth::tokens;
 use prost_types::{Value, value::Kind};
 use tonic::Code;
 

@@ -6,9 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::auth::tokens;
 use approval_client::proto::{ApprovalState, GetPolicyRequest};
 use approval_core::policy::file;
+use approval_engine::auth::tokens;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -279,7 +279,7 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
     let nowhere = format!("host={} user=nobody dbname=none", dir.path().display());
     let config = write_deployment(dir.path(), &nowhere, "");
     let mut command = program();
-    command.env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
+    command.env("RUST_LOG", "approval=info").stderr(Stdio::piped());
     let mut child = command.arg("serve").arg("--config").arg(config).spawn().expect("the program");
     let mut log = log_of(&mut child);
     until(&mut log, "the database is failing").await;

@@ -2,12 +2,10 @@
 
 use std::{fs, path::Path};
 
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    store::{
-        StoreError,
-        schema::{MigrationState, SchemaStatus},
-    },
+use approval_store::{
+    StoreError,
+    postgres::{Cluster, Keep},
+    schema::{MigrationState, SchemaStatus},
 };
 
 use crate::{

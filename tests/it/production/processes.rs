@@ -2,14 +2,13 @@
 
 use std::{process::Stdio, time::Duration};
 
-use approval_authority::{
-    auth::tokens::{TokenHash, Tokens},
-    commands::postgres::Cluster,
-    server::Drained,
-};
+use approval_authority::server::Drained;
 use approval_client::proto::{
     WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
 };
+use approval_engine::auth::tokens::Tokens;
+use approval_runtime::token::TokenHash;
+use approval_store::postgres::Cluster;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

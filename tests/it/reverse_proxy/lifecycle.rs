@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use approval_authority::{pem, transport::tls};
 use approval_client::proto;
+use approval_runtime::{pem, tls};
 use nix::sys::signal::Signal;
 use rustls::{ClientConfig, crypto::aws_lc_rs, pki_types::ServerName};
 use tokio::{

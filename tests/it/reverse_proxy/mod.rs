@@ -108,7 +108,7 @@ impl ReverseProxy {
         if !arguments.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
-        command.args(arguments).env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
+        command.args(arguments).env("RUST_LOG", "approval=info").stderr(Stdio::piped());
         let (mut child, address) = start(command).await;
         Self { address, log: log_of(&mut child), child, dir }
     }

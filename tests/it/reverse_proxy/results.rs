@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_authority::transport::tls;
 use approval_client::proto::{self, ApprovalState};
+use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 

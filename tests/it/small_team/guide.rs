@@ -5,7 +5,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Stdio, time::Duration};
 
-use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_store::postgres::{Cluster, Keep};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use approval_authority::commands::postgres::{Cluster, Keep};
 use approval_client::proto::{Decision, Outcome};
+use approval_store::postgres::{Cluster, Keep};
 use tonic::Code;
 
 use super::{Installation, mode};

@@ -10,10 +10,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::{
-    commands::postgres::{Cluster, Installation, Keep},
-    config::postgres_search_paths,
-    store::{Store, StoreConfig, schema::role::ROLE},
+use approval_store::{
+    Store, StoreConfig,
+    postgres::{Cluster, Installation, Keep, postgres_search_paths},
+    schema::role::ROLE,
 };
 use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls, error::SqlState};

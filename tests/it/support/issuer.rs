@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock, Mutex};
 
-use approval_authority::auth::{
+use approval_engine::auth::{
     jwks::{KeySet, Keys},
     jwt::Issuer,
 };

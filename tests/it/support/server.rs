@@ -9,21 +9,22 @@ use std::{
 };
 
 use approval_authority::{
-    auth::{
-        Access,
-        jwt::Issuers,
-        tokens::{self, Tokens},
-    },
     config::PublicUrl,
+    ext_authz::Proxy,
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
-    proxy::Proxy,
     server::{Drained, Server},
-    transport::{admin::Readiness, limits::Limits},
+    transport::limits::Limits,
 };
 use approval_core::policy::file::{self, BUILT_IN};
+use approval_engine::auth::{
+    Access,
+    jwt::Issuers,
+    tokens::{self, Tokens},
+};
+use approval_runtime::admin::Readiness;
 use jiff::SignedDuration;
 use tempfile::TempDir;
 use tokio::{
@@ -297,7 +298,7 @@ impl Process {
 
     async fn run(dir: TempDir, mut command: Command) -> Self {
         let config = dir.path().join("approval-authority.toml");
-        command.env("RUST_LOG", "approval_authority=info").stderr(Stdio::piped());
+        command.env("RUST_LOG", "approval=info").stderr(Stdio::piped());
         command.arg("serve").arg("--config").arg(config);
         let (mut child, address) = start(command).await;
         let log = log_of(&mut child);

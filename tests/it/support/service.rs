@@ -4,9 +4,6 @@ use approval_api::{
     digest::Context,
     names::{Action, Namespace, Principal, Text, WorkspaceId},
 };
-use approval_authority::{
-    auth::commit_rights::CommitRights, executor::Executor, feed::Feed, store::Store,
-};
 use approval_core::{
     approval::{
         Approval, Decision, Operation,
@@ -20,6 +17,8 @@ use approval_core::{
         file::{self, BUILT_IN},
     },
 };
+use approval_engine::{auth::commit_rights::CommitRights, executor::Executor, feed::Feed};
+use approval_store::Store;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, process::Stdio, time::Duration};
 
-use approval_authority::commands::postgres::{Cluster, Keep};
 use approval_client::proto::DeleteWorkspaceRequest;
+use approval_store::postgres::{Cluster, Keep};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -86,7 +86,7 @@ async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_dr
     let deployment = tempfile::tempdir().expect("a directory");
     let config = write_deployment(deployment.path(), &url, "");
     let mut command = program();
-    command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "approval_authority=info");
+    command.arg("serve").arg("--config").arg(config).env("RUST_LOG", "approval=info");
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
     let mut log = log_of(&mut child);

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_store::postgres::{Cluster, Keep};
 
 use super::{numbers, until_failing};
 use crate::{

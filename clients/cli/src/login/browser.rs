@@ -1,24 +1,26 @@
 //! The local callback that receives the code from the browser.
 
-use std::{convert::Infallible, io, sync::OnceLock};
+use std::{convert::Infallible, sync::OnceLock, time::Duration};
 
+use approval_runtime::listener::{ClientConnection, Listener};
 use http::{Request, Response, StatusCode, header};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::mpsc,
-};
+use tokio::{net::TcpListener, sync::mpsc};
+
+const MAX_CONNECTIONS: usize = 64;
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for `GET /?code=CODE`.
-pub(super) async fn code(listener: TcpListener) -> io::Result<String> {
+pub(super) async fn code(socket: TcpListener) -> String {
+    let mut listener = Listener::new(socket, None, MAX_CONNECTIONS, WRITE_TIMEOUT);
     let (sender, mut codes) = mpsc::channel(1);
     loop {
         tokio::select! {
-            Some(code) = codes.recv() => return Ok(code),
-            // Browsers open connections that they never use, so each has its own task.
-            accepted = listener.accept() => {
-                tokio::spawn(answer(accepted?.0, sender.clone()));
+            Some(code) = codes.recv() => return code,
+            client = listener.next() => {
+                tokio::spawn(answer(client, sender.clone()));
             }
         }
     }
@@ -26,7 +28,7 @@ pub(super) async fn code(listener: TcpListener) -> io::Result<String> {
 
 /// Handles one request. The code is passed on only after the browser has the response, because the
 /// command exits soon afterwards.
-async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
+async fn answer(client: ClientConnection, codes: mpsc::Sender<String>) {
     let received = OnceLock::new();
     let service = service_fn(async |request: Request<Incoming>| {
         let query = request.uri().query().unwrap_or_default();
@@ -45,7 +47,7 @@ async fn answer(socket: TcpStream, codes: mpsc::Sender<String>) {
         Ok::<_, Infallible>(response)
     });
     let connection =
-        http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(socket), service);
+        http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), service);
     // A browser that disconnects early has still sent its code.
     let _ = connection.await;
     if let Some(code) = received.into_inner() {

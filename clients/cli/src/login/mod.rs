@@ -68,7 +68,7 @@ impl Login {
              ssh -N -L {port}:127.0.0.1:{port} THIS_COMPUTER\n\n"
         ))?;
         open_in_browser(&url);
-        let code = browser::code(listener).await?;
+        let code = browser::code(listener).await;
         let token = redeem(&page, &code, &verifier).await?;
         stored::write(&page, &token)?;
         let until = times::moment(stored::expire_time(&token));

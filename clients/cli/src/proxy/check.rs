@@ -3,10 +3,11 @@
 
 use std::{error::Error as _, iter::successors, time::Duration};
 
-use approval_api::{escape::Sentence, names::BackendName};
-use approval_cli::authority::Authority;
-use approval_client::Error;
-use approval_core::approval::gate::Consumes;
+use approval_runtime::telemetry::outage::Outage;
+use approval_api::{escape::Sentence, names::BackendName, ext_authz::{Flag, RejectionKind, STATUS_HEADER}};
+use crate::authority::Authority;
+use approval_client::{Error, proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse}};
+use approval_core::{approval::gate::Consumes, policy::backend::extensions::Extensions};
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
 use tonic::ConnectError;
@@ -18,16 +19,7 @@ use super::{
     rejection::Rejection,
     request::Prepared,
 };
-use crate::{
-    commands::check_call::{self, ConsumedApproval, Decision, approval_id, header},
-    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
-    proxy::{
-        extensions::Extensions,
-        flags::Flag,
-        response::{RejectionKind, STATUS_HEADER},
-    },
-    telemetry::outage::Outage,
-};
+use crate::check_call::{self, ConsumedApproval, Decision, approval_id, header};
 
 /// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);

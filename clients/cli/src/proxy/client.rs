@@ -11,9 +11,9 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
+use approval_runtime::{connections::BusyGuard, listener::ClientConnection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::transport::{connections::BusyGuard, listener::ClientConnection};
 
 /// A client that sends more behind an unanswered request counts as disconnected.
 const MAX_DISCARDED_BYTES: usize = 512 * 1024;

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_runtime::{token::TokenHash, telemetry::outage::failing};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_core::policy::routes::changes_request;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -13,7 +14,6 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;
 
 use super::headers::{HOP_BY_HOP, HOST_OVERRIDES, is_any_spelling, remove_where};
-use crate::{auth::tokens::TokenHash, telemetry::outage::failing};
 
 /// The current contents of both files.
 pub(super) struct Credentials {

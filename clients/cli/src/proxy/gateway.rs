@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{escape::Sentence, proto};
+use approval_runtime::connections::BusyGuard;
+use approval_api::{escape::Sentence, proto, ext_authz::RejectionKind};
 use approval_core::approval::gate::Consumes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{Either, Full};
@@ -25,10 +26,7 @@ use super::{
     request::{Prepared, Rules},
     upstream::{Connection, Failure, Upstream},
 };
-use crate::{
-    commands::check_call::ConsumedApproval, proxy::response::RejectionKind,
-    transport::connections::BusyGuard,
-};
+use crate::check_call::ConsumedApproval;
 
 type Reply = Response<Either<Incoming, Full<Bytes>>>;
 

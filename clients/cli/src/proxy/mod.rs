@@ -9,12 +9,13 @@
 //! It decides nothing itself. After the check, it only makes the changes that the authority asks
 //! for, and adds the backend's credential.
 
-use std::{net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{io::{Write, stdout}, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
-use approval_cli::{authority::ConnectionArgs, exit::exit_code};
+use crate::{authority::ConnectionArgs, exit::exit_code};
 use approval_core::parse::duration;
+use approval_runtime::{process::{open_files, stop_signal}, tls_reload, tls::TlsConfig, admin::{self, Phase, Readiness}};
 use clap::ArgGroup;
 use http::{HeaderName, uri::Authority};
 use tokio::{
@@ -29,11 +30,6 @@ use self::{
     headers::Host,
     request::{Rules, User},
     upstream::{Origin, Upstream},
-};
-use super::serve::{certificates, open_files, stop_signal};
-use crate::{
-    config::TlsConfig,
-    transport::admin::{self, Phase, Readiness},
 };
 
 mod body;
@@ -59,8 +55,8 @@ never uses the token from `login`. Make sure that clients cannot reach the backe
 give the backend's credential only to the proxy, with --backend-headers.
 
 Examples:
-  approval-authority proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 --token-file backend.token")]
-pub(super) struct ProxyArgs {
+  approvalctl proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 --token-file backend.token")]
+pub struct ProxyArgs {
     /// The policy's backend whose routes apply [default: the top-level routes]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]
     backend: Option<BackendName>,
@@ -137,7 +133,7 @@ impl ProxyArgs {
     }
 }
 
-pub(super) async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
+pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
     let hangups = signal(SignalKind::hangup())?;
     let rules = arguments.rules()?;
     let ProxyArgs { backend, to, to_ca, listen, tls_cert, tls_key, connection, .. } = arguments;
@@ -151,7 +147,7 @@ pub(super) async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
     tokio::spawn(reload(hangups, gateway.clone()));
     let tls = match tls_cert.zip(tls_key) {
         Some((cert, key)) => {
-            Some(certificates::watched(TlsConfig { cert, key, client_ca: None }, "tls").await?)
+            Some(tls_reload::watched(TlsConfig { cert, key, client_ca: None }, "tls").await?)
         }
         None => None,
     };
@@ -166,7 +162,8 @@ pub(super) async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
         tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
         tokio::spawn(admin::serve(listener, readiness.clone(), record::metrics_page));
     }
-    print_line!("listening on {}", listener.local_addr()?);
+    // A closed pipe is no reason to stop serving.
+    let _ = writeln!(stdout(), "listening on {}", listener.local_addr()?);
 
     tokio::select! {
         () = server::accept(listener, tls, max_connections, &gateway) => {}

@@ -1,5 +1,7 @@
 //! The responses that do not come from the backend.
 
+use approval_api::ext_authz::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER};
+use approval_client::proto::envoy::{DeniedHttpResponse, HeaderValueOption};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use serde_json::json;
@@ -7,10 +9,6 @@ use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::record::ABANDONED;
-use crate::{
-    proto::envoy::{DeniedHttpResponse, HeaderValueOption},
-    proxy::response::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER},
-};
 
 /// Boxed, because it is the error of many results.
 pub(super) struct Rejection(pub(super) Box<Response<Full<Bytes>>>);

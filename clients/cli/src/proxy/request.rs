@@ -1,6 +1,8 @@
 //! Normalises a request into the form that the backend receives. This happens before the check, so
 //! the authority and the backend see the same request.
 
+use approval_client::proto::envoy::{self, OkHttpResponse};
+use approval_runtime::token::TokenHash;
 use approval_api::names::OnBehalfOf;
 use approval_core::policy::routes::is_cgi_alias;
 use http::{
@@ -19,10 +21,6 @@ use super::{
     credentials::Credentials,
     headers::{Host, only, remove_hop_by_hop, websocket_upgrade},
     rejection::{Rejection, to_header},
-};
-use crate::{
-    auth::tokens::TokenHash,
-    proto::envoy::{self, OkHttpResponse},
 };
 
 /// Their response repeats the request. `TRACK` is the name in IIS.

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use approval_runtime::{connections::BusyGuard, listener::{Listener, Tls}};
 use http::{HeaderValue, header::CONNECTION};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{server::conn::http1, service::service_fn};
@@ -17,10 +18,6 @@ use rustls::ServerConfig;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{client::Client, gateway::Gateway};
-use crate::transport::{
-    connections::BusyGuard,
-    listener::{Listener, Tls},
-};
 
 /// Also the idle timeout. It is longer than the 60 s of common load balancers, so that they close
 /// an idle connection first.

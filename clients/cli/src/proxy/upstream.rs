@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
+use approval_runtime::{pem, telemetry::outage::Outage};
 use anyhow::{Context, Result, anyhow, bail};
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri, Version,
@@ -24,7 +25,6 @@ use super::{
     rejection::Rejection,
     request::Prepared,
 };
-use crate::{pem, telemetry::outage::Outage};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -16,3 +16,10 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approva
 mod messages {
     include!(concat!(env!("OUT_DIR"), "/approvals.v1.rs"));
 }
+
+/// The part of Envoy's API that the server implements:
+/// `proto/envoy/service/auth/v3/external_auth.proto`.
+#[allow(missing_docs, clippy::all, clippy::unwrap_used)]
+pub mod envoy {
+    include!(concat!(env!("OUT_DIR"), "/envoy.service.auth.v3.rs"));
+}

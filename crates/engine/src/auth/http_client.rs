@@ -17,7 +17,7 @@ pub fn new(url: &Url) -> reqwest::Result<Client> {
         .redirect(redirect::Policy::none())
         // Some systems try ::1 first, where another local user may listen.
         .resolve("localhost", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
-        .user_agent(concat!(env!("CARGO_PKG_NAME"), "/", env!("CARGO_PKG_VERSION")));
+        .user_agent(concat!("approval-authority/", env!("CARGO_PKG_VERSION")));
     match url.scheme() {
         // The URL is local, so use no proxy and no root certificates, which may not be installed.
         "http" => client.no_proxy().tls_certs_only([]),

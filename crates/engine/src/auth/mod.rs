@@ -10,13 +10,13 @@ use approval_core::{
     error::Error,
     policy::{Binding, Confirmation, Policy, Selector},
 };
+use approval_runtime::{certificate::Certificate, token::TokenHash};
 use jiff::{SignedDuration, Timestamp};
 
 use self::{
     jwt::{Issuers, Verified},
-    mtls::Certificate,
     permissions::{Grant, GrantedFor, Rpc},
-    tokens::{TokenHash, Tokens},
+    tokens::Tokens,
 };
 use crate::{
     auth::commit_rights::{CommitRights, Commits},

@@ -2,26 +2,14 @@
 
 use approval_api::names::Principal;
 use approval_core::error::Error;
+use approval_runtime::certificate::Certificate;
 use jiff::Timestamp;
 use serde::Deserialize;
-use x509_cert::{
-    Certificate as X509,
-    der::{self, Decode},
-    ext::pkix::{SubjectAltName, name::GeneralName},
-};
 
 use super::Identity;
 
 /// Prefixes the principals of this authenticator.
 pub const AUTHENTICATOR: &str = "mtls";
-
-/// The names in a certificate, and its expiry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificate {
-    uris: Vec<String>,
-    dns_names: Vec<String>,
-    not_after: Timestamp,
-}
 
 /// Which of a certificate's names is the subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -31,41 +19,6 @@ pub enum SubjectKind {
     Uri,
     /// Its DNS name.
     Dns,
-}
-
-impl Certificate {
-    /// Parses a certificate. Returns `None` if it is invalid.
-    pub fn read(der: &[u8]) -> Option<Self> {
-        let read = Self::decode(der);
-        if let Err(error) = &read {
-            tracing::info!(%error, "a certificate cannot be read");
-        }
-        read.ok()
-    }
-
-    pub fn not_after(&self) -> Timestamp {
-        self.not_after
-    }
-
-    fn decode(der: &[u8]) -> der::Result<Self> {
-        let certificate = X509::from_der(der)?;
-        let certificate = certificate.tbs_certificate();
-        let (mut uris, mut dns_names) = (Vec::new(), Vec::new());
-        let names = certificate.get_extension::<SubjectAltName>()?;
-        for name in names.map_or_else(Vec::new, |(_, names)| names.0) {
-            match name {
-                GeneralName::UniformResourceIdentifier(uri) => uris.push(uri.to_string()),
-                // DNS names are case-insensitive.
-                GeneralName::DnsName(name) => dns_names.push(name.as_str().to_ascii_lowercase()),
-                _ => {}
-            }
-        }
-        let not_after = certificate.validity().not_after.to_unix_duration().as_secs();
-        // A date beyond the range of `Timestamp` is treated as no expiry.
-        let not_after =
-            i64::try_from(not_after).ok().and_then(|at| Timestamp::from_second(at).ok());
-        Ok(Self { uris, dns_names, not_after: not_after.unwrap_or(Timestamp::MAX) })
-    }
 }
 
 impl TryFrom<String> for SubjectKind {

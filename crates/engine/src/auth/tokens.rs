@@ -7,10 +7,10 @@ use approval_core::{
     error::Error,
     parse::document::{self, FileError, FileErrors},
 };
+use approval_runtime::token::TokenHash;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
 use serde::Deserialize;
-use sha2::{Digest, Sha256};
 use toml::{Spanned, value::Datetime};
 use uuid::Uuid;
 
@@ -21,30 +21,6 @@ pub const AUTHENTICATOR: &str = "tokens";
 
 /// Starts every token, so that secret scanners find leaked ones.
 const TOKEN_PREFIX: &str = "aa_";
-
-/// Shorter tokens are refused. The file may contain the hash of an empty string by mistake.
-const MIN_TOKEN_BYTES: usize = 16;
-
-/// The SHA-256 of a token.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct TokenHash([u8; 32]);
-
-impl TokenHash {
-    /// Hashes a token. Only hashes are compared, so the timing of a comparison reveals nothing
-    /// about the token.
-    pub fn of(token: &str) -> Result<Self, Error> {
-        if token.len() < MIN_TOKEN_BYTES {
-            return Err(Error::Unauthenticated);
-        }
-        Ok(Self(Sha256::digest(token).into()))
-    }
-}
-
-impl std::fmt::Debug for TokenHash {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("TokenHash(..)")
-    }
-}
 
 /// The known tokens, by hash.
 #[derive(Clone, Debug, Default)]
@@ -164,6 +140,7 @@ pub fn entry(subject: &str, token: &str, groups: &[&str]) -> Result<String, Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sha2::{Digest, Sha256};
 
     fn at(time: &str) -> Timestamp {
         time.parse().expect("a time")

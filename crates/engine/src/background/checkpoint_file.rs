@@ -12,12 +12,11 @@ use std::{
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{checkpoint::Checkpoint, note::PublicKey, origin, tree::Hash};
-use uuid::Uuid;
-
-use crate::store::{
+use approval_store::{
     Store, StoreError,
     evidence::trees::{Tree, TreeRoot},
 };
+use uuid::Uuid;
 
 /// A signed checkpoint: the log's epoch, size and root hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use approval_runtime::telemetry::outage::Outage;
+use approval_store::Store;
 use jiff::{SignedDuration, Timestamp};
-
-use crate::{store::Store, telemetry::outage::Outage};
 
 /// The time between two comparisons.
 const INTERVAL: Duration = Duration::from_mins(1);

@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use approval_core::error::Error;
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::{Store, approvals::due::LIMIT_PER_NAMESPACE};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::time::timeout;
 
-use crate::{
-    executor::Executor,
-    store::{Store, approvals::due::LIMIT_PER_NAMESPACE},
-    telemetry::metrics::METRICS,
-};
+use crate::executor::Executor;
 
 /// The time between two rounds. Approvals expire at most this much late.
 const INTERVAL: Duration = Duration::from_secs(1);

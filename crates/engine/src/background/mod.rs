@@ -3,9 +3,11 @@
 //! Every server runs all of them, without coordination: the executor reads an approval again under
 //! its locks, so a second server finds nothing left to do.
 
+use approval_runtime::restart::restart_on_panic;
+use approval_store::Store;
 use jiff::SignedDuration;
 
-use crate::{executor::Executor, restart::restart_on_panic, store::Store};
+use crate::executor::Executor;
 
 pub mod checkpoint_file;
 mod clock_skew;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::Store;
 use jiff::Timestamp;
-
-use crate::{store::Store, telemetry::metrics::METRICS};
 
 /// The shortest time between two counts.
 const INTERVAL: Duration = Duration::from_secs(10);

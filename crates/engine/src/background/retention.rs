@@ -3,12 +3,9 @@
 use std::time::Duration;
 
 use approval_api::names::Namespace;
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::{Store, StoreError};
 use jiff::{SignedDuration, Timestamp};
-
-use crate::{
-    store::{Store, StoreError},
-    telemetry::metrics::METRICS,
-};
 
 /// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);

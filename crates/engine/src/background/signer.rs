@@ -10,18 +10,16 @@ use approval_core::{
     evidence::{checkpoint::Checkpoint, note::PrivateKey, origin},
     policy::Selector,
 };
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::{
+    Store, StoreError,
+    evidence::trees::{Tree, TreeRoot},
+    log::changed::ChangedLogs,
+};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::checkpoint_file::CheckpointFile;
-use crate::{
-    store::{
-        Store, StoreError,
-        evidence::trees::{Tree, TreeRoot},
-        log::changed::ChangedLogs,
-    },
-    telemetry::metrics::METRICS,
-};
 
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);

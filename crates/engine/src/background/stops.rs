@@ -17,6 +17,11 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_runtime::telemetry::log_retry;
+use approval_store::{
+    CONNECTION_OUTAGE, Store, StoreError,
+    approvals::listing::{Filter, Selection},
+};
 use nix::time::ClockId;
 use tokio::{
     sync::{Mutex, watch},
@@ -27,11 +32,6 @@ use uuid::Uuid;
 use crate::{
     auth::{Access, commit_rights::CommitRights},
     executor::Executor,
-    store::{
-        CONNECTION_OUTAGE, Store, StoreError,
-        approvals::listing::{Filter, Selection},
-    },
-    telemetry::log_retry,
 };
 
 /// How often the stops are read, so that a stop reaches ungated calls on other servers within a
@@ -262,7 +262,7 @@ async fn sweep(
 
 /// A page of the open approvals that a stop applies to, newest first, and the start of the next
 /// page.
-pub(crate) async fn open_approvals(
+pub async fn open_approvals(
     store: &Store,
     stop: &Stop,
     people: &People,

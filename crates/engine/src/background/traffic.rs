@@ -15,13 +15,10 @@ use approval_core::policy::{
         observe::{Count, FieldNames, Group, MAX_GROUPS, Outcome, RefusalRule, Tally},
     },
 };
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::{Store, StoreError};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
-
-use crate::{
-    store::{Store, StoreError},
-    telemetry::metrics::METRICS,
-};
 
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -16,6 +16,13 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_runtime::telemetry::{metrics::METRICS, traces};
+use approval_store::{
+    Store, StoreError, WRITE_OUTAGE,
+    batch::{self, BatchReads, Locks, Subjects},
+    client::transaction::Transaction,
+    log::append::NewEvents,
+};
 use futures_util::{FutureExt, StreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -27,16 +34,7 @@ use super::{
     job::{Effect, Job, Task},
     queue::Lane,
 };
-use crate::{
-    auth::commit_rights::Commit,
-    store::{
-        Store, StoreError, WRITE_OUTAGE,
-        batch::{self, BatchReads, Locks, Subjects},
-        client::transaction::Transaction,
-        log::append::NewEvents,
-    },
-    telemetry::{metrics::METRICS, traces},
-};
+use crate::auth::commit_rights::Commit;
 
 /// How many times a batch is attempted if the database was unreachable or rolled it back.
 const MAX_ATTEMPTS: u32 = 2;

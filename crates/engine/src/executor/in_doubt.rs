@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
+use approval_store::{Store, StoreError, log::append::NewEvents};
 use tokio::time::Instant;
 
-use crate::{
-    call_state::IN_DOUBT_TIMEOUT,
-    store::{Store, StoreError, log::append::NewEvents},
-};
+use crate::call_state::IN_DOUBT_TIMEOUT;
 
 /// The time between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

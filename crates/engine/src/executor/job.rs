@@ -10,6 +10,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_runtime::telemetry::traces::Trace;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -17,7 +18,6 @@ use uuid::Uuid;
 use crate::{
     auth::commit_rights::{Commit, CommitRights},
     call_state::CallState,
-    telemetry::traces::Trace,
 };
 
 /// A command, its caller and, once it is decided, its effect.

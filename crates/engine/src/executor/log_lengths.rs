@@ -7,8 +7,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-
-use crate::telemetry::outage::report_lost_events;
+use approval_runtime::telemetry::outage::report_lost_events;
 
 /// The last revision that this server has committed in each log.
 #[derive(Default)]

@@ -23,16 +23,13 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_runtime::telemetry::traces::{self, Trace};
+use approval_store::{Store, StoreError, batch::Locks};
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{
-    auth::commit_rights::CommitRights,
-    call_state::CallState,
-    store::{Store, StoreError, batch::Locks},
-    telemetry::traces::{self, Trace},
-};
+use crate::{auth::commit_rights::CommitRights, call_state::CallState};
 
 mod batch;
 mod history;

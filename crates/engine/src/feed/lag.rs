@@ -6,8 +6,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-
-use crate::store::log::Position;
+use approval_store::log::Position;
 
 /// For each lagging tail: the end of the log when it was found lagging, and the time of that. The
 /// tail has caught up when it reaches that position, even if there are newer events.

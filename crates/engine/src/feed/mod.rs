@@ -13,16 +13,15 @@ use std::{
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::Operation, error::Error};
-use tokio::sync::{Notify, broadcast, watch};
-
-use crate::{
+use approval_runtime::{
     restart::restart_on_panic,
-    store::{
-        Store,
-        log::{Position, events::LoggedEvent},
-    },
     telemetry::{log_retry, metrics::METRICS, outage::report_lost_events},
 };
+use approval_store::{
+    Store,
+    log::{Position, events::LoggedEvent},
+};
+use tokio::sync::{Notify, broadcast, watch};
 
 pub mod cursor;
 mod lag;

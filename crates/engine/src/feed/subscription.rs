@@ -4,6 +4,10 @@ use std::{collections::VecDeque, sync::Arc};
 
 use approval_api::names::Namespace;
 use approval_core::error::Error;
+use approval_store::{
+    Store,
+    log::{Position, events::LoggedEvent},
+};
 use tokio::sync::broadcast::{
     self,
     error::{RecvError, TryRecvError},
@@ -11,10 +15,6 @@ use tokio::sync::broadcast::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{FIRST_PAGE_SIZE, MAX_PAGE_SIZE, Tail, TailMessage};
-use crate::store::{
-    Store,
-    log::{Position, events::LoggedEvent},
-};
 
 /// The maximum number of bytes of contexts in a page, except that a page has at least one event.
 const MAX_PAGE_BYTES: usize = 1024 * 1024;

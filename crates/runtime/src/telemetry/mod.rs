@@ -4,6 +4,7 @@ use approval_core::error::Error;
 
 pub mod metrics;
 pub mod outage;
+#[cfg(feature = "server")]
 pub mod traces;
 
 /// Logs a failure of work that will be retried. The store has already logged its own failures.

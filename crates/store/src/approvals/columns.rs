@@ -19,7 +19,7 @@ use tokio_postgres::{
 };
 use uuid::Uuid;
 
-use crate::store::{
+use crate::{
     Connection, StoreError,
     client::rows::{Columns, column, milliseconds},
 };
@@ -122,7 +122,7 @@ macro_rules! erased {
     };
 }
 
-pub(in crate::store) use {
+pub(crate) use {
     beside_event, erased, last_run_column, list, request, status, status_after_event, text_bytes,
 };
 
@@ -137,7 +137,7 @@ macro_rules! new {
     };
 }
 
-pub(in crate::store) const INSERT: &str = concat!(
+pub(crate) const INSERT: &str = concat!(
     "-- insert_approvals()
 INSERT INTO approval_authority.approvals (",
     new!(),
@@ -154,7 +154,7 @@ FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::byte
     ")"
 );
 
-pub(in crate::store) const UPDATE: &str = concat!(
+pub(crate) const UPDATE: &str = concat!(
     "-- update_approvals(): all of them from the version that was read, or it fails with a division by zero
 WITH updated AS (
     UPDATE approval_authority.approvals AS a SET (",
@@ -278,7 +278,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
 }
 
 /// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
-pub(in crate::store) fn approval(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
+pub(crate) fn approval(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
     let request = Arc::new(read_request(columns)?);
     Ok(Approval {
         request,
@@ -293,9 +293,7 @@ pub(in crate::store) fn approval(columns: &mut Columns<'_>) -> Result<Approval, 
 
 /// Reads both parts of an approval, and then the last run of its series, a later restore, and its
 /// time of erasure.
-pub(in crate::store) fn approval_with_last_run(
-    columns: &mut Columns<'_>,
-) -> Result<Approval, StoreError> {
+pub(crate) fn approval_with_last_run(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
     let approval = approval(columns)?;
     Ok(Approval {
         last_run: last_run(columns)?,
@@ -305,14 +303,12 @@ pub(in crate::store) fn approval_with_last_run(
     })
 }
 
-pub(in crate::store) fn last_run(
-    columns: &mut Columns<'_>,
-) -> Result<Option<Arc<Run>>, StoreError> {
+pub(crate) fn last_run(columns: &mut Columns<'_>) -> Result<Option<Arc<Run>>, StoreError> {
     Ok(columns.next::<Option<Json<Run>>>()?.map(|Json(run)| Arc::new(run)))
 }
 
 /// Runs `INSERT`.
-pub(in crate::store) async fn insert(
+pub(crate) async fn insert(
     connection: &Connection,
     statement: &Statement,
     new: &[&Approval],
@@ -364,7 +360,7 @@ pub(in crate::store) async fn insert(
 
 /// Runs `UPDATE` for approvals that are still at their expected version. If one is not, the
 /// statement fails, because COMMIT may already be on its way.
-pub(in crate::store) async fn update(
+pub(crate) async fn update(
     connection: &Connection,
     statement: &Statement,
     changed: &[(u32, &Approval)],

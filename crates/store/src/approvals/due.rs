@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use tokio_postgres::Statement;
 use uuid::Uuid;
 
-use crate::store::{
+use crate::{
     Connection, Store, StoreError,
     client::{
         rows::{Columns, parts},
@@ -39,7 +39,7 @@ CROSS JOIN LATERAL (
     WHERE o.namespace = l.namespace AND o.wake_time <= $3 ORDER BY o.namespace, o.wake_time LIMIT $1
 ) AS d LIMIT $2";
 
-pub(in crate::store) const RESCHEDULE: &str =
+pub(crate) const RESCHEDULE: &str =
     "-- put_off(): the deadlines job comes back when these approvals are due next
 UPDATE approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
@@ -103,7 +103,7 @@ impl Store {
 
 /// Runs `RESCHEDULE` for approvals whose deadlines were checked. Those that are closed now are
 /// skipped.
-pub(in crate::store) async fn reschedule(
+pub(crate) async fn reschedule(
     connection: &Connection,
     statement: &Statement,
     keys: &[ApprovalKey],
@@ -118,7 +118,7 @@ pub(in crate::store) async fn reschedule(
 
 /// For each approval, its workspace and ancestors, nearest first. While the log is locked, the tree
 /// does not change.
-pub(in crate::store) async fn paths(
+pub(crate) async fn paths(
     tx: &Transaction,
     keys: &[ApprovalKey],
 ) -> Result<BTreeMap<ApprovalKey, Vec<WorkspaceId>>, StoreError> {

@@ -6,7 +6,7 @@ use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use super::columns;
-use crate::store::{
+use crate::{
     Store, StoreError,
     client::{rows::Columns, transaction::Transaction},
     evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},

@@ -16,7 +16,7 @@ use super::{
     newest::{ListSource, ListedApproval, newest, newest_that_ran},
     uses,
 };
-use crate::store::{
+use crate::{
     Lease, Store, StoreError, approvals,
     log::{self, Log},
     workspaces::{paths, subtrees},

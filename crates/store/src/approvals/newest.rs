@@ -12,7 +12,7 @@ use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use super::columns;
-use crate::store::{
+use crate::{
     Lease, StoreError,
     client::rows::{Columns, sql_limit},
 };
@@ -123,7 +123,7 @@ ORDER BY a.id DESC"
 );
 
 /// An approval or a budget use in a list.
-pub(in crate::store) struct ListedApproval {
+pub(crate) struct ListedApproval {
     pub id: Uuid,
     pub workspace: WorkspaceId,
     pub action: Action,
@@ -137,7 +137,7 @@ pub(in crate::store) struct ListedApproval {
 }
 
 /// The set of approvals that a list query scans.
-pub(in crate::store) enum ListSource {
+pub(crate) enum ListSource {
     /// All approvals of the namespace.
     All,
     /// Those that are pending, or approved and unused.
@@ -149,7 +149,7 @@ pub(in crate::store) enum ListSource {
 }
 
 /// At most `limit` approvals with ids in a range, newest first.
-pub(in crate::store) async fn newest(
+pub(crate) async fn newest(
     on: &Lease,
     namespace: &Namespace,
     source: &ListSource,

@@ -11,7 +11,7 @@ use super::{
     columns::{approval_with_last_run, beside_event, request, status, status_after_event},
     listing::Selection,
 };
-use crate::store::{
+use crate::{
     Lease, Store, StoreError,
     client::rows::Columns,
     log::{self, Log},

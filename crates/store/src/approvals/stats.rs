@@ -20,7 +20,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::listing::{Selection, first_id, selected};
-use crate::store::{
+use crate::{
     Store, StoreError,
     client::rows::{Columns, sql_limit},
 };

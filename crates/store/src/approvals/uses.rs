@@ -13,7 +13,7 @@ use tokio_postgres::{
 use uuid::Uuid;
 
 use super::newest::{ListSource, ListedApproval, listed};
-use crate::store::{
+use crate::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
 };

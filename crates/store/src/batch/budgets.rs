@@ -11,7 +11,7 @@ use approval_core::approval::{
 use jiff::Timestamp;
 use tokio_postgres::{Statement, types::ToSql};
 
-use crate::store::{
+use crate::{
     Connection, Lease, Store, StoreError,
     client::rows::{Columns, column, milliseconds},
 };

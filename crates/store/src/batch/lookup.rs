@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use tokio_postgres::{Row, Statement, types::ToSql};
 use uuid::Uuid;
 
-use crate::store::{
+use crate::{
     Connection, Lease, Store, StoreError,
     approvals::columns::{approval, request, status},
     client::rows::{Columns, ordinal_to_index},
@@ -259,14 +259,14 @@ pub(super) async fn request_counts(
 
 /// The counts that determine whether a new request is accepted.
 #[derive(Clone)]
-pub(in crate::store) struct RequestCounts {
+pub(crate) struct RequestCounts {
     parent: Option<WorkspaceId>,
     pending: u32,
     recent_denials: u32,
 }
 
 /// The inputs of some calls. `counts` covers all calls except those at the indexes in `using`.
-pub(in crate::store) fn inputs(
+pub(crate) fn inputs(
     looked_up: &[Row],
     stops: Vec<(usize, Stop)>,
     counts: Vec<RequestCounts>,

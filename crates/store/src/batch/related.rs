@@ -7,7 +7,7 @@ use approval_api::{digest::RequestHash, names::Namespace};
 use approval_core::approval::{ApprovalKey, Operation};
 use tokio_postgres::types::ToSql;
 
-use crate::store::{Lease, StoreError, approvals, client::rows::column};
+use crate::{Lease, StoreError, approvals, client::rows::column};
 
 /// Each row of the parameters has one of the three hashes. A denial hash is stored only if it
 /// differs from the request hash.
@@ -26,7 +26,7 @@ CROSS JOIN LATERAL (
 
 /// A set of open approvals.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::store) struct Relation<'a> {
+pub(crate) struct Relation<'a> {
     namespace: &'a Namespace,
     workspace: &'a str,
     request_hash: Option<RequestHash>,
@@ -64,7 +64,7 @@ impl<'a> Relation<'a> {
 }
 
 /// The result is exact while the logs are locked.
-pub(in crate::store) async fn find(
+pub(crate) async fn find(
     tx: &Lease,
     relations: BTreeSet<Relation<'_>>,
 ) -> Result<BTreeSet<ApprovalKey>, StoreError> {

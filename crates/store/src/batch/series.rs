@@ -12,7 +12,7 @@ use tokio_postgres::{
     types::{Json, ToSql},
 };
 
-use crate::store::{
+use crate::{
     Connection, Lease, StoreError,
     client::rows::{Columns, column},
 };
@@ -50,7 +50,7 @@ SET request_time = excluded.request_time, request_hash = excluded.request_hash, 
 
 /// Reads series with the first requests for some operations, which are named by their denial hash.
 /// The result is exact while the logs are locked.
-pub(in crate::store) async fn read(
+pub(crate) async fn read(
     tx: &Lease,
     operations: BTreeSet<(SeriesKey, RequestHash)>,
 ) -> Result<BTreeMap<SeriesKey, Series>, StoreError> {
@@ -66,7 +66,7 @@ pub(in crate::store) async fn read(
     ];
     for ((key, operation), row) in operations.iter().zip(&tx.rows(READ, &parameters).await?) {
         let (series, mut columns) = (all.entry(key.clone()).or_default(), Columns::of(row));
-        series.last_run = crate::store::approvals::columns::last_run(&mut columns)?;
+        series.last_run = crate::approvals::columns::last_run(&mut columns)?;
         if let Some(time) = columns.next()? {
             let request_hash =
                 RequestHash::from_bytes(columns.next()?).map_err(StoreError::corrupt)?;
@@ -81,7 +81,7 @@ pub(in crate::store) async fn read(
 }
 
 /// Runs `WRITE`.
-pub(in crate::store) async fn write(
+pub(crate) async fn write(
     connection: &Connection,
     statement: &Statement,
     changes: &Changes,

@@ -10,6 +10,7 @@ use std::{
 };
 
 use approval_core::error::Error;
+use approval_runtime::telemetry::metrics::METRICS;
 use deadpool::managed::{Manager, Metrics, Object, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
 use futures_util::{
@@ -27,13 +28,10 @@ use tokio_postgres::{
 use tokio_postgres_rustls_improved::MakeRustlsConnect;
 
 use super::{tls, url::Url};
-use crate::{
-    store::{StoreError, schema},
-    telemetry::metrics::METRICS,
-};
+use crate::{StoreError, schema};
 
 /// The timeout for one host, from the first packet to its first response.
-pub(in crate::store) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the host that answered last is tried alone; also the delay before a host is tried
 /// again. As in RFC 8305 section 5.
@@ -90,7 +88,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    pub(in crate::store) fn new(
+    pub(crate) fn new(
         connection: Object<Connector>,
         permits: [Option<OwnedSemaphorePermit>; 2],
     ) -> Self {
@@ -108,7 +106,7 @@ impl Lease {
     }
 
     /// The rows of a statement, which is planned once for each connection.
-    pub(in crate::store) async fn rows(
+    pub(crate) async fn rows(
         &self,
         statement: &str,
         parameters: &[&(dyn ToSql + Sync)],
@@ -121,7 +119,7 @@ impl Lease {
     }
 
     /// Waits for one statement on this connection, no longer than `STATEMENT_TIMEOUT`.
-    pub(in crate::store) fn with_timeout<T, E: Into<StoreError>>(
+    pub(crate) fn with_timeout<T, E: Into<StoreError>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
@@ -129,7 +127,7 @@ impl Lease {
     }
 
     /// Waits for pipelined statements, no longer than `PIPELINE_TIMEOUT`.
-    pub(in crate::store) fn pipelined<T, E: Into<StoreError>>(
+    pub(crate) fn pipelined<T, E: Into<StoreError>>(
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, StoreError>> {
@@ -179,7 +177,7 @@ impl Drop for Lease {
 
 /// A client, and the server's other messages. These must be polled, or the client makes no
 /// progress.
-pub(in crate::store) type RawSession =
+pub(crate) type RawSession =
     (Client, BoxStream<'static, Result<AsyncMessage, tokio_postgres::Error>>);
 
 /// One host of a database.
@@ -236,7 +234,7 @@ pub(super) const SETTINGS: [(&str, &str); 7] = [
 /// Creates the pool's connections. deadpool-postgres drops notices, and only a notice shows that
 /// the standby did not confirm a COMMIT.
 #[derive(Clone)]
-pub(in crate::store) struct Connector {
+pub(crate) struct Connector {
     /// The same database on each of its hosts, in the order given.
     hosts: Arc<[DatabaseHost]>,
     /// The index of the host that answered last.
@@ -246,7 +244,7 @@ pub(in crate::store) struct Connector {
 
 impl Connector {
     /// For the database that the configuration's `key` names.
-    pub(in crate::store) fn new(key: &str, url: &Url) -> Result<Self, Error> {
+    pub(crate) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
         let (last_host, current_generation) = (Arc::default(), Arc::default());
         Ok(Self { hosts: hosts.into(), last_host, current_generation })
@@ -254,7 +252,7 @@ impl Connector {
 
     /// A session that the caller drives, without the checks of the pool's: for migrations and for
     /// LISTEN.
-    pub(in crate::store) async fn connect_unchecked(&self) -> Result<RawSession, StoreError> {
+    pub(crate) async fn connect_unchecked(&self) -> Result<RawSession, StoreError> {
         self.race_hosts(|mut host| async move {
             host.config.target_session_attrs(TargetSessionAttrs::ReadWrite);
             host.connect().await

@@ -11,7 +11,7 @@ use tokio_postgres::{AsyncMessage, Client, SimpleQueryMessage};
 use uuid::Uuid;
 
 use super::connection::SETTINGS;
-use crate::store::{Store, StoreError};
+use crate::{Store, StoreError};
 
 /// How long to wait for a notification, or for a session from the pooler.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,16 +2,15 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use approval_runtime::pem;
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
 use tokio_postgres_rustls_improved::MakeRustlsConnect;
-
-use crate::pem;
 
 /// The name of PostgreSQL's protocol in a TLS handshake.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Creates a TLS connector. `ca` is the file of `database.ca`, if it is set.
-pub(in crate::store) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
+pub(crate) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
     let roots = match ca {
         None => pem::system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
         Some(path) => {

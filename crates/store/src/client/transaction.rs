@@ -4,7 +4,7 @@ use std::{ops::Deref, pin::pin, time::Duration};
 
 use futures_util::future::poll_immediate;
 
-use crate::store::{Lease, Store, StoreError};
+use crate::{Lease, Store, StoreError};
 
 /// How long to wait for COMMIT, and the statements that are sent with it, before the outcome counts
 /// as unknown. PostgreSQL does not apply its `statement_timeout` while it waits for a standby.
@@ -38,9 +38,9 @@ const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
 pub struct Transaction {
     lease: Lease,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
-    pub(in crate::store) writes_new_history: bool,
+    pub(crate) writes_new_history: bool,
     /// Whether new events get leaves.
-    pub(in crate::store) writes_leaves: bool,
+    pub(crate) writes_leaves: bool,
 }
 
 impl Store {
@@ -58,7 +58,7 @@ impl Store {
 
     /// Begins a write transaction on the readers' share of the pool, so that any number of them
     /// cannot delay a decision.
-    pub(in crate::store) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
+    pub(crate) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN).await
     }
 
@@ -73,7 +73,7 @@ impl Store {
     /// A plain read also sees changes that the next failover removes: after a COMMIT whose wait for
     /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
     /// standby confirms a COMMIT only together with all that was committed before.
-    pub(in crate::store) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
+    pub(crate) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
         let tx = self.begin_on(lease, &format!("{BEGIN}; {CONFIRM}")).await?;
         match tx.commit().await {
             Err(StoreError::Unknown) => Err(StoreError::Unavailable(
@@ -91,7 +91,7 @@ impl Store {
 
     /// A transaction that has not begun: its first statements are sent together with
     /// [`send_begin`](Transaction::send_begin).
-    pub(in crate::store) async fn new_transaction(&self) -> Result<Transaction, StoreError> {
+    pub(crate) async fn new_transaction(&self) -> Result<Transaction, StoreError> {
         Ok(self.unopened(self.writing_connection().await?))
     }
 
@@ -104,7 +104,7 @@ impl Store {
 
 impl Transaction {
     /// Sends BEGIN, as the first statement of a pipeline.
-    pub(in crate::store) async fn send_begin(&self) -> Result<(), StoreError> {
+    pub(crate) async fn send_begin(&self) -> Result<(), StoreError> {
         Ok(self.batch_execute(BEGIN).await?)
     }
 
@@ -123,7 +123,7 @@ impl Transaction {
     /// If the server refuses one of them, that error is returned and nothing was changed, because
     /// the server answers COMMIT with ROLLBACK. All other failures are those of
     /// [`commit`](Self::commit).
-    pub(in crate::store) async fn commit_with(
+    pub(crate) async fn commit_with(
         &self,
         writes: impl Future<Output = Result<(), tokio_postgres::Error>>,
     ) -> Result<(), StoreError> {
@@ -164,7 +164,7 @@ impl Transaction {
     }
 
     /// Rolls back, and returns the connection for another transaction.
-    pub(in crate::store) async fn end(self) -> Result<Lease, StoreError> {
+    pub(crate) async fn end(self) -> Result<Lease, StoreError> {
         self.with_timeout(self.lease.batch_execute("ROLLBACK")).await?;
         self.lease.mark_healthy();
         Ok(self.lease)

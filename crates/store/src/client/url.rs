@@ -16,21 +16,17 @@ use tokio_postgres::{
 };
 
 #[derive(Debug)]
-pub(in crate::store) struct Url {
-    pub(in crate::store) config: Config,
+pub(crate) struct Url {
+    pub(crate) config: Config,
     /// `database.ca`: a PEM file of CAs for the database's certificate. Defaults to the system's
     /// trusted CAs.
-    pub(in crate::store) ca: Option<PathBuf>,
+    pub(crate) ca: Option<PathBuf>,
 }
 
 impl Url {
     /// Reads a `postgres://` URL or a `key=value` list. Errors never include it, since it may hold
     /// a password.
-    pub(in crate::store) fn parse(
-        key: &str,
-        url: &str,
-        ca: Option<PathBuf>,
-    ) -> Result<Self, Error> {
+    pub(crate) fn parse(key: &str, url: &str, ca: Option<PathBuf>) -> Result<Self, Error> {
         let config: Config =
             url.parse().map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
         let refusals = [
@@ -59,7 +55,7 @@ impl Url {
     }
 
     /// The same database for another login, as a `key=value` list that `psql` also reads.
-    pub(in crate::store) fn for_login(&self, user: &str, password: &str) -> String {
+    pub(crate) fn for_login(&self, user: &str, password: &str) -> String {
         let config = &self.config;
         let hosts = config.get_hosts().iter().map(|host| match host {
             Host::Tcp(name) => name.clone(),
@@ -98,7 +94,7 @@ impl Url {
     /// The address of a host, if the URL has it or if the host is this machine.
     ///
     /// `localhost` is 127.0.0.1 only: any local user could listen on `::1`.
-    pub(in crate::store) fn address(&self, index: usize, host: &Host) -> Option<IpAddr> {
+    pub(crate) fn address(&self, index: usize, host: &Host) -> Option<IpAddr> {
         let given = self.config.get_hostaddrs().get(index).copied();
         match host {
             Host::Tcp(name) if name == "localhost" => given.or(Some(Ipv4Addr::LOCALHOST.into())),
@@ -231,7 +227,7 @@ mod tests {
         for url in ["postgres://u:s3cret@h/d", "host=h user=u password=s3cret"] {
             let read = parse(url, None).expect(url);
             let (url, notify_url) = (url.to_owned(), Some(url.to_owned()));
-            let config = crate::store::StoreConfig { url, notify_url, ca: None, pool_size: 8 };
+            let config = crate::StoreConfig { url, notify_url, ca: None, pool_size: 8 };
             assert!(!format!("{config:?}{read:?}").contains("s3cret"), "{config:?} {read:?}");
         }
     }

@@ -18,10 +18,10 @@ use tokio_postgres::{
     types::{FromSql, Json, Type, accepts},
 };
 
-use crate::store::{StoreError, approvals::columns, client::rows::Columns};
+use crate::{StoreError, approvals::columns, client::rows::Columns};
 
 /// The events of the approvals in a range of ids.
-pub(in crate::store) const EVENTS: &str = "-- events_to_check(): by approval
+pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
 SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.event_time, e.stale_time, e.stop_id, e.batch_id
 FROM approval_authority.events AS e
@@ -47,7 +47,7 @@ SELECT ",
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL"
 );
 
-pub(in crate::store) const USE_EVENT: &str = concat!(
+pub(crate) const USE_EVENT: &str = concat!(
     "-- event_of_use()
 SELECT ",
     plain_columns!(),
@@ -57,7 +57,7 @@ FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
 );
 
 /// Approvals from a given id onwards.
-pub(in crate::store) const APPROVALS: &str = concat!(
+pub(crate) const APPROVALS: &str = concat!(
     "-- approvals_to_check(): by id
 SELECT ",
     columns::request!("a."),
@@ -69,7 +69,7 @@ WHERE a.namespace = $1 AND a.id >= $2 ORDER BY a.namespace, a.id LIMIT $3"
 );
 
 /// A time as microseconds since 1970.
-pub(in crate::store) struct Microseconds(pub(in crate::store) i64);
+pub(crate) struct Microseconds(pub(crate) i64);
 
 impl<'a> FromSql<'a> for Microseconds {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn std::error::Error + Sync + Send>> {
@@ -142,12 +142,12 @@ fn verdicts<'a>(columns: &mut Columns<'a>) -> Result<Vec<StoredVerdict<'a>>, Sto
 }
 
 /// Reads a row of `APPROVALS`.
-pub(in crate::store) fn approval(row: &Row) -> Result<Approval, StoreError> {
+pub(crate) fn approval(row: &Row) -> Result<Approval, StoreError> {
     columns::approval(&mut Columns::of(row))
 }
 
 /// Reads a row of `EVENTS`. Its approval has the request and the idempotency key.
-pub(in crate::store) fn event<'a>(
+pub(crate) fn event<'a>(
     row: &'a Row,
     approval: Option<&'a Approval>,
 ) -> Result<StoredEvent<'a>, StoreError> {
@@ -204,7 +204,7 @@ pub(in crate::store) fn event<'a>(
 }
 
 /// Reads a row of `PLAIN_EVENTS` or `USE_EVENT`.
-pub(in crate::store) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
+pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
     let columns = &mut Columns::of(row);
     let revision = columns.next::<i64>()?.cast_unsigned();
     let leaf = PlainLeaf {

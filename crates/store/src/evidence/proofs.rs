@@ -24,7 +24,7 @@ use super::{
     tables,
     trees::Tree,
 };
-use crate::store::{Store, StoreError};
+use crate::{Store, StoreError};
 
 const CHUNK_SIZE: i64 = 2_000;
 

@@ -9,7 +9,7 @@ use approval_core::evidence::{
 use futures_util::TryStreamExt;
 use tokio_postgres::Client;
 
-use crate::store::{StoreError, client::rows::Columns};
+use crate::{StoreError, client::rows::Columns};
 
 const STOPS: &str = "-- stops_to_check()
 SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept, s.is_over

@@ -16,7 +16,7 @@ use approval_core::{
 };
 use uuid::Uuid;
 
-use crate::store::{
+use crate::{
     Lease, Store, StoreError,
     client::{rows::Columns, transaction::Transaction},
     log::changed::names_or_null,

@@ -14,7 +14,7 @@ use tokio_postgres::{
 };
 use uuid::Uuid;
 
-use crate::store::{
+use crate::{
     Connection, Store, StoreError,
     client::{
         rows::{Columns, column},
@@ -32,7 +32,7 @@ macro_rules! event {
     };
 }
 
-pub(in crate::store) const APPEND: &str = concat!(
+pub(crate) const APPEND: &str = concat!(
     "-- append_events()
 INSERT INTO approval_authority.events (batch_id, ",
     event!(),
@@ -51,7 +51,7 @@ FROM unnest($2::text[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::te
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
     batch_id: Uuid,
-    pub(in crate::store) entries: &'a [(Namespace, Entry)],
+    pub(crate) entries: &'a [(Namespace, Entry)],
     revisions: Vec<i64>,
     /// Empty without `[evidence]`: `unnest` fills a short array with nulls.
     seals: Vec<Seal>,
@@ -86,7 +86,7 @@ impl<'a> NewEvents<'a> {
     }
 
     /// Runs `APPEND`.
-    pub(in crate::store) async fn append(
+    pub(crate) async fn append(
         &self,
         connection: &Connection,
         statement: &Statement,
@@ -136,18 +136,18 @@ impl<'a> NewEvents<'a> {
 
 /// A log that is locked for one event. Stops and moves of workspaces do not use the executor's
 /// queue: a stop must not wait behind the calls of the agent that it stops.
-pub(in crate::store) struct LockedLog<'a> {
+pub(crate) struct LockedLog<'a> {
     store: &'a Store,
-    pub(in crate::store) tx: Transaction,
-    pub(in crate::store) namespace: &'a Namespace,
+    pub(crate) tx: Transaction,
+    pub(crate) namespace: &'a Namespace,
     head: i64,
     /// The time, read under the lock.
-    pub(in crate::store) now: Timestamp,
+    pub(crate) now: Timestamp,
 }
 
 impl LockedLog<'_> {
     /// Appends the event, and commits.
-    pub(in crate::store) async fn commit(self, entry: Entry) -> Result<(), StoreError> {
+    pub(crate) async fn commit(self, entry: Entry) -> Result<(), StoreError> {
         let Self { store, tx, namespace, head, .. } = self;
         let entries = [(namespace.clone(), entry)];
         let events = NewEvents::new(&tx, &entries, [(namespace.clone(), head)].into())?;
@@ -162,7 +162,7 @@ impl LockedLog<'_> {
 impl Store {
     /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if another
     /// transaction holds the lock for too long.
-    pub(in crate::store) async fn lock_log<'a>(
+    pub(crate) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
     ) -> Result<LockedLog<'a>, StoreError> {

@@ -14,7 +14,7 @@ use approval_api::names::Namespace;
 use approval_core::policy::Selector;
 use tokio::time::Instant;
 
-use crate::store::{Store, StoreError, client::rows::Columns};
+use crate::{Store, StoreError, client::rows::Columns};
 
 /// How much each log adds to the time between two sweeps.
 const SWEEP_INTERVAL_PER_LOG: Duration = Duration::from_millis(5);
@@ -77,7 +77,7 @@ impl ChangedLogs {
 }
 
 /// The number of logs, and when they were counted.
-pub(in crate::store) type LogCount = Arc<Mutex<Option<(u32, Instant)>>>;
+pub(crate) type LogCount = Arc<Mutex<Option<(u32, Instant)>>>;
 
 impl Store {
     /// The shortest time between two visits of all logs by one job: 5 ms for each log, and at most
@@ -100,7 +100,7 @@ impl Store {
 }
 
 /// The parameter of a statement about some logs: their names, or null for all.
-pub(in crate::store) fn names_or_null(namespaces: &Selector<Namespace>) -> Option<Vec<&str>> {
+pub(crate) fn names_or_null(namespaces: &Selector<Namespace>) -> Option<Vec<&str>> {
     match namespaces {
         Selector::All(_) => None,
         Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),

@@ -17,7 +17,7 @@ use tokio_postgres::{
 use uuid::Uuid;
 
 use super::{Log, Position};
-use crate::store::{
+use crate::{
     Lease, Store, StoreError,
     approvals::columns::{self, approval_with_last_run},
     client::rows::Columns,

@@ -4,7 +4,7 @@
 use approval_api::names::Namespace;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::store::{
+use crate::{
     Store, StoreError,
     client::rows::{Columns, milliseconds},
 };

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, broadcast};
 use tokio_postgres::AsyncMessage;
 
 use super::changed::ChangedLogs;
-use crate::store::{Store, StoreError, schema::new_history};
+use crate::{Store, StoreError, schema::new_history};
 
 const CHANNEL: &str = "approval_authority_log";
 

@@ -14,7 +14,7 @@ use tokio_postgres::NoTls;
 use tokio_util::sync::CancellationToken;
 
 use super::{directory::Directory, installation::Installation};
-use crate::config::{PRIVATE_OWNER, socket_url};
+use crate::postgres::{PRIVATE_OWNER, socket_url};
 
 /// The startup timeout, including recovery after a kill.
 const START_TIMEOUT: Duration = Duration::from_secs(60);

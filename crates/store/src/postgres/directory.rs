@@ -17,7 +17,7 @@ use nix::{
 };
 
 use super::installation::Installation;
-use crate::config;
+use crate::postgres::libpq_variables;
 
 /// The longest path of a server's directory. The path of its socket must fit into the 108 bytes of
 /// `sockaddr_un`.
@@ -94,7 +94,7 @@ impl Directory {
         command.current_dir("/");
         // With PGPORT, the server would use a different socket. With NOTIFY_SOCKET, it would tell
         // systemd that the service is ready.
-        for name in config::libpq_variables().chain(["NOTIFY_SOCKET".into()]) {
+        for name in libpq_variables().chain(["NOTIFY_SOCKET".into()]) {
             command.env_remove(name);
         }
         if let Some(user) = &self.owner {
@@ -105,7 +105,7 @@ impl Directory {
 }
 
 /// Refuses a path that PostgreSQL or its clients could not use for the socket.
-pub(in crate::commands) fn check_path(path: &Path) -> Result<()> {
+pub fn check_path(path: &Path) -> Result<()> {
     let is_usable = |text: &str| {
         text.len() <= MAX_DIR_PATH_BYTES && !text.contains(['\'', '"', '\\', ',', '\n'])
     };

@@ -25,11 +25,7 @@ impl Installation {
 
     /// Finds the PostgreSQL whose major version wrote the data in a server's directory, or any if
     /// there is no data yet. A system upgrade may have installed a newer one beside it.
-    pub(in crate::commands) fn find_for(
-        dir: &Path,
-        pg_bin: Option<PathBuf>,
-        path: &[PathBuf],
-    ) -> Result<Self> {
+    pub fn find_for(dir: &Path, pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
         let preferred = Self::find(pg_bin.clone(), path)?;
         let Ok(wanted) = fs::read_to_string(dir.join("data/PG_VERSION")) else {
             return Ok(preferred);

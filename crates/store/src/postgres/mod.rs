@@ -1,12 +1,28 @@
 //! A private PostgreSQL: an installed server with its own data directory, reachable only through a
 //! unix socket. `serve` runs one for `database.data_dir`, and so do the tests.
 
+use std::path::Path;
+
 mod cluster;
 mod directory;
+mod environment;
 mod installation;
 mod private_database;
 
 pub use cluster::{Cluster, Keep};
-pub(super) use directory::check_path;
+pub use directory::check_path;
+pub use environment::{libpq_variables, postgres_search_paths};
 pub use installation::Installation;
-pub(super) use private_database::{IfMissing, PrivateDatabase};
+pub use private_database::{IfMissing, PrivateDatabase};
+
+/// The database in `database.data_dir`.
+pub const PRIVATE_DATABASE: &str = "approvals";
+/// Its owner, who is the superuser.
+pub const PRIVATE_OWNER: &str = "authority";
+/// Its restricted login.
+pub const PRIVATE_SERVICE_LOGIN: &str = "service";
+
+/// The URL of a database of the private PostgreSQL in a directory.
+pub fn socket_url(dir: &Path, login: &str, database: &str) -> String {
+    format!("host='{}' user={login} dbname={database}", dir.join("socket").display())
+}

@@ -25,11 +25,9 @@ use super::{
     installation::Installation,
 };
 use crate::{
-    config::{self, PRIVATE_DATABASE, PRIVATE_SERVICE_LOGIN},
-    store::{
-        Store, StoreConfig,
-        schema::{MigrationState, role::ROLE},
-    },
+    Store, StoreConfig,
+    postgres::{PRIVATE_DATABASE, PRIVATE_SERVICE_LOGIN, postgres_search_paths},
+    schema::{MigrationState, role::ROLE},
 };
 
 /// Passed on the command line, so that no edit of `postgresql.conf` can weaken them. The store
@@ -38,7 +36,7 @@ const DURABILITY: &[&str] = &["fsync=on", "full_page_writes=on"];
 
 /// What to do if the directory has no database with a schema.
 #[derive(Clone, Copy)]
-pub(in crate::commands) enum IfMissing {
+pub enum IfMissing {
     Create,
     /// Create one, unless the installation has had one. An empty database in its place would lack
     /// the stops and denials, and the next backup would replace the last good one.
@@ -47,7 +45,7 @@ pub(in crate::commands) enum IfMissing {
 }
 
 /// A PostgreSQL that this process runs until it drops this value.
-pub(in crate::commands) struct PrivateDatabase {
+pub struct PrivateDatabase {
     // Dropped in this order: the server stops before the locks are released.
     cluster: Cluster,
     _server_lock: File,
@@ -55,16 +53,13 @@ pub(in crate::commands) struct PrivateDatabase {
     marker_lock: OnceLock<File>,
     dir: PathBuf,
     /// Whether the database was created just now, and has no schema yet.
-    pub(in crate::commands) is_new: bool,
+    pub is_new: bool,
 }
 
 impl PrivateDatabase {
     /// Starts PostgreSQL. Waits while another process sets the database up. `None`: a server is
     /// running it.
-    pub(in crate::commands) async fn start(
-        dir: &Path,
-        if_missing: IfMissing,
-    ) -> Result<Option<Self>> {
+    pub async fn start(dir: &Path, if_missing: IfMissing) -> Result<Option<Self>> {
         let must_exist = || match if_missing {
             IfMissing::Create => false,
             IfMissing::CreateIfUnused => Self::used_marker(dir).exists(),
@@ -83,7 +78,7 @@ impl PrivateDatabase {
         if !try_lock(&server_lock)? {
             return Ok(None);
         }
-        let (pg_bin, path) = config::postgres_search_paths();
+        let (pg_bin, path) = postgres_search_paths();
         let installation = Installation::find_for(dir, pg_bin, &path)?;
         let cluster = Cluster::start(&installation, dir, DURABILITY, Keep::Data).await?;
         // A restore may have begun, and failed, while we waited for the lock.
@@ -105,13 +100,13 @@ impl PrivateDatabase {
 
     /// The file that says that the installation has had a database. It is beside the directory, so
     /// that it outlives it: `postgres.used`.
-    pub(in crate::commands) fn used_marker(dir: &Path) -> PathBuf {
+    pub fn used_marker(dir: &Path) -> PathBuf {
         dir.with_added_extension("used")
     }
 
     /// Creates the [marker](Self::used_marker). A failure is only logged, because the directory may
     /// be a volume in a file system that is read-only.
-    pub(in crate::commands) fn mark_used(dir: &Path) {
+    pub fn mark_used(dir: &Path) {
         let marker = Self::used_marker(dir);
         let sync =
             |_| Ok(marker.ancestors().take(2).try_for_each(|it| File::open(it)?.sync_all())?);
@@ -121,13 +116,13 @@ impl PrivateDatabase {
     }
 
     /// Whether a server is running, even if its directory has been renamed since it started.
-    pub(in crate::commands) fn is_served(dir: &Path) -> bool {
+    pub fn is_served(dir: &Path) -> bool {
         File::open(Self::used_marker(dir))
             .is_ok_and(|marker| matches!(marker.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
     /// Applies missing migrations as the owner, and creates the service's login.
-    pub(in crate::commands) async fn migrate(&self) -> Result<()> {
+    pub async fn migrate(&self) -> Result<()> {
         let applied = self.owners_store()?.migrate().await.context("cannot migrate the schema")?;
         if !applied.is_empty() {
             tracing::info!(?applied, "migrated");
@@ -137,7 +132,7 @@ impl PrivateDatabase {
     }
 
     /// Lets the owner's commands use the database while this process keeps running it.
-    pub(in crate::commands) fn share(&self) -> Result<()> {
+    pub fn share(&self) -> Result<()> {
         // The marker may be missing or locked by anybody, and neither may keep a server down.
         if let Ok(marker) = File::open(Self::used_marker(&self.dir))
             && marker.try_lock().is_ok()
@@ -148,17 +143,17 @@ impl PrivateDatabase {
     }
 
     /// Waits until PostgreSQL has exited by itself.
-    pub(in crate::commands) async fn exited(&self) -> Error {
+    pub async fn exited(&self) -> Error {
         self.cluster.exited().await
     }
 
     /// Whether a migration was edited after it was applied.
-    pub(in crate::commands) async fn has_changed_schema(&self) -> Result<bool> {
+    pub async fn has_changed_schema(&self) -> Result<bool> {
         self.has_migration(|state| state == MigrationState::Changed).await
     }
 
     /// Replaces the database with an empty one. Only `dev` may do this.
-    pub(in crate::commands) async fn recreate(&mut self) -> Result<()> {
+    pub async fn recreate(&mut self) -> Result<()> {
         self.cluster.drop_database(PRIVATE_DATABASE).await?;
         self.is_new = self.cluster.create_database(PRIVATE_DATABASE).await?;
         Ok(())

@@ -15,7 +15,7 @@ pub mod role;
 mod embedded {
     //! `migrations/`, compiled in.
     #![allow(missing_docs)]
-    refinery::embed_migrations!("migrations");
+    refinery::embed_migrations!("../../migrations");
 }
 
 /// The table of applied migrations.

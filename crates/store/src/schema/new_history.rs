@@ -7,13 +7,13 @@
 
 use tokio_postgres::Client;
 
-use crate::store::{Store, StoreError};
+use crate::{Store, StoreError};
 
 /// Key of the advisory lock.
 const SERVER_LOCK_KEY: i64 = 1_634_758_770;
 
 /// The statement that a server runs on its long-lived connection.
-pub(in crate::store) fn hold_server_lock() -> String {
+pub(crate) fn hold_server_lock() -> String {
     format!(
         "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK_KEY})"
     )

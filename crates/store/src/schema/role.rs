@@ -3,12 +3,12 @@
 use tokio_postgres::Client;
 use uuid::Uuid;
 
-use crate::store::{Lease, Store, StoreConfig, StoreError, client::url::Url};
+use crate::{Lease, Store, StoreConfig, StoreError, client::url::Url};
 
 /// A role without a login. The service's login is a member of it.
 pub const ROLE: &str = "approval_authority_service";
 
-const GRANTS: &str = include_str!("../../../migrations/grants.sql");
+const GRANTS: &str = include_str!("../../../../migrations/grants.sql");
 
 const ROLE_EXISTS: &str = "-- role_exists()
 SELECT count(*) > 0 FROM pg_catalog.pg_roles AS r WHERE r.rolname = 'approval_authority_service'";
@@ -80,7 +80,7 @@ pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
 }
 
 /// The privileges of a session in a schema that exists.
-pub(in crate::store) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
+pub(crate) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
     let row = lease.with_timeout(lease.query_one(RIGHTS, &[])).await?;
     let name = row.try_get(0)?;
     Ok(match (row.try_get(1)?, row.try_get(2)?) {

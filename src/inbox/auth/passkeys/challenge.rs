@@ -4,6 +4,7 @@
 //! expiry. The database records a challenge only after a registered passkey has answered it. So
 //! visitors can neither fill the database nor crowd out other people's challenges.
 
+use approval_store::{Store, sessions::KeyHash};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
@@ -12,7 +13,6 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::PasskeyError;
-use crate::store::{Store, sessions::KeyHash};
 
 /// How long a person has to answer the prompt. Browsers get the same timeout.
 pub(super) const CHALLENGE_TTL: SignedDuration = SignedDuration::from_mins(5);

@@ -2,9 +2,9 @@
 
 use std::fmt::Display;
 
+use approval_store::StoreError;
 use webauthn_rs::prelude::WebauthnError;
 
-use crate::store::StoreError;
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::inbox) enum PasskeyError {

@@ -3,6 +3,7 @@
 //! `webauthn-rs` verifies what the browser sends. This module adds what WebAuthn leaves to the
 //! server: who may register, whose key it is, and that a [`challenge`] expires and works once.
 
+use approval_store::{Store, StoreError, passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome}};
 use anyhow::anyhow;
 use approval_api::names::Principal;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -17,13 +18,7 @@ use webauthn_rs::prelude::{
 use self::challenge::{CHALLENGE_TTL, Challenge, Signer};
 pub(in crate::inbox) use self::{challenge::Purpose, error::PasskeyError};
 use super::session::{key_hash, new_key};
-use crate::{
-    config::PublicUrl,
-    store::{
-        Store, StoreError,
-        passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
-    },
-};
+use crate::config::PublicUrl;
 
 mod challenge;
 mod error;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_authority::auth::{
+use approval_engine::auth::{
     Identity,
     jwks::Keys,
     jwt::{Issuer, Issuers, TokenError, Unverified, looks_like_jwt},

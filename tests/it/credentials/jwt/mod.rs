@@ -3,11 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_authority::auth::{
+use approval_client::proto::{ApprovalState, Decision, Outcome, WatchApprovalsRequest, WatchStart};
+use approval_engine::auth::{
     jwks::{Keys, RefreshPolicy, RemoteKeys},
     jwt::{Issuer, Issuers},
 };
-use approval_client::proto::{ApprovalState, Decision, Outcome, WatchApprovalsRequest, WatchStart};
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};

@@ -1,7 +1,6 @@
 //! Commands of many namespaces in one batch.
 
 use approval_api::names::{Namespace, Text};
-use approval_authority::auth::commit_rights::CommitRights;
 use approval_core::{
     approval::{
         Approval, Decision, State,
@@ -11,6 +10,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_engine::auth::commit_rights::CommitRights;
 use futures_util::future::join_all;
 use uuid::Uuid;
 

@@ -5,16 +5,14 @@ use approval_api::{
     digest::Context,
     names::{Alias, IdempotencyKey, Namespace, OnBehalfOf, Text, WorkspaceId},
 };
-use approval_authority::{
-    auth::commit_rights::CommitRights,
-    store::log::{Position, events::LoggedEvent},
-};
 use approval_core::approval::{
     Approval, Decision, Operation,
     gate::{Permission, Require},
     people::Actor,
     transition::Command,
 };
+use approval_engine::auth::commit_rights::CommitRights;
+use approval_store::log::{Position, events::LoggedEvent};
 use serde_json::{Map, Value};
 
 use crate::service::{Service, call, principal};

@@ -6,14 +6,14 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    store::approvals::listing::{Filter, Selection},
-};
 use approval_client::proto::{self, ApprovalState, Decision, Outcome};
 use approval_core::{
     approval::{self, Operation, gate::Require},
     error::Error,
+};
+use approval_store::{
+    approvals::listing::{Filter, Selection},
+    postgres::{Cluster, Keep},
 };
 use futures_util::{FutureExt, future::join_all};
 use tonic::{Code, Status};
@@ -191,7 +191,7 @@ async fn a_silent_database_host_is_skipped() {
     assert!(failed.contains(&first), "{failed}");
     while silent.accept().now_or_never().is_some() {}
     let status = store(&url).schema_status().await.expect("the second host");
-    assert_eq!(status, approval_authority::store::schema::SchemaStatus::Compatible);
+    assert_eq!(status, approval_store::schema::SchemaStatus::Compatible);
     assert!(silent.accept().now_or_never().is_some(), "it was tried");
 }
 

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use approval_authority::auth::permissions::Rpc;
 use approval_client::proto;
+use approval_engine::auth::permissions::Rpc;
 use http_body_util::{BodyExt, Full};
 use proptest::test_runner::Config;
 use prost::Message;

@@ -3,17 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_authority::{
-    auth::{
-        jwks::Keys,
-        jwt::{Issuer, Issuers},
-    },
-    store::log,
-};
 use approval_client::proto::{
     ApprovalState, LiftDenialRequest, Outcome, RequireApprovalRequest, StopRequest, StopResponse,
     WatchStart, event::Subject, watch_approvals_response::Message,
 };
+use approval_engine::auth::{
+    jwks::Keys,
+    jwt::{Issuer, Issuers},
+};
+use approval_store::log;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};

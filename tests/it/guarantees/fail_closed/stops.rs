@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use approval_api::names::{Namespace, Text};
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    proto::envoy::{
-        self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
-    },
+use approval_authority::proto::envoy::{
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
 };
 use approval_client::proto::{
     self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
@@ -21,6 +18,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_store::postgres::{Cluster, Keep};
 use tonic::{Code, Status};
 use uuid::Uuid;
 

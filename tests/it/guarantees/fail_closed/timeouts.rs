@@ -2,12 +2,12 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use approval_authority::auth::commit_rights::CommitRights;
 use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::{
     approval::{Decision, gate::Permission},
     error::Error,
 };
+use approval_engine::auth::commit_rights::CommitRights;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 

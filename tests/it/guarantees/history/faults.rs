@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::commands::postgres::{Cluster, Keep};
+use approval_store::postgres::{Cluster, Keep};
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 

@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::commands::postgres::{Cluster, Keep};
 use approval_client::proto::{ApprovalState, DecideRequest, Decision, Outcome, WatchStart};
+use approval_store::postgres::{Cluster, Keep};
 use axum::http::StatusCode;
 use futures_util::FutureExt;
 use nix::sys::signal::Signal;

@@ -1,12 +1,12 @@
 //! Old data is deleted, and subscribers learn about every gap.
 
 use approval_api::names::Namespace;
-use approval_authority::store::{Store, log::Position};
 use approval_client::proto::{Outcome, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart};
 use approval_core::{
     approval::{Decision, gate::Permission},
     error::Error,
 };
+use approval_store::{Store, log::Position};
 use jiff::SignedDuration;
 use tonic::Code;
 

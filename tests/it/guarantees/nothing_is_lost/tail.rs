@@ -7,8 +7,9 @@ use approval_api::{
     digest::Context,
     names::{Action, Namespace, WorkspaceId},
 };
-use approval_authority::{feed::Subscription, store::log::Position};
 use approval_core::approval::gate::{Permission, Require};
+use approval_engine::feed::Subscription;
+use approval_store::log::Position;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 

@@ -1,11 +1,11 @@
 //! The feed, as a subscriber sees it.
 
 use approval_api::names::Namespace;
-use approval_authority::feed::Feed;
 use approval_client::proto::{
     self, Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
     WatchStart, watch_approvals_response::Message,
 };
+use approval_engine::feed::Feed;
 use tonic::Code;
 
 use crate::harness::{Caller, TestServer, id, refusal, request};

@@ -3,15 +3,13 @@
 use std::{pin::pin, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_authority::{
-    feed::Feed,
-    rpc::wait::WaitingCall,
-    store::{Store, StoreConfig},
-};
+use approval_authority::rpc::wait::WaitingCall;
 use approval_core::approval::{
     Decision,
     gate::{Permission, Require},
 };
+use approval_engine::feed::Feed;
+use approval_store::{Store, StoreConfig};
 use futures_util::poll;
 use tokio::time::{Instant, timeout};
 

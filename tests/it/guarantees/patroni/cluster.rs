@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::store::schema::role::ROLE;
+use approval_store::schema::role::ROLE;
 use futures_util::future::join_all;
 use reqwest::StatusCode;
 use serde_json::Value;

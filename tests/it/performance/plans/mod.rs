@@ -5,11 +5,11 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use approval_api::names::Namespace;
-use approval_authority::{
-    commands::postgres::{Cluster, Keep},
-    store::batch::{Locks, Subjects},
-};
 use approval_client::proto::WatchStart;
+use approval_store::{
+    batch::{Locks, Subjects},
+    postgres::{Cluster, Keep},
+};
 use jiff::SignedDuration;
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! The statements behind checkpoints and receipts.
 
 use approval_api::names::Namespace;
-use approval_authority::store::Store;
 use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
+use approval_store::Store;
 
 /// A log is signed twice, and a receipt is asked for.
 pub async fn proofs(store: &Store, approval: uuid::Uuid) {

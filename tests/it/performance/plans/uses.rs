@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
-use approval_authority::store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
 use approval_client::proto::{
     ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
     ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest, WatchApprovalsRequest,
@@ -16,6 +15,7 @@ use approval_core::{
         routes::observe::{Count, FieldNames, Group, Outcome},
     },
 };
+use approval_store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
 
 use super::proofs::proofs;
 use crate::{

@@ -6,15 +6,9 @@
 use std::collections::HashMap;
 
 use approval_api::names::OnBehalfOf;
-use approval_core::{
-    approval::gate::Consumes,
-    error::Error,
-    policy::{backend::Backend, routes::Refusal},
-};
 use uuid::Uuid;
 
-use super::user::NO_USER_SOURCE;
-use crate::{auth::Caller, config::UserSource};
+use crate::{approval::gate::Consumes, error::Error};
 
 const BACKEND: &str = "backend";
 const USER: &str = "user";
@@ -25,26 +19,26 @@ const CONSUME: &str = "consume";
 const SEPARATE_WAIT: &str = "separate_wait";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Extensions {
+pub struct Extensions {
     /// The backend whose routes and tools apply.
-    pub(crate) backend: Option<String>,
+    pub backend: Option<String>,
     /// The sender of the request. It replaces `proxy.on_behalf_of`.
-    pub(crate) user: Option<OnBehalfOf>,
+    pub user: Option<OnBehalfOf>,
     /// The header in which the backend gets `user`, in lower case. Like the one in
     /// `proxy.on_behalf_of`, it is never hidden, and a case need not name it.
-    pub(crate) user_header: Option<String>,
+    pub user_header: Option<String>,
     /// The same in all checks of one request, so that a check can be retried after a lost response.
-    pub(crate) request_id: Option<String>,
+    pub request_id: Option<String>,
     /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
-    pub(crate) consumes: Consumes,
+    pub consumes: Consumes,
     /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
-    pub(crate) separate_wait: bool,
+    pub separate_wait: bool,
 }
 
 impl Extensions {
     /// Also fails on an unknown key, because a misspelled `backend` or `consume` must not fall back
     /// to a default.
-    pub(crate) fn parse(map: &HashMap<String, String>) -> Result<Self, Error> {
+    pub fn parse(map: &HashMap<String, String>) -> Result<Self, Error> {
         let mut parsed = Self::default();
         let problems = map.iter().filter_map(|(key, value)| {
             parsed.set(key, value).err().map(|why| format!("{key:?} {why}"))
@@ -84,7 +78,7 @@ impl Extensions {
     }
 
     /// The map that [`Self::parse`] reads, without the keys that have their default.
-    pub(crate) fn to_map(&self) -> HashMap<String, String> {
+    pub fn to_map(&self) -> HashMap<String, String> {
         let Self { backend, user, user_header, request_id, consumes, separate_wait } = self;
         let entries = [
             (BACKEND, backend.clone()),
@@ -96,34 +90,6 @@ impl Extensions {
             (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
         ];
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
-    }
-
-    /// The backend that the proxy names, if the proxy may use it. The proxy must also be able to
-    /// identify its users, or they could approve their own requests, and evade their stops.
-    pub(super) fn backend<'a>(
-        &self,
-        caller: &'a Caller,
-        users: &UserSource,
-    ) -> Result<&'a Backend, Refusal> {
-        let name = self.backend.as_deref();
-        let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
-        // Otherwise its ungated requests would evade every stop.
-        let is_requester = |namespace| caller.scope(namespace).is_some();
-        let why = match name {
-            None if !backend.namespaces().any(is_requester) => {
-                "the proxy is not a requester in a namespace of the top-level routes and tools"
-                    .to_owned()
-            }
-            Some(name) if !backend.principals.selects(&caller.principal) => {
-                format!("the proxy is not among the principals of the backend {name}")
-            }
-            Some(name) if !is_requester(&backend.namespace) => {
-                format!("the proxy is not a requester in the namespace of the backend {name}")
-            }
-            _ if self.user.is_none() && *users == UserSource::Unset => NO_USER_SOURCE.to_owned(),
-            None | Some(_) => return Ok(backend),
-        };
-        Err(Refusal::Unlisted(why))
     }
 }
 

@@ -10,6 +10,8 @@ use super::{
     routes::{GateRule, Routes, Wait},
 };
 
+pub mod extensions;
+
 /// Whether a backend's decisions take effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]

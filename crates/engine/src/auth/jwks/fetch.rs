@@ -4,6 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
+use approval_runtime::telemetry::outage::Outage;
 use reqwest::{Client, StatusCode, Url, header};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -11,7 +12,7 @@ use tokio::{
 };
 
 use super::KeySet;
-use crate::{auth::http_client, telemetry::outage::Outage};
+use crate::auth::http_client;
 
 const MAX_JWKS_BYTES: usize = 256 * 1024;
 

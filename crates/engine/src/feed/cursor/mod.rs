@@ -2,14 +2,13 @@
 
 use approval_api::names::Namespace;
 use approval_core::error::Error;
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use sha2::{Digest, Sha256};
-use uuid::Uuid;
-
-use crate::store::{
+use approval_store::{
     Store,
     log::{Log, Position},
 };
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use sha2::{Digest, Sha256};
+use uuid::Uuid;
 
 const FORMAT_VERSION: u8 = 1;
 

@@ -12,13 +12,13 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::expiry;
 use crate::{
-    auth::mtls::Certificate,
-    config::TlsConfig,
+    certificate::Certificate,
+    expiry,
+    listener::Tls,
     pem::certificates,
     telemetry::outage::failing,
-    transport::{listener::Tls, tls},
+    tls::{self, TlsConfig},
 };
 
 /// The interval between two checks of the files.
@@ -29,10 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// later.
 ///
 /// `setting` names the files in errors and in the log.
-pub(in crate::commands) async fn watched(
-    files: TlsConfig,
-    setting: &'static str,
-) -> anyhow::Result<Tls> {
+pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<Tls> {
     let mut seen = PemFiles::read(&files).await;
     let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("{setting}: {why}"))?;
     let (config, mut end) = first;
@@ -96,7 +93,7 @@ impl PemFiles {
         let cert = self.cert.as_ref()?;
         let config = tls::server(cert, self.key.as_ref()?, client_ca?.map(Vec::as_slice))?;
         let first = certificates(cert)?.into_iter().next();
-        let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.not_after());
+        let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.not_after);
         let end = end.ok_or("cert cannot be read")?;
         if end < before && end <= Timestamp::now() {
             return Err(format!("cert expired at {end}"));

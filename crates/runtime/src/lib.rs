@@ -1,0 +1,20 @@
+//! What the server and the reverse proxy both need to serve connections: the accept loop, TLS, the
+//! admin port, the log and metrics.
+//!
+//! The feature `server` adds traces and the restart of background tasks.
+
+pub mod admin;
+pub mod certificate;
+pub mod connections;
+pub mod expiry;
+pub mod http_server;
+pub mod listener;
+pub mod logs;
+pub mod pem;
+pub mod process;
+#[cfg(feature = "server")]
+pub mod restart;
+pub mod telemetry;
+pub mod tls;
+pub mod tls_reload;
+pub mod token;
