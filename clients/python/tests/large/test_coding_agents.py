@@ -32,7 +32,7 @@ class Machine:
     def __init__(self, kind, directory):
         self.workspace, self.approver = f"agent-{uuid4()}", Approver()
         project, programs = directory / "project", directory / "bin"
-        self.log, self.binary = project / "executed", programs / "approval-authority"
+        self.log, self.binary = project / "executed", programs / "approvalctl"
         write(self.log, "")
         subprocess.run(["git", "init", "-q", project], check=True)
         write(project / SCRIPT, f'#!/bin/sh\necho "$1" >>{self.log}\n[ "$1" != apply ]\n')
