@@ -1,8 +1,8 @@
 //! The inbox: pages on which people read requests and decide them.
 //!
-//! The pages are served by a separate listener. They call the gRPC handlers with the rights of the
-//! person who is signed in, so no rule is duplicated here. They work without JavaScript, which only
-//! keeps them up to date and opens the passkey prompt.
+//! The pages are served by a separate listener. They call the API's handlers with typed values and
+//! the rights of the person who is signed in, so no rule is duplicated here. They work without
+//! JavaScript, which only keeps them up to date and opens the passkey prompt.
 //!
 //! | module | content |
 //! |---|---|

@@ -31,6 +31,12 @@ pub struct FieldParser {
 }
 
 impl FieldParser {
+    /// Runs a parser. If it returns `None`, the error lists the violations that it has recorded.
+    pub fn run<T>(parse: impl FnOnce(&mut Self) -> Option<T>) -> Result<T, Error> {
+        let mut fields = Self::default();
+        parse(&mut fields).ok_or_else(|| fields.into_error())
+    }
+
     /// Returns the value, or records a violation.
     pub fn check<T>(&mut self, field: &str, parsed: Result<T, String>) -> Option<T> {
         parsed.map_err(|description| self.refuse(field, description)).ok()
@@ -83,6 +89,20 @@ impl FieldParser {
             return None;
         }
         Some(text)
+    }
+
+    /// The reason for a stop, a resume, or the reversal of a decision.
+    pub fn reason(&mut self, text: &str) -> Option<Text> {
+        self.required_text("reason", text, "must not be blank")
+    }
+
+    /// The optional description of an operation's result.
+    pub fn detail(&mut self, text: &str) -> Option<Text> {
+        self.check("detail", Text::parse(text))
+    }
+
+    pub fn stop_id(&mut self, text: &str) -> Option<Uuid> {
+        self.check("stop_id", Uuid::try_parse(text).map_err(|_| "must be a UUID".to_owned()))
     }
 
     pub fn context(&mut self, context: Option<proto::Struct>) -> Option<Context> {
@@ -152,13 +172,25 @@ impl FieldParser {
         since: Option<ProtoTimestamp>,
         until: Option<ProtoTimestamp>,
     ) -> Option<Period> {
+        self.period_from(since, until, |ProtoTimestamp { seconds, nanos }| {
+            let is_valid = (0..1_000_000_000).contains(&nanos);
+            is_valid.then(|| jiff::Timestamp::new(seconds, nanos).ok()).flatten()
+        })
+    }
+
+    /// As `period`, for times of any type.
+    pub fn period_from<T>(
+        &mut self,
+        since: Option<T>,
+        until: Option<T>,
+        to_timestamp: impl Fn(T) -> Option<jiff::Timestamp>,
+    ) -> Option<Period> {
         /// 0001-01-01, the first time of `google.protobuf.Timestamp`.
-        const MIN_SECONDS: i64 = -62_135_596_800;
-        let parse = |ProtoTimestamp { seconds, nanos }| {
-            let is_valid = (MIN_SECONDS..jiff::Timestamp::MAX.as_second()).contains(&seconds)
-                && (0..1_000_000_000).contains(&nanos);
-            let time = is_valid.then(|| jiff::Timestamp::new(seconds, nanos).ok()).flatten();
-            time.ok_or_else(|| "is not a valid timestamp".to_owned())
+        const MIN: jiff::Timestamp = jiff::Timestamp::constant(-62_135_596_800, 0);
+        let parse = |time: T| {
+            to_timestamp(time)
+                .filter(|time| *time >= MIN && time.as_second() < jiff::Timestamp::MAX.as_second())
+                .ok_or_else(|| "is not a valid timestamp".to_owned())
         };
         let since = self.check("start_time", since.map(parse).transpose());
         let until = self.check("end_time", until.map(parse).transpose());

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::{Caller, commit_rights::{CommitRights, ScopeCheck}, permissions::{Grant, READERS_AND_REQUESTER, refusal}};
+use approval_engine::auth::{Caller, commit_rights::{CommitRights, ScopeCheck}, permissions::READERS_AND_REQUESTER};
 use approval_api::{
     names::{Namespace, Text},
     proto,
@@ -13,14 +13,13 @@ use approval_core::{
     approval::{Approval, transition::Command},
     error::Error,
 };
-use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::ApprovalService;
 use crate::{proto::{convert, fields::FieldParser}, rpc::scope::is_in_scope};
 
 impl ApprovalService {
-    pub(crate) async fn withdraw(
+    pub(super) async fn withdraw(
         self: Arc<Self>,
         caller: Caller,
         request: proto::WithdrawApprovalRequest,
@@ -37,7 +36,7 @@ impl ApprovalService {
         Ok(proto::WithdrawApprovalResponse { approval: Some(approval) })
     }
 
-    pub(crate) async fn revoke(
+    pub(super) async fn revoke(
         self: Arc<Self>,
         caller: Caller,
         request: proto::RevokeApprovalRequest,
@@ -49,7 +48,7 @@ impl ApprovalService {
         Ok(proto::RevokeApprovalResponse { approval: Some(approval) })
     }
 
-    pub(crate) async fn lift_denial(
+    pub(super) async fn lift_denial(
         self: Arc<Self>,
         caller: Caller,
         request: proto::LiftDenialRequest,
@@ -61,7 +60,7 @@ impl ApprovalService {
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
     }
 
-    pub(crate) async fn report(
+    pub(super) async fn report(
         self: Arc<Self>,
         caller: Caller,
         request: proto::ReportResultRequest,
@@ -70,7 +69,7 @@ impl ApprovalService {
         let namespace = fields.namespace(&request.namespace);
         let id = fields.approval_id(&request.approval_id);
         let result = fields.result(request.result);
-        let detail = fields.check("detail", Text::parse(&request.detail));
+        let detail = fields.detail(&request.detail);
         let (Some(namespace), Some(id), Some(result), Some(detail)) =
             (namespace, id, result, detail)
         else {
@@ -84,7 +83,7 @@ impl ApprovalService {
     /// Applies a command if the caller may run it. The rights are checked on the locked approval.
     /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is
     /// called again with the caller as the new policy sees them.
-    pub(super) async fn command(
+    pub(crate) async fn command(
         &self,
         caller: Caller,
         namespace: &Namespace,
@@ -98,7 +97,7 @@ impl ApprovalService {
                     tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
                     return Err(Error::NotAnApprover);
                 }
-                let scope_check = scope_check(&caller, namespace, &command);
+                let scope_check = ScopeCheck::of(&caller, namespace, &command);
                 if scope_check.is_some() {
                     // Otherwise unauthorised callers could lock other people's approvals and create
                     // logs.
@@ -143,36 +142,9 @@ fn parse_with_reason(
     let mut fields = FieldParser::default();
     let namespace = fields.namespace(namespace);
     let id = fields.approval_id(id);
-    let reason = fields.required_text("reason", reason, "must not be blank");
+    let reason = fields.reason(reason);
     match (namespace, id, reason) {
         (Some(namespace), Some(id), Some(reason)) => Ok((namespace, id, reason)),
         _ => Err(fields.into_error()),
     }
-}
-
-/// The check of a caller's rights to the approval that a command names. `None` if they apply to
-/// every approval, as with most approvers.
-fn scope_check(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<ScopeCheck> {
-    let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
-    if caller.is_allowed_for_all(namespace) && !must_confirm {
-        return None;
-    }
-    let (caller, namespace) = (caller.clone(), namespace.clone());
-    Some(ScopeCheck::new(move |approval, path| {
-        let operation = &approval.request.operation;
-        let part_by = |grants: &[Grant]| {
-            let scope = caller.scope_about(grants, &namespace, operation)?;
-            scope.part_of(path).map(<[_]>::to_vec)
-        };
-        let permitted = match (part_by(READERS_AND_REQUESTER), part_by(caller.grants)) {
-            (Some(_), Some(permitted)) => permitted,
-            (Some(_), None) => return Err(refusal(caller.grants)),
-            // To a caller who may not see it, the approval appears not to exist.
-            (None, _) => return Err(Error::ApprovalNotFound),
-        };
-        if must_confirm {
-            caller.confirm(&operation.action, Timestamp::now())?;
-        }
-        Ok(permitted)
-    }))
 }

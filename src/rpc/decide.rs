@@ -3,51 +3,89 @@
 use std::sync::Arc;
 
 use approval_engine::auth::Caller;
-use approval_api::{names::Text, proto};
+use approval_api::{digest::RequestHash, names::{Namespace, Text}, proto};
+use jiff::Timestamp;
+use uuid::Uuid;
 use approval_core::{approval::Decision, error::Error};
 
 use super::ApprovalService;
 use crate::proto::fields::FieldParser;
 
+/// A verdict before it is recorded. The API and the page both get one from [`Self::parse`].
+pub(crate) struct NewVerdict {
+    decision: Decision,
+    allow_retry: bool,
+    reason: Text,
+    request_hash: Option<RequestHash>,
+    last_run: Option<Timestamp>,
+}
+
+impl NewVerdict {
+    /// Checks the strings that an approver has sent. `decision` is `None` if it was invalid.
+    pub(crate) fn parse(
+        fields: &mut FieldParser,
+        decision: Option<Decision>,
+        allow_retry: bool,
+        reason: &str,
+        request_hash: &str,
+        last_run_id: &str,
+    ) -> Option<Self> {
+        let reason = match decision {
+            Some(Decision::Deny) => fields.required_text("reason", reason, "is required to deny"),
+            Some(Decision::Approve) | None => fields.check("reason", Text::parse(reason)),
+        };
+        let request_hash = fields.request_hash(request_hash);
+        let last_run = fields.last_run_id(last_run_id);
+        if allow_retry && decision == Some(Decision::Approve) {
+            fields.refuse("allow_retry", "is only valid with DECISION_DENY");
+            return None;
+        }
+        Some(Self {
+            decision: decision?,
+            allow_retry,
+            reason: reason?,
+            request_hash: request_hash?,
+            last_run: last_run?,
+        })
+    }
+}
+
 impl ApprovalService {
-    pub(crate) async fn decide(
+    pub(super) async fn decide(
         self: Arc<Self>,
         caller: Caller,
         request: proto::DecideRequest,
     ) -> Result<proto::DecideResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.approval_id(&request.approval_id);
-        let decision = fields.decision(request.decision);
-        let reason = match decision {
-            Some(Decision::Deny) => {
-                fields.required_text("reason", &request.reason, "is required to deny")
-            }
-            Some(Decision::Approve) | None => fields.check("reason", Text::parse(&request.reason)),
-        };
-        let request_hash = fields.request_hash(&request.request_hash);
-        let last_run = fields.last_run_id(&request.last_run_id);
-        let allow_retry = match (decision, request.allow_retry) {
-            (Some(Decision::Approve), true) => Err("is only valid with DECISION_DENY".to_owned()),
-            (_, allow_retry) => Ok(allow_retry),
-        };
-        let allow_retry = fields.check("allow_retry", allow_retry);
-        let (
-            Some(namespace),
-            Some(id),
-            Some(decision),
-            Some(reason),
-            Some(request_hash),
-            Some(last_run),
-            Some(allow_retry),
-        ) = (namespace, id, decision, reason, request_hash, last_run, allow_retry)
-        else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id, verdict) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.approval_id(&request.approval_id);
+            let decision = fields.decision(request.decision);
+            let verdict = NewVerdict::parse(
+                fields,
+                decision,
+                request.allow_retry,
+                &request.reason,
+                &request.request_hash,
+                &request.last_run_id,
+            );
+            Some((namespace?, id?, verdict?))
+        })?;
+        let approval = self.record_verdict(caller, &namespace, id, verdict).await?;
+        Ok(proto::DecideResponse { approval: Some(approval) })
+    }
+
+    /// Records a verdict if the caller may give it, and returns the approval afterwards.
+    pub(crate) async fn record_verdict(
+        &self,
+        caller: Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        verdict: NewVerdict,
+    ) -> Result<proto::Approval, Error> {
+        let NewVerdict { decision, allow_retry, reason, request_hash, last_run } = verdict;
         let command = |caller: &Caller| {
             caller.verdict(decision, reason.clone(), request_hash, last_run, allow_retry)
         };
-        let approval = self.command(caller, &namespace, id, command).await?;
-        Ok(proto::DecideResponse { approval: Some(approval) })
+        self.command(caller, namespace, id, command).await
     }
 }

@@ -10,7 +10,7 @@ use crate::config::PublicUrl;
 
 mod approval_service;
 mod change;
-mod decide;
+pub(crate) mod decide;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod read;
@@ -19,7 +19,7 @@ pub(crate) mod require;
 mod scope;
 mod stats;
 mod status;
-mod stop;
+pub(crate) mod stop;
 mod traffic;
 pub mod wait;
 pub(crate) mod watch;

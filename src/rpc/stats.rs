@@ -4,8 +4,9 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use approval_store::approvals::stats::Counted;
 use approval_engine::auth::Caller;
-use approval_api::{display::stats::hints, names::WorkspaceId, proto};
+use approval_api::{display::stats::hints, names::{Namespace, WorkspaceId}, proto};
 use approval_core::{
+    approval::period::Period,
     error::Error,
     stats::{self, Stats, Tally},
 };
@@ -17,7 +18,7 @@ use crate::proto::{convert::timestamp, fields::FieldParser};
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ApprovalService {
-    pub(crate) async fn stats(
+    pub(super) async fn stats(
         self: Arc<Self>,
         caller: Caller,
         request: proto::GetStatsRequest,
@@ -31,13 +32,25 @@ impl ApprovalService {
         else {
             return Err(fields.into_error());
         };
-        let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        self.stats_of(&caller, &namespace, &workspaces, request.include_descendants, period).await
+    }
+
+    /// The figures of those workspaces that the caller may see. An empty list means all of them.
+    pub(crate) async fn stats_of(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        workspaces: &[WorkspaceId],
+        include_descendants: bool,
+        period: Period,
+    ) -> Result<proto::GetStatsResponse, Error> {
+        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let period = stats::period(period.since, period.until, store.clock().await?)
             .map_err(|why| Error::invalid("start_time", why))?;
         let selection =
-            select(&store, &namespace, &scope, &workspaces, request.include_descendants).await?;
-        let counted = store.stats(&namespace, &selection, period, COUNT_TIMEOUT).await?;
+            select(&store, namespace, &scope, workspaces, include_descendants).await?;
+        let counted = store.stats(namespace, &selection, period, COUNT_TIMEOUT).await?;
         caller.check_again()?;
         Ok(response(counted))
     }

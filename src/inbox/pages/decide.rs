@@ -5,9 +5,9 @@ use std::sync::Arc;
 use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display,
-    proto::{DecideRequest, DecideResponse, Decision},
+    proto,
 };
-use approval_core::{approval::State as ApprovalState, error::Error};
+use approval_core::{approval::{Decision, State as ApprovalState}, error::Error};
 use askama::Template;
 use axum::{
     extract::State,
@@ -18,7 +18,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use uuid::Uuid;
 
 use super::{approval, passkeys, review};
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::{FormFields, PostedForm}, view::{card::{MAX_REVIEW_REQUESTS, summary}, change, layout::{Layout, Problem, redirect, render}, queue::{MAX_GROUP_LINES, Queue}}}, proto::{grpc_status, links::{link, page_of}}};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::{FormFields, PostedForm}, view::{card::{MAX_REVIEW_REQUESTS, summary}, change, layout::{Layout, Problem, redirect, render}, queue::{MAX_GROUP_LINES, Queue}}}, proto::{fields::FieldParser, grpc_status, links::{link, page_of}}, rpc::decide::NewVerdict};
 
 /// An approval in a form, and the hash of the request that the person was shown.
 struct SelectedApproval {
@@ -79,17 +79,13 @@ pub(in crate::inbox) async fn decide(
         Ok(caller) => caller,
         Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
     };
+    let (service, namespace) = (&inbox.service, &user.namespace);
     let calls = selected.into_iter().map(|SelectedApproval { id, hash, last_run_id }| {
-        let request = DecideRequest {
-            namespace: user.namespace.to_string(),
-            approval_id: id.to_string(),
-            decision: decision.into(),
-            reason: reason.to_owned(),
-            request_hash: hash,
-            last_run_id,
-            allow_retry,
-        };
-        inbox.service.clone().decide(caller.clone(), request).boxed()
+        let verdict = FieldParser::run(|fields| {
+            NewVerdict::parse(fields, Some(decision), allow_retry, reason, &hash, &last_run_id)
+        });
+        let caller = caller.clone();
+        async move { service.record_verdict(caller, namespace, id, verdict?).await }.boxed()
     });
     let calls: Vec<_> = calls.collect();
     let results: Vec<_> = stream::iter(calls).buffered(MAX_CONCURRENT_DECISIONS).collect().await;
@@ -151,12 +147,12 @@ pub(in crate::inbox) async fn change(
         return Err(incomplete());
     };
     let (namespace, reason) = (&user.namespace, form.get("reason").to_owned());
-    let (service, caller) = (inbox.service.clone(), user.deciding_on(&[id]));
+    let caller = user.deciding_on(&[id]);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/change", &form).await {
         Ok(caller) => caller,
         Err(notice) => return not_decided(&inbox, &user, &[id], notice, &reason).await,
     };
-    let call = change::call(service, &caller, form.get("change"), (namespace, id), reason.clone());
+    let call = change::call(&inbox.service, &caller, form.get("change"), (namespace, id), &reason);
     match call.await.ok_or_else(incomplete)? {
         Ok(()) => Ok(redirect(&page_of(namespace, &[id]))),
         Err(error) => {
@@ -226,13 +222,13 @@ async fn outcomes(
     inbox: &Inbox,
     user: &CurrentUser,
     ids: &[Uuid],
-    results: Vec<Result<DecideResponse, Error>>,
+    results: Vec<Result<proto::Approval, Error>>,
 ) -> Response {
     let (namespace, caller) = (&user.namespace, &user.caller);
     let mut outcomes = Vec::new();
     for (id, result) in ids.iter().zip(results) {
         let (approval, refusal) = match result {
-            Ok(response) => (response.approval, String::new()),
+            Ok(approval) => (Some(approval), String::new()),
             Err(error) => {
                 let approval = inbox.service.visible(caller, namespace, *id).await.ok();
                 (approval.map(|one| summary(&one, &caller.policy, user.now)), refusal(user, &error))

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display::stats::{self, ACTION_HEADINGS, duration, share},
-    proto::{DayStats, GetStatsRequest, GetStatsResponse},
+    names::WorkspaceId,
+    proto::{DayStats, GetStatsResponse},
 };
 use approval_core::error::Error;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
-use jiff::{ToSpan, civil::Date, tz::Offset};
+use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
 
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::{chart::{Chart, OUTCOMES, Shape, outcomes}, layout::{Layout, Problem, render}}}, proto::{convert::timestamp, links::link}};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::{chart::{Chart, OUTCOMES, Shape, outcomes}, layout::{Layout, Problem, render}}}, proto::{fields::FieldParser, links::link}};
 
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
@@ -59,15 +60,16 @@ pub(in crate::inbox) async fn page(
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
     let workspace = query.get("workspace");
-    let request = GetStatsRequest {
-        namespace: user.namespace.to_string(),
-        workspace_ids: Vec::from_iter((!workspace.is_empty()).then(|| workspace.to_owned())),
-        include_descendants: true,
-        start_time: midnight(&query, "from", 0).map_err(problem)?,
-        end_time: midnight(&query, "to", 1).map_err(problem)?,
-    };
+    let since = midnight(&query, "from", 0).map_err(problem)?;
+    let until = midnight(&query, "to", 1).map_err(problem)?;
+    let parsed = FieldParser::run(|fields| {
+        let workspace = fields.optional("workspace", workspace, |id| WorkspaceId::parse(id));
+        workspace.zip(fields.period_from(since, until, Some))
+    });
+    let (root, period) = parsed.map_err(problem)?;
     let caller = user.caller.calling(Rpc::GetStats);
-    let stats = inbox.service.clone().stats(caller, request).await.map_err(problem)?;
+    let stats = inbox.service.stats_of(&caller, &user.namespace, root.as_slice(), true, period);
+    let stats = stats.await.map_err(problem)?;
     let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
     let (from, to) = (date(stats.days.first()), date(stats.days.last()));
     let today = Offset::UTC.to_datetime(user.now).date();
@@ -113,7 +115,7 @@ fn midnight(
     query: &FormFields,
     field: &str,
     days_later: i32,
-) -> Result<Option<prost_types::Timestamp>, Error> {
+) -> Result<Option<Timestamp>, Error> {
     let text = query.get(field);
     if text.is_empty() {
         return Ok(None);
@@ -121,7 +123,7 @@ fn midnight(
     let date = text.parse::<Date>().and_then(|date| date.checked_add(days_later.days()));
     let time = date.and_then(|date| Offset::UTC.to_timestamp(date.into()));
     let time = time.map_err(|_| Error::invalid(field, "must be a date such as 2026-10-01"))?;
-    Ok(Some(timestamp(time)))
+    Ok(Some(time))
 }
 
 fn requests(stats: &GetStatsResponse) -> ChartSection {

@@ -4,7 +4,6 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use approval_engine::auth::permissions::Rpc;
-use approval_api::proto::WatchApprovalsRequest;
 use axum::{
     body::Body,
     extract::State,
@@ -14,7 +13,7 @@ use axum::{
 use futures_util::{FutureExt, stream};
 use tokio_util::sync::CancellationToken;
 
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields}, rpc::watch::{self, Watch}};
+use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields}, rpc::watch::{self, Watch, WatchQuery}};
 
 /// Hidden pages don't hold a stream.
 pub(in crate::inbox) const MAX_STREAMS_PER_PERSON: usize = 10;
@@ -40,12 +39,9 @@ pub(in crate::inbox) async fn stream(
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());
-    let request = WatchApprovalsRequest {
-        namespace: user.namespace.to_string(),
-        after_cursor: last.unwrap_or_else(|| query.get("after")).to_owned(),
-        ..Default::default()
-    };
-    let watch = match watch::start(service, caller, request).await {
+    let cursor = last.unwrap_or_else(|| query.get("after")).to_owned();
+    let events = WatchQuery::after(user.namespace.clone(), cursor);
+    let watch = match watch::start(service, caller, events).await {
         Ok(watch) => watch,
         // The page tries again.
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),

@@ -8,15 +8,15 @@ use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display,
     escape::quoted,
-    proto::{ResumeRequest, Stop, StopRequest},
+    proto,
 };
-use approval_core::error::Error;
+use approval_core::{approval::stop::Stop, error::Error};
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::Timestamp;
 
 use super::passkeys;
-use crate::{inbox::{Inbox, auth::session::{CurrentUser, login_again_path}, form::{FormFields, PostedForm}, view::{buttons::Buttons, card::Card, layout::{Layout, Problem, redirect, render, stop_target}, queue::{self, ListRow}, text}}, proto::{grpc_status, links::link}};
+use crate::{inbox::{Inbox, auth::session::{CurrentUser, login_again_path}, form::{FormFields, PostedForm}, view::{buttons::Buttons, card::Card, layout::{Layout, Problem, redirect, render, stop_target}, queue::{self, ListRow}, text}}, proto::{fields::FieldParser, grpc_status, links::link}, rpc::stop::parse_stop};
 
 /// The field with the id of the stop that was just created.
 const STOPPED_FIELD: &str = "stopped";
@@ -103,11 +103,16 @@ pub(in crate::inbox) async fn stop(
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&fields)?;
-    let request =
-        StopRequest { reason: fields.get("reason").to_owned(), ..stop_request(&user, &fields) };
-    match inbox.service.clone().stop(user.caller.calling(Rpc::Stop), request).await {
-        Ok(stopped) => {
-            let id = stopped.stop.unwrap_or_default().id;
+    let stopped = async {
+        let (stop, reason) = FieldParser::run(|parser| {
+            let stop = requested_stop(parser, &user, &fields);
+            stop.zip(parser.reason(fields.get("reason")))
+        })?;
+        inbox.service.create_stop(&user.caller.calling(Rpc::Stop), stop, reason).await
+    };
+    match stopped.await {
+        Ok(stop) => {
+            let id = stop.id.to_string();
             Ok(redirect(&link("/stop", &user.namespace, &[(STOPPED_FIELD, &id)])))
         }
         Err(error) => render_confirmation(&inbox, &user, &fields, refusal(&error)).await,
@@ -120,29 +125,27 @@ pub(in crate::inbox) async fn resume(
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&fields)?;
-    let request = ResumeRequest {
-        namespace: user.namespace.to_string(),
-        stop_id: fields.get("stop").to_owned(),
-        reason: fields.get("reason").to_owned(),
-    };
     let caller = user.resuming_stops().calling(Rpc::Resume);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
         Ok(caller) => caller,
         Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
     };
-    match inbox.service.clone().resume(caller, request).await {
-        Ok(_) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
+    let resumed = async {
+        let (id, reason) = FieldParser::run(|parser| {
+            let id = parser.stop_id(fields.get("stop"));
+            id.zip(parser.reason(fields.get("reason")))
+        })?;
+        inbox.service.resume_stop(&caller, &user.namespace, id, reason).await
+    };
+    match resumed.await {
+        Ok(()) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
         Err(error) => Ok(render_form(&inbox, &user, &fields, refusal(&error)).await),
     }
 }
 
-fn stop_request(user: &CurrentUser, fields: &FormFields) -> StopRequest {
-    StopRequest {
-        namespace: user.namespace.to_string(),
-        workspace_id: fields.get("workspace").to_owned(),
-        requester: fields.get("requester").to_owned(),
-        reason: String::new(),
-    }
+fn requested_stop(parser: &mut FieldParser, user: &CurrentUser, fields: &FormFields) -> Option<Stop> {
+    let namespace = Some(user.namespace.clone());
+    parse_stop(parser, &user.caller, namespace, fields.get("workspace"), fields.get("requester"))
 }
 
 fn refusal(error: &Error) -> String {
@@ -206,10 +209,13 @@ async fn render_confirmation(
     fields: &FormFields,
     notice: String,
 ) -> Result<Response, Problem> {
-    let request = stop_request(user, fields);
     let caller = user.caller.calling(Rpc::Stop);
     let mut ending = Vec::new();
-    let effect = match inbox.service.preview_impact(&caller, &request).await {
+    let impact = async {
+        let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
+        inbox.service.preview_impact(&caller, stop).await
+    };
+    let effect = match impact.await {
         Ok(impact) => {
             let card = |one| Card::new(one, Buttons::Nothing(""), &caller.policy, user.now);
             ending = impact.open.iter().map(card).collect();
@@ -220,11 +226,11 @@ async fn render_confirmation(
         Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
         Err(error) => Err(format!("{}.", grpc_status::message(&error))),
     };
-    let StopRequest { workspace_id: workspace, requester, .. } = request;
+    let [workspace, requester] = ["workspace", "requester"].map(|name| fields.get(name).to_owned());
     let target = stop_target(&workspace, &requester, text::name);
     let title = format!("Stop {}?", stop_target(&workspace, &requester, quoted));
     let layout = user.layout(title, "/stop");
-    let is_same = |stop: &Stop| stop.workspace_id == workspace && stop.requester == requester;
+    let is_same = |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
     let page = ConfirmStopPage {
         is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
         ending: queue::rows(ending),

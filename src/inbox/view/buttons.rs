@@ -78,7 +78,7 @@ impl Buttons {
         }
         let last_run = approval.last_run.as_ref().map(|run| run.time);
         let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false);
-        let effect = apply(approval, &command, caller.policy.people(), now);
+        let effect = apply(approval, &command, &[], caller.policy.people(), now);
         match effect.answer {
             Err(Error::SelfApproval) => deny("You cannot approve your own request"),
             Err(Error::SamePerson) => {

@@ -1,13 +1,8 @@
 //! Changes to an approval that need a reason: when the page offers each one, its form, and its
 //! call.
 
-use std::sync::Arc;
-
 use approval_engine::auth::{Caller, permissions::Rpc};
-use approval_api::{
-    names::{Namespace, Text},
-    proto::{self, LiftDenialRequest, ReportResultRequest, RevokeApprovalRequest},
-};
+use approval_api::names::{Namespace, Text};
 use approval_core::{
     approval::{
         Approval, OperationResult, State,
@@ -18,7 +13,7 @@ use approval_core::{
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use crate::rpc::ApprovalService;
+use crate::{proto::fields::FieldParser, rpc::ApprovalService};
 
 /// A change of an approval that is no longer pending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,42 +111,41 @@ impl ApprovalChange {
 
 /// Makes the call of the button with this value. `None`: no button has it.
 pub(in crate::inbox) async fn call(
-    service: Arc<ApprovalService>,
+    service: &ApprovalService,
     caller: &Caller,
     button: &str,
     (namespace, id): (&Namespace, Uuid),
-    reason: String,
+    text: &str,
 ) -> Option<Result<(), Error>> {
-    let (namespace, approval_id) = (namespace.to_string(), id.to_string());
-    Some(match button {
+    let reason = || FieldParser::run(|fields| fields.reason(text));
+    let report = |result| {
+        let detail = FieldParser::run(|fields| fields.detail(text));
+        detail.map(|detail| Command::Report { reporter: caller.principal.clone(), result, detail })
+    };
+    let (change, command) = match button {
         "revoke" => {
-            let request = RevokeApprovalRequest { namespace, approval_id, reason };
-            service.revoke(caller.calling(ApprovalChange::Revoke.rpc()), request).await.map(drop)
+            let approver = caller.principal.clone();
+            (ApprovalChange::Revoke, reason().map(|reason| Command::Revoke { approver, reason }))
         }
         "lift" => {
-            let request = LiftDenialRequest { namespace, approval_id, reason };
-            service
-                .lift_denial(caller.calling(ApprovalChange::LiftDenial.rpc()), request)
-                .await
-                .map(drop)
+            let approver = caller.actor();
+            let command = reason().map(|reason| Command::LiftDenial { approver, reason });
+            (ApprovalChange::LiftDenial, command)
         }
-        "failed" | "succeeded" => {
-            let result = if button == "failed" {
-                proto::OperationResult::Failed
-            } else {
-                proto::OperationResult::Succeeded
-            };
-            let result = result.into();
-            let request = ReportResultRequest { namespace, approval_id, result, detail: reason };
-            service.report(caller.calling(ApprovalChange::Report.rpc()), request).await.map(drop)
-        }
+        "failed" => (ApprovalChange::Report, report(OperationResult::Failed)),
+        "succeeded" => (ApprovalChange::Report, report(OperationResult::Succeeded)),
         _ => return None,
+    };
+    let caller = caller.calling(change.rpc());
+    Some(match command {
+        Ok(command) => service.command(caller, namespace, id, |_| command.clone()).await.map(drop),
+        Err(error) => Err(error),
     })
 }
 
 /// Whether the denial is in its cooldown, and the caller was not the requester.
 fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
     let command = Command::LiftDenial { approver: caller.actor(), reason: Text::empty() };
-    let effect = apply(approval, &command, caller.policy.people(), now);
+    let effect = apply(approval, &command, &[], caller.policy.people(), now);
     caller.may_approve && !effect.events.is_empty()
 }

@@ -7,7 +7,7 @@ use std::{
 
 use approval_engine::auth::{Caller, Scope};
 use approval_api::{
-    names::{OnBehalfOf, Text, WorkspaceId},
+    names::{Namespace, OnBehalfOf, Text, WorkspaceId},
     proto,
 };
 use approval_core::{
@@ -26,24 +26,18 @@ pub(crate) mod impact;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ApprovalService {
-    pub(crate) async fn stop(
+    pub(super) async fn stop(
         self: Arc<Self>,
         caller: Caller,
         request: proto::StopRequest,
     ) -> Result<proto::StopResponse, Error> {
-        let mut fields = FieldParser::default();
-        let stop = parse_stop(&mut fields, &caller, &request);
-        let reason = fields.required_text("reason", &request.reason, "must not be blank");
-        let (Some(stop), Some(reason)) = (stop, reason) else { return Err(fields.into_error()) };
-        self.check_scope(&caller, &stop).await?;
-        let people = caller.policy.people();
-        let aliases =
-            stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
-        let stop = Stop { reason, ..stop };
-        let stop = commit(&caller, || self.store.stop(stop.clone(), &aliases)).await?;
-        tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
-        self.read_stops().await;
-        let impact = self.impact(stop.clone(), people).await;
+        let (stop, reason) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let stop = parse_stop(fields, &caller, namespace, &request.workspace_id, &request.requester);
+            stop.zip(fields.reason(&request.reason))
+        })?;
+        let stop = self.create_stop(&caller, stop, reason).await?;
+        let impact = self.impact(stop.clone(), caller.policy.people()).await;
         Ok(proto::StopResponse {
             stop: Some(convert::stop(&stop)),
             cancelled_count: impact.cancelled,
@@ -51,16 +45,26 @@ impl ApprovalService {
         })
     }
 
-    /// The impact that a stop would have. Its reason can be missing.
-    pub(crate) async fn preview_impact(
+    /// Commits a stop from [`parse_stop`] if the caller may create it, and returns it as stored.
+    pub(crate) async fn create_stop(
         &self,
         caller: &Caller,
-        request: &proto::StopRequest,
-    ) -> Result<Impact, Error> {
-        let mut fields = FieldParser::default();
-        let Some(stop) = parse_stop(&mut fields, caller, request) else {
-            return Err(fields.into_error());
-        };
+        stop: Stop,
+        reason: Text,
+    ) -> Result<Stop, Error> {
+        self.check_scope(caller, &stop).await?;
+        let people = caller.policy.people();
+        let aliases =
+            stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
+        let stop = Stop { reason, ..stop };
+        let stop = commit(caller, || self.store.stop(stop.clone(), &aliases)).await?;
+        tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
+        self.read_stops().await;
+        Ok(stop)
+    }
+
+    /// The impact that a stop would have.
+    pub(crate) async fn preview_impact(&self, caller: &Caller, stop: Stop) -> Result<Impact, Error> {
         self.check_scope(caller, &stop).await?;
         Ok(self.impact(stop, caller.policy.people()).await)
     }
@@ -73,28 +77,39 @@ impl ApprovalService {
         Some(self.impact(stop.clone(), caller.policy.people()).await)
     }
 
-    pub(crate) async fn resume(
+    pub(super) async fn resume(
         self: Arc<Self>,
         caller: Caller,
         request: proto::ResumeRequest,
     ) -> Result<proto::ResumeResponse, Error> {
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
-        let id = Uuid::try_parse(&request.stop_id).map_err(|_| "must be a UUID".to_owned());
-        let id = fields.check("stop_id", id);
-        let reason = fields.required_text("reason", &request.reason, "must not be blank");
+        let id = fields.stop_id(&request.stop_id);
+        let reason = fields.reason(&request.reason);
         let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
             return Err(fields.into_error());
         };
+        self.resume_stop(&caller, &namespace, id, reason).await?;
+        Ok(proto::ResumeResponse {})
+    }
+
+    /// Ends an active stop if the caller may.
+    pub(crate) async fn resume_stop(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        reason: Text,
+    ) -> Result<(), Error> {
         if caller.policy.people().distrusted.contains(&caller.principal) {
             return Err(Error::RoleMissing);
         }
         let stops = self.store.active_stops().await?.into_iter();
-        let mut stops = stops.filter(|stop| stop.namespace == namespace);
+        let mut stops = stops.filter(|stop| stop.namespace == *namespace);
         // A caller who may not resume any stop must not learn which ones exist.
-        caller.scope(&namespace).ok_or(Error::RoleMissing)?;
+        caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
-        self.check_scope(&caller, &stop).await.map_err(|error| match error {
+        self.check_scope(caller, &stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
@@ -108,10 +123,10 @@ impl ApprovalService {
         // them.
         caller.confirm_all(Timestamp::now())?;
         let resume = || self.store.resume(&stop, &caller.principal, reason.clone());
-        commit(&caller, resume).await?;
+        commit(caller, resume).await?;
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
-        Ok(proto::ResumeResponse {})
+        Ok(())
     }
 
     pub(crate) async fn list_stops(
@@ -193,17 +208,17 @@ where
     }
 }
 
-/// The stop that a request asks for, without its reason. The database sets its time.
-fn parse_stop(
+/// The stop that a caller asks for, without its reason. The database sets its time. `namespace` is
+/// `None` if it was invalid, and an empty `workspace` or `requester` means all.
+pub(crate) fn parse_stop(
     fields: &mut FieldParser,
     caller: &Caller,
-    request: &proto::StopRequest,
+    namespace: Option<Namespace>,
+    workspace: &str,
+    requester: &str,
 ) -> Option<Stop> {
-    let namespace = fields.namespace(&request.namespace);
-    let workspace =
-        fields.optional("workspace_id", &request.workspace_id, |id| WorkspaceId::parse(id));
-    let requester =
-        fields.optional("requester", &request.requester, |name| OnBehalfOf::parse(name));
+    let workspace = fields.optional("workspace_id", workspace, |id| WorkspaceId::parse(id));
+    let requester = fields.optional("requester", requester, |name| OnBehalfOf::parse(name));
     let (namespace, workspace, requester) = (namespace?, workspace?, requester?);
     let workspace_id = match workspace {
         Some(workspace) => workspace,

@@ -22,10 +22,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
+pub(crate) use self::query::WatchQuery;
 use super::{ApprovalService, renewed_caller::RenewedCaller};
-use crate::{proto::{convert, fields::FieldParser}, rpc::scope::selection, transport::{auth_layer::{self, AuthenticatedCall}, deadline::{OnTimeout, with_deadline}, timeout_header}};
+use crate::{proto::convert, rpc::scope::selection, transport::{auth_layer::{self, AuthenticatedCall}, deadline::{OnTimeout, with_deadline}, timeout_header}};
 
 mod delivery;
+mod query;
 
 /// The interval between bookmarks on a quiet stream.
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(15);
@@ -40,7 +42,7 @@ pub(super) async fn watch_approvals(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let (write_timeout, draining) = (service.write_timeout, service.draining.clone());
-    let start = Box::pin(async move { start(&service, caller, request.into_inner()).await });
+    let start = Box::pin(async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await });
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     Ok(delivery::stream(watch, slot, write_timeout, draining))
@@ -192,41 +194,22 @@ pub(crate) struct Watch {
     last: Option<i64>,
 }
 
-/// Checks a request and finds its start.
+/// Checks the caller's rights and finds the start of the subscription.
 pub(crate) async fn start(
     service: &ApprovalService,
     caller: Caller,
-    request: WatchApprovalsRequest,
+    query: WatchQuery,
 ) -> Result<Watch, Error> {
     let store = &service.store.for_reader(&caller.principal);
     let feed = &service.feed.for_reader(&caller.principal);
-    let mut fields = FieldParser::default();
-    let namespace = fields.namespace(&request.namespace);
-    let workspaces =
-        fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-    let types = event_types(&mut fields, &request.event_types);
-    let from = WatchStart::try_from(request.start);
-    if from.is_err() {
-        fields.refuse("start", "is not a valid WatchStart");
-    }
-    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != WatchStart::Unspecified)
-    {
-        fields.refuse("start", "must be unset with after_cursor");
-        return Err(fields.into_error());
-    }
-    let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
-        (namespace, workspaces, types, from)
-    else {
-        return Err(fields.into_error());
-    };
+    let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } = query;
     let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = rights.read_scope()?;
-    let include_descendants = request.include_descendants;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };
     let mut pending = None;
     let cursor = match from {
-        _ if !request.after_cursor.is_empty() => {
-            let checked = Cursor::decode(&request.after_cursor, &namespace)?.check(store).await;
+        _ if !after_cursor.is_empty() => {
+            let checked = Cursor::decode(&after_cursor, &namespace)?.check(store).await;
             checked.inspect_err(|error| {
                 if *error == Error::HistoryChanged {
                     // Only a hint, because anyone can forge such a cursor.
@@ -253,20 +236,6 @@ pub(crate) async fn start(
         }
     };
     Ok(Watch::at(store, feed, filter, cursor, pending, rights))
-}
-
-fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>> {
-    fields.check_enum_count("event_types", types)?;
-    let parsed = types.iter().map(|number| match EventType::try_from(*number) {
-        Ok(EventType::Unspecified) | Err(_) => {
-            Err(format!("contains {number}, which is not a valid event type"))
-        }
-        Ok(EventType::PasskeyRegistered) => {
-            Err("contains PASSKEY_REGISTERED, which only webhooks receive".to_owned())
-        }
-        Ok(known) => Ok(known),
-    });
-    fields.check("event_types", parsed.collect())
 }
 
 impl Watch {

@@ -91,7 +91,6 @@ impl Service {
             request_hash: None,
             last_run: None,
             allow_retry: false,
-            path: Vec::new(),
             groups: Vec::new(),
         };
         let (namespace, rights) = (Namespace::default_namespace(), CommitRights::default());

@@ -54,8 +54,9 @@ pub enum Step<'a> {
     /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
     /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
-    /// A command on an existing approval.
-    Command { key: ApprovalKey, command: &'a Command, people: &'a People },
+    /// A command on an existing approval. `path` is what gives its caller the right, as in
+    /// [`Verdict::path`](super::Verdict::path).
+    Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
     Deadlines { key: ApprovalKey, path: &'a [WorkspaceId] },
 }
@@ -105,8 +106,8 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
             Step::Require { call, inputs, people, new_id } => {
                 batch.require(call, *inputs, people, new_id)
             }
-            Step::Command { key, command, people } => {
-                Answer::Command(batch.command(&key, command, people))
+            Step::Command { key, command, path, people } => {
+                Answer::Command(batch.command(&key, command, path, people))
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
         };
@@ -250,6 +251,7 @@ impl Batch {
         &mut self,
         key: &ApprovalKey,
         command: &Command,
+        path: &[WorkspaceId],
         people: &People,
     ) -> Result<Approval, Error> {
         let now = self.state.now;
@@ -259,7 +261,8 @@ impl Batch {
             self.record(ended);
         }
         let approval = self.approval(key)?;
-        let Outcome { mut events, answer } = transition::apply(&approval, command, people, now);
+        let Outcome { mut events, answer } =
+            transition::apply(&approval, command, path, people, now);
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
             let revoked: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
                 .filter_map(|other| transition::revoke_denied(other, denial, now))
@@ -340,7 +343,7 @@ fn end_if_stopped(
     let ends_it = |stop: &&Stop| stop.ends(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = Command::Cancel(stop.cancel_cause());
-    transition::apply(approval, &cancel, people, now).events
+    transition::apply(approval, &cancel, &[], people, now).events
 }
 
 fn open_approvals<'a>(

@@ -3,14 +3,18 @@
 
 use std::sync::Arc;
 
-use approval_api::names::WorkspaceId;
+use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
-    approval::{Approval, people::People},
+    approval::{Approval, people::People, transition::Command},
     error::Error,
 };
 use jiff::Timestamp;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use super::{
+    Caller,
+    permissions::{Grant, READERS_AND_REQUESTER, refusal},
+};
 use crate::call_state::CallState;
 
 /// A commit in progress. A reload of the policy waits until it is dropped.
@@ -29,34 +33,48 @@ impl Commits {
     }
 }
 
-/// Checks under the locks that a caller may run a command on an approval.
+/// The rights of a caller that depend on the approval. The executor checks them under its locks,
+/// because a workspace can move until then.
 #[derive(Clone)]
-pub struct ScopeCheck(Arc<ScopeCheckFn>);
-
-/// Takes the approval, and its workspace with all ancestors. Returns the part of this path that
-/// grants the right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
-type ScopeCheckFn =
-    dyn Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error> + Send + Sync;
+pub struct ScopeCheck {
+    /// Holds the grants of the call, and the bindings that they apply to.
+    caller: Box<Caller>,
+    /// Whether the policy can require a confirmation for the command.
+    must_confirm: bool,
+}
 
 impl ScopeCheck {
-    pub fn new(
-        check: impl Fn(&Approval, &[WorkspaceId]) -> Result<Vec<WorkspaceId>, Error>
-        + Send
-        + Sync
-        + 'static,
-    ) -> Self {
-        Self(Arc::new(check))
+    /// `None` if the caller may run the command on every approval, as most approvers may.
+    pub fn of(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<Self> {
+        let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
+        (must_confirm || !caller.is_allowed_for_all(namespace))
+            .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
     }
 
+    /// `path` is the approval's workspace and its ancestors. Returns the part of it that grants the
+    /// right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
     pub(crate) fn check(
         &self,
         approval: &Approval,
         path: &[WorkspaceId],
+        now: Timestamp,
     ) -> Result<Vec<WorkspaceId>, Error> {
-        (self.0)(approval, path)
+        let (caller, request) = (&self.caller, &approval.request);
+        let part_by = |grants: &[Grant]| {
+            let scope = caller.scope_about(grants, &request.namespace, &request.operation)?;
+            scope.part_of(path)
+        };
+        // To a caller who may not see it, the approval appears not to exist.
+        part_by(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
+        let permitted = part_by(caller.grants).ok_or_else(|| refusal(caller.grants))?;
+        if self.must_confirm {
+            caller.confirm(&request.operation.action, now)?;
+        }
+        Ok(permitted.to_vec())
     }
 }
 
+/// Leaves out the caller, which holds its credential and the whole policy.
 impl std::fmt::Debug for ScopeCheck {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("ScopeCheck")

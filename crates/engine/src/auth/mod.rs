@@ -331,8 +331,7 @@ impl Caller {
         Actor { principal: self.principal.clone(), alias: self.alias.clone() }
     }
 
-    /// The caller's verdict. `request_hash` and `last_run` say what they were shown. The executor
-    /// adds the path that gives them the right, because only it reads the tree under a lock.
+    /// The caller's verdict. `request_hash` and `last_run` say what they were shown.
     pub fn verdict(
         &self,
         decision: Decision,
@@ -342,16 +341,7 @@ impl Caller {
         allow_retry: bool,
     ) -> Command {
         let (approver, groups) = (self.actor(), self.groups.clone());
-        Command::Decide {
-            approver,
-            decision,
-            reason,
-            request_hash,
-            last_run,
-            path: Vec::new(),
-            groups,
-            allow_retry,
-        }
+        Command::Decide { approver, decision, reason, request_hash, last_run, groups, allow_retry }
     }
 
     /// Checks that the caller has given the confirmation that the policy requires to decide on an

@@ -12,7 +12,6 @@ use approval_core::{
         ApprovalKey, Event, EventKind,
         batch::{Changes, Step, decide},
         gate::RequireInputs,
-        transition::Command,
     },
     error::Error,
 };
@@ -224,19 +223,21 @@ async fn begin(
 fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes) {
     let mut all_inputs = std::mem::take(&mut found.inputs).into_iter();
     let (mut commits, mut ready, mut ready_inputs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut permitted_paths = Vec::new();
     for job in jobs {
         let inputs = job.call().and_then(|_| all_inputs.next());
         if let Some(effect) = postponement(job, inputs.as_ref(), &found) {
             job.effect = effect;
             continue;
         }
-        match job.begin_commit().and_then(|commit| check_scope(job, &found).map(|()| commit)) {
+        match job.begin_commit().and_then(|commit| Ok((commit, check_scope(job, &found)?))) {
             // Without inputs, we can't tell whether a denial is active.
             Ok(_) if job.call().is_some() && inputs.is_none() => {
                 job.refuse(Error::internal("a call without its inputs"));
             }
-            Ok(commit) => {
+            Ok((commit, permitted)) => {
                 commits.push(commit);
+                permitted_paths.push(permitted);
                 ready.push(job);
                 ready_inputs.push(inputs);
             }
@@ -244,14 +245,17 @@ fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes
         }
     }
     let BatchReads { snapshot, paths, .. } = found;
-    let steps = ready.iter().zip(ready_inputs).map(|(job, inputs)| {
+    let steps = ready.iter().zip(ready_inputs).zip(&permitted_paths);
+    let steps = steps.map(|((job, inputs), permitted)| {
         let (key, people) = (|id: &Uuid| (job.namespace.clone(), *id), &*job.rights.people);
         match &job.task {
             Task::Require(call, _) => {
                 let inputs = Box::new(inputs.unwrap_or_default());
                 Step::Require { call, inputs, people, new_id: new_id(snapshot.now) }
             }
-            Task::Command(id, command, _) => Step::Command { key: key(id), command, people },
+            Task::Command(id, command, _) => {
+                Step::Command { key: key(id), command, path: permitted, people }
+            }
             Task::Deadlines(id, _) => {
                 Step::Deadlines { key: key(id), path: path(&paths, &key(id)) }
             }
@@ -291,19 +295,14 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -
 }
 
 /// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
-/// A verdict records the path that granted the right.
-fn check_scope(job: &mut Job, found: &BatchReads) -> Result<(), Error> {
-    let (Task::Command(id, command, _), Some(check)) = (&mut job.task, &job.rights.scope_check)
-    else {
-        return Ok(());
+/// Returns the path that grants them, which is empty if they apply everywhere.
+fn check_scope(job: &Job, found: &BatchReads) -> Result<Vec<WorkspaceId>, Error> {
+    let (Task::Command(id, ..), Some(check)) = (&job.task, &job.rights.scope_check) else {
+        return Ok(Vec::new());
     };
     let key = (job.namespace.clone(), *id);
     let approval = found.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
-    let permitted = check.check(approval, path(&found.paths, &key))?;
-    if let Command::Decide { path, .. } = command {
-        *path = permitted;
-    }
-    Ok(())
+    check.check(approval, path(&found.paths, &key), Timestamp::now())
 }
 
 fn path<'a>(

@@ -42,15 +42,13 @@ async fn decide(
 ) -> Result<Approval, Error> {
     let approver = Actor { principal: principal("alice"), alias: None };
     let (reason, request_hash) = (Text::empty(), None);
-    let (path, groups) = (Vec::new(), Vec::new());
     let verdict = Command::Decide {
         approver,
         decision,
         reason,
         request_hash,
         last_run: None,
-        path,
-        groups,
+        groups: Vec::new(),
         allow_retry: false,
     };
     service.executor.command(&namespace(number), id, verdict, CommitRights::default()).await

@@ -66,7 +66,6 @@ async fn an_approval_is_read_as_it_was_written() {
             request_hash: None,
             last_run: None,
             allow_retry: false,
-            path: Vec::new(),
             groups: Vec::new(),
         };
         let rights = CommitRights::default();

@@ -89,7 +89,6 @@ impl RefundState {
                     request_hash: None,
                     last_run: None,
                     allow_retry: false,
-                    path: Vec::new(),
                     groups: Vec::new(),
                 };
                 self.world.apply(count - 1, &verdict);

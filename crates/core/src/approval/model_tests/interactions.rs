@@ -178,7 +178,6 @@ impl System {
             request_hash: None,
             last_run,
             allow_retry: matches!(call, DenyAndAllowRetry(_)),
-            path: Vec::new(),
             groups: Vec::new(),
         };
         let (on, command) = match call {

@@ -240,16 +240,14 @@ impl Model for Approvals {
             }
             ApprovalStep::Decide { on, approver, decision } => {
                 let by = Actor { principal: Principal::parse(approver).unwrap(), alias: None };
-                let (request_hash, path) = (None, Vec::new());
                 let groups = if approver.ends_with("alice") { vec![group()] } else { vec![] };
                 let verdict = Command::Decide {
                     approver: by,
                     decision,
                     reason,
-                    request_hash,
+                    request_hash: None,
                     last_run: None,
                     allow_retry: false,
-                    path,
                     groups,
                 };
                 let decided = after.world.apply(on, &verdict);

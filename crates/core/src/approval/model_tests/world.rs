@@ -78,7 +78,9 @@ impl World {
             Input::Require(call) => {
                 Step::Require { call, inputs: Box::new(self.inputs(call)), people, new_id }
             }
-            Input::Command(index, command) => Step::Command { key: key(index), command, people },
+            Input::Command(index, command) => {
+                Step::Command { key: key(index), command, path, people }
+            }
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));

@@ -29,8 +29,6 @@ pub enum Command {
         /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed
         /// to approve a stale request.
         last_run: Option<Timestamp>,
-        /// Why the approver can decide, as in [`Verdict::path`].
-        path: Vec<WorkspaceId>,
         groups: Vec<Principal>,
         /// Denies without a cooldown, so the operation can be requested again immediately. Only
         /// someone who could approve may set this. Ignored when approving.
@@ -99,16 +97,18 @@ impl<T> Outcome<T> {
     }
 }
 
-/// Applies a command to an approval, using the people of the current policy.
+/// Applies a command to an approval, using the people of the current policy. A verdict records
+/// `path` as [`Verdict::path`], and other commands ignore it.
 pub fn apply(
     approval: &Approval,
     command: &Command,
+    path: &[WorkspaceId],
     people: &People,
     now: Timestamp,
 ) -> Outcome<Approval> {
     if approval.has_expired(now) {
         let expired = expire(approval, now);
-        let after = apply(&expired.approval, command, people, now);
+        let after = apply(&expired.approval, command, path, people, now);
         let events = [vec![expired], after.events].concat();
         return Outcome { events, answer: after.answer };
     }
@@ -119,7 +119,6 @@ pub fn apply(
             reason,
             request_hash,
             last_run,
-            path,
             groups,
             allow_retry,
         } => {
@@ -139,7 +138,7 @@ pub fn apply(
                 decision: *decision,
                 reason: reason.clone(),
                 time: now,
-                path: path.clone(),
+                path: path.to_vec(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
             };
             decide(approval, verdict, *request_hash, *last_run, *allow_retry, people)

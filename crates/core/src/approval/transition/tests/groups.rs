@@ -12,7 +12,6 @@ fn approve_in(login: &str, groups: &[&str]) -> Command {
         request_hash: None,
         last_run: None,
         allow_retry: false,
-        path: Vec::new(),
         groups: groups.iter().map(|group| principal(group)).collect(),
     }
 }

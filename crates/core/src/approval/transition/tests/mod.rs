@@ -26,7 +26,6 @@ fn decide(approver: &str, decision: Decision) -> Command {
         request_hash: None,
         last_run: None,
         allow_retry: false,
-        path: Vec::new(),
         groups: Vec::new(),
     }
 }
@@ -53,7 +52,7 @@ fn report(reporter: &str, result: OperationResult) -> Command {
 
 /// Applies a command while the approval has not expired.
 fn apply_in_time(approval: &Approval, command: &Command) -> Outcome<Approval> {
-    apply(approval, command, &People::default(), approval.last_moment())
+    apply(approval, command, &[], &People::default(), approval.last_moment())
 }
 
 /// The approval after a series of commands, all of which must succeed.
@@ -107,7 +106,7 @@ fn quorum_of_zero_never_approves() {
 fn approved_request_expires_after_approved_ttl() {
     let pending = Approval::example();
     let now = pending.request.create_time + 2.hours();
-    let approved = apply(&pending, &approve("alice"), &People::default(), now).answer.unwrap();
+    let approved = apply(&pending, &approve("alice"), &[], &People::default(), now).answer.unwrap();
     assert_eq!(approved.status.decide_time, Some(now));
     assert_eq!(approved.deadline(), now + 1.hour());
 }
@@ -152,7 +151,7 @@ fn changing_a_verdict_after_settling_is_refused() {
 }
 
 fn refused(approval: &Approval, command: &Command, people: &People) -> Option<Error> {
-    apply(approval, command, people, approval.last_moment()).answer.err()
+    apply(approval, command, &[], people, approval.last_moment()).answer.err()
 }
 
 fn listed(name: &str, principals: &[&str], aliases: &[&str]) -> People {
@@ -188,7 +187,7 @@ fn a_person_with_two_principals_is_one_person() {
     assert_eq!(refused(&named, &approve("alice"), &alice), Some(Error::RequestedForCaller));
 
     let reviewed = after_all(requiring(2), &[approve("alice")]);
-    let again = apply(&reviewed, &approve("asmith"), &alice, reviewed.last_moment());
+    let again = apply(&reviewed, &approve("asmith"), &[], &alice, reviewed.last_moment());
     assert_eq!(again, Outcome::unchanged(Ok(reviewed)));
 }
 
@@ -202,7 +201,6 @@ fn nobody_approves_with_two_logins() {
         request_hash: None,
         last_run: None,
         allow_retry: false,
-        path: Vec::new(),
         groups: Vec::new(),
     };
     let other_login = login("corp:Alice@corp.example", Decision::Approve);
@@ -238,7 +236,6 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         request_hash: None,
         last_run: None,
         allow_retry: false,
-        path: Vec::new(),
         groups: Vec::new(),
     };
     let reviewed = after_all(requiring(2), &[approve(email("a1"))]);
@@ -277,7 +274,7 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
 
     let approved = Approval::example_in(State::Approved);
     let recount = |approval: &Approval, people| {
-        apply(approval, &Command::Recount, &people, approval.last_moment())
+        apply(approval, &Command::Recount, &[], &people, approval.last_moment())
     };
     assert_eq!(recount(&approved, distrust("bob")).kinds(), [EventKind::Revoked]);
     assert_eq!(recount(&approved, distrust("carol")).kinds(), []);
@@ -285,7 +282,7 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
     assert_eq!(recount(&denied, distrust("bob")).kinds(), []);
 
     let reviewed = after_all(requiring(2), &[approve("bob")]);
-    let alone = apply(&reviewed, &approve("alice"), &distrust("bob"), reviewed.last_moment());
+    let alone = apply(&reviewed, &approve("alice"), &[], &distrust("bob"), reviewed.last_moment());
     assert_eq!(alone.kinds(), [EventKind::Reviewed]);
 }
 
@@ -298,7 +295,6 @@ fn a_verdict_on_another_request_is_refused() {
         request_hash: Some(request_hash),
         last_run: None,
         allow_retry: false,
-        path: Vec::new(),
         groups: Vec::new(),
     };
     let approval = Approval::example();
@@ -312,7 +308,7 @@ fn a_verdict_on_another_request_is_refused() {
 #[test]
 fn late_verdict_records_the_expiry() {
     let reviewed = after_all(requiring(2), &[approve("bob")]);
-    let late = apply(&reviewed, &approve("alice"), &People::default(), reviewed.deadline());
+    let late = apply(&reviewed, &approve("alice"), &[], &People::default(), reviewed.deadline());
     let expired = late.only_event();
     assert_eq!(expired.actor, None);
     assert_eq!(expired.approval.status.verdicts, reviewed.status.verdicts);
@@ -374,4 +370,13 @@ fn event_records_actor_and_note() {
         assert_eq!(outcome.events[0].actor, Some(example_principal(actor)));
         assert_eq!(outcome.events[0].note, note.map(text));
     }
+}
+
+#[test]
+fn verdict_records_the_path_that_grants_the_right() {
+    let pending = Approval::example();
+    let path = ["ws-1", "parent"].map(|id| WorkspaceId::parse(id).unwrap());
+    let outcome =
+        apply(&pending, &approve("alice"), &path, &People::default(), pending.last_moment());
+    assert_eq!(outcome.only_event().verdict().unwrap().path, path);
 }

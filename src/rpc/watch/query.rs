@@ -1,0 +1,72 @@
+//! What a subscriber asks for.
+
+use approval_api::{
+    names::{Namespace, WorkspaceId},
+    proto::{EventType, WatchApprovalsRequest, WatchStart},
+};
+use approval_core::error::Error;
+
+use crate::proto::fields::FieldParser;
+
+/// The events to send, and where to start. Empty lists match everything.
+pub(crate) struct WatchQuery {
+    pub(super) namespace: Namespace,
+    pub(super) workspaces: Vec<WorkspaceId>,
+    pub(super) include_descendants: bool,
+    pub(super) types: Vec<EventType>,
+    pub(super) from: WatchStart,
+    /// Decoded only after the caller's rights are checked. Empty if `from` applies.
+    pub(super) after_cursor: String,
+}
+
+impl WatchQuery {
+    /// All events after a cursor, or from now on if it is empty.
+    pub(crate) fn after(namespace: Namespace, after_cursor: String) -> Self {
+        Self {
+            namespace,
+            workspaces: Vec::new(),
+            include_descendants: false,
+            types: Vec::new(),
+            from: WatchStart::Unspecified,
+            after_cursor,
+        }
+    }
+
+    pub(super) fn parse(request: WatchApprovalsRequest) -> Result<Self, Error> {
+    let mut fields = FieldParser::default();
+    let namespace = fields.namespace(&request.namespace);
+    let workspaces =
+        fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+    let types = event_types(&mut fields, &request.event_types);
+    let from = WatchStart::try_from(request.start);
+    if from.is_err() {
+        fields.refuse("start", "is not a valid WatchStart");
+    }
+    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != WatchStart::Unspecified)
+    {
+        fields.refuse("start", "must be unset with after_cursor");
+        return Err(fields.into_error());
+    }
+    let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
+        (namespace, workspaces, types, from)
+    else {
+        return Err(fields.into_error());
+    };
+        let WatchApprovalsRequest { include_descendants, after_cursor, .. } = request;
+        Ok(Self { namespace, workspaces, include_descendants, types, from, after_cursor })
+    }
+}
+
+fn event_types(fields: &mut FieldParser, types: &[i32]) -> Option<Vec<EventType>> {
+    fields.check_enum_count("event_types", types)?;
+    let parsed = types.iter().map(|number| match EventType::try_from(*number) {
+        Ok(EventType::Unspecified) | Err(_) => {
+            Err(format!("contains {number}, which is not a valid event type"))
+        }
+        Ok(EventType::PasskeyRegistered) => {
+            Err("contains PASSKEY_REGISTERED, which only webhooks receive".to_owned())
+        }
+        Ok(known) => Ok(known),
+    });
+    fields.check("event_types", parsed.collect())
+}
