@@ -3,6 +3,8 @@
 # The image of a release has the settings of the last stage: see scripts/dist/archive-image.
 
 FROM rust:1.95.0-bookworm AS build
+# `off` builds faster.
+ARG CARGO_PROFILE_RELEASE_LTO=true
 ENV CARGO_PROFILE_RELEASE_STRIP=symbols
 WORKDIR /source
 COPY . .

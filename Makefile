@@ -1,38 +1,50 @@
-# `make` starts the service with a database of its own, `make check` is the quick test, and a change must pass `make lint test`.
+# `make` starts the service with a database of its own, `make check` is the quick test, and a change must pass `make lint test-all`.
 # `scripts/tool` finds or fetches the other programs that these need.
 
 # rustup's programs, for shells that have not read its environment file.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
+debug := $(or $(CARGO_TARGET_DIR),target)/debug
+
 # Cheap ones first.
 checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test docs update-docs update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
 
-run: linker ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
-	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo run --locked -- dev $(ARGS)
+run: binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
 
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
 	cargo test --workspace --locked --lib
 
-test: linker ## run the tests; ARGS=NAME filters them, PG_BIN=DIR selects a PostgreSQL
-	scripts/test $(ARGS)
+test: linker ## run the tests that need only PostgreSQL; ARGS=NAME selects among all tests, PG_BIN=DIR a PostgreSQL
+	scripts/test $(if $(ARGS),all $(ARGS),basic)
+
+test-all: linker ## also run the tests with browsers, proxies and other languages, and the stress tests
+	scripts/test all
+
+test-extended: linker ## run only the tests that test-all adds
+	scripts/test extended
+
+update-snapshots: linker ## accept the current terminal output and messages; review them with git diff
+	INSTA_UPDATE=always $(MAKE) test
 
 docs: binary ## build the documentation site in target/docs/site, and check its links and anchors
-	scripts/docs build target/debug/approval-authority
+	scripts/docs build $(debug)/approval-authority
 
 update-docs: binary ## regenerate the reference pages after a change to the commands, the proto or the metrics
-	scripts/docs update target/debug/approval-authority
-	UPDATE_DOCS=1 scripts/test every_metric_is_documented
+	scripts/docs update $(debug)/approval-authority
+	UPDATE_DOCS=1 scripts/test all every_metric_is_documented
 
 update-api-image: ## record the proto files in the image that check-api compares them with
 	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
-	scripts/test --ignored large_agents
+	TEST_TIMEOUT=3600 scripts/test all --ignored large_agents
 
 bench: linker ## run the benchmarks; compare figures only within one run
+	cargo build --release --locked --package approval-cli
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --bench '*' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
@@ -94,9 +106,10 @@ test-checks: ## test check-architecture, check-sql and check-api
 list-checks:
 	@echo $(checks)
 
-# Builds it with the features of the tests, so that nothing is compiled twice.
+# Builds both programs. Naming a test, here a tiny one, makes cargo enable the same features as for
+# `make test`, which then compiles no dependency again.
 binary: linker
-	cargo test --workspace --locked --no-run --test it
+	cargo build --workspace --locked --bins --test help
 
 # Rust links with the C compiler, which a fresh Debian does not have.
 linker:

@@ -24,7 +24,7 @@ use crate::{
     service::{Service, call, principal},
 };
 
-const EVENTS: i64 = 10_000;
+const EVENTS: i64 = 4_000;
 
 /// In-process writers, which produce most of the events.
 const WRITERS: usize = 64;

@@ -3,15 +3,18 @@
 use std::{
     net::SocketAddr,
     path::Path,
-    process::{Command, Stdio},
+    process::Command,
     sync::{Mutex, PoisonError},
-    time::Duration,
 };
 
 use tokio::{net::TcpStream, process::Child};
 
-/// The path of a tool from `scripts/tool`, which downloads it on first use. A full `make test`
+/// The path of a tool from `scripts/tool`, which downloads it on first use. `make test-all`
 /// fetches all tools up front and passes their paths in variables: `PYTHON_MCP` for `python-mcp`.
+///
+/// # Panics
+///
+/// In `make test`: a test that needs a tool must be listed in `tests/extended.txt`.
 pub fn tool(name: &str) -> String {
     // Parallel tests would otherwise download the same tool several times.
     static FETCH_LOCK: Mutex<()> = Mutex::new(());
@@ -19,8 +22,9 @@ pub fn tool(name: &str) -> String {
     std::env::var(variable).unwrap_or_else(|_| {
         let _guard = FETCH_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
-        let found = script.arg(name).stderr(Stdio::inherit()).output().expect("the script");
-        assert!(found.status.success(), "`scripts/tool {name}` failed");
+        let found = script.arg(name).env_remove("RUSTC_BOOTSTRAP").output().expect("the script");
+        let errors = String::from_utf8_lossy(&found.stderr);
+        assert!(found.status.success(), "`scripts/tool {name}` failed: {errors}");
         String::from_utf8(found.stdout).expect("a path").trim().to_owned()
     })
 }
@@ -41,7 +45,7 @@ pub async fn listening(command: &mut tokio::process::Command, address: SocketAdd
     let mut child = command.kill_on_drop(true).spawn().expect("started");
     while TcpStream::connect(address).await.is_err() {
         assert_eq!(child.try_wait().expect("a child"), None, "{command:?} has ended");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        crate::poll::pause().await;
     }
     child
 }
