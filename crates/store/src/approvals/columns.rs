@@ -34,7 +34,7 @@ macro_rules! list {
 /// The immutable columns.
 macro_rules! request {
     ($table:literal) => {
-        $crate::store::approvals::columns::list!($table:
+        $crate::approvals::columns::list!($table:
             id namespace workspace_id action context request_hash denial_hash requested_by
             on_behalf_of requester_alias reason approvals_required approved_ttl_ms deny_cooldown_ms
             escalate_after_ms self_approval policy_digest recent_denials create_time approvers_from
@@ -45,7 +45,7 @@ macro_rules! request {
 /// The columns that events change.
 macro_rules! status {
     ($table:literal) => {
-        $crate::store::approvals::columns::list!($table:
+        $crate::approvals::columns::list!($table:
             state version verdicts additional_reasons expire_time decide_time consume_time consumed_by
             consumed_key cooldown_end result close_time closed_by close_reason close_stop_id
             escalated_to escalate_time stale_time)
@@ -68,7 +68,7 @@ macro_rules! status_after_event {
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.note END AS close_reason,
     e.stop_id AS close_stop_id,
     NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.stale_time, ",
-            $crate::store::approvals::columns::last_run_column!(
+            $crate::approvals::columns::last_run_column!(
                 "e.state",
                 " AND (e.stale_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
             ), ", a.erase_time")
@@ -97,10 +97,7 @@ macro_rules! last_run_column {
 /// The columns of `approvals AS a` that complete an event.
 macro_rules! beside_event {
     () => {
-        concat!(
-            $crate::store::approvals::columns::request!("a."),
-            ", a.additional_reasons, a.erase_time"
-        )
+        concat!($crate::approvals::columns::request!("a."), ", a.additional_reasons, a.erase_time")
     };
 }
 
